@@ -245,20 +245,17 @@ impl Agent {
     }
 
     /// Returns `true` if a remote access token is set, which allows the agent to listen for other machines.
-    #[must_use]
     pub fn has_token(&self) -> bool {
         self.0.guard.has_token()
     }
 
     /// Returns `true` if the agent has an identity. If not, `POST /configure` provides one.
-    #[must_use]
     pub fn is_configured(&self) -> bool {
         self.0.workspace().caller.is_some()
     }
 
     /// Returns the location and name of the profile that the agent acts for, or `None` if the agent has no service or
     /// was configured through `POST /configure`.
-    #[must_use]
     pub fn profile(&self) -> Option<(Profiles, String)> {
         self.0.workspace().service.as_ref()?.user_profile()
     }
@@ -291,14 +288,12 @@ impl Agent {
     }
 
     /// Returns the problem that the agent found in its last periodic check of the service, if any.
-    #[must_use]
     pub fn problem(&self) -> Option<String> {
         self.0.watched.problem()
     }
 
     /// Returns the deadline for responding to an inbox item, as the end of a day in seconds since the Unix epoch.
     /// Returns `None` if no response period is configured for the item.
-    #[must_use]
     pub fn answer_by(&self, item: &InboxItem) -> Option<i64> {
         let workspace = self.0.workspace();
         let me = workspace.member().map(|member| member.id.as_str());

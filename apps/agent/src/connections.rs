@@ -54,7 +54,6 @@ pub struct Connections {
 }
 
 impl Connections {
-    #[must_use]
     pub fn new(limits: ConnectionLimits) -> Self {
         Self { limits, open: JoinSet::new(), stopping: watch::Sender::new(false) }
     }

@@ -13,7 +13,6 @@ const FILES: &str = "page-files";
 impl Agent {
     /// Reads a note, or returns `None` if it is missing or cannot be deserialised as `T`. `name` is a file name without
     /// an extension.
-    #[must_use]
     pub fn note<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
         self.0.home.read(&note_file_name(name)).ok().flatten()
     }
@@ -37,7 +36,6 @@ impl Agent {
     }
 
     /// Returns the folder from which clean rooms read encrypted data, if one is configured.
-    #[must_use]
     pub fn data_store(&self) -> Option<&Path> {
         self.0.data_store.as_deref()
     }

@@ -51,7 +51,6 @@ pub struct MemberKey {
 impl Agent {
     /// Returns the path of a key that the agent created or imported but cannot read, because its passphrase is missing
     /// or wrong.
-    #[must_use]
     pub fn locked_key(&self) -> Option<PathBuf> {
         if self.0.newcomer.is_none() || self.0.workspace().caller.is_some() {
             return None;
@@ -83,7 +82,6 @@ impl Agent {
 
     /// Returns `true` if the agent can still obtain a key and join a service by invitation. An agent whose key was
     /// uploaded through `POST /configure` cannot, because the program that uploaded the key also chooses the service.
-    #[must_use]
     pub fn is_newcomer(&self) -> bool {
         let workspace = self.0.workspace();
         let member = workspace.caller.as_deref().map(Caller::member);
@@ -94,7 +92,6 @@ impl Agent {
     }
 
     /// Returns the member's public key details, or `None` if the agent acts for a user or has no identity.
-    #[must_use]
     pub fn member_key(&self) -> Option<MemberKey> {
         let workspace = self.0.workspace();
         let member = workspace.caller.as_deref()?.member()?;

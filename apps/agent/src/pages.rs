@@ -7,7 +7,6 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
 /// Returns the path of the page on which the member can respond to an inbox item.
-#[must_use]
 pub fn item_page(item: &InboxItem) -> String {
     let id = escape(&item.id);
     let contract = escape(item.contract.as_deref().unwrap_or_default());
@@ -37,7 +36,6 @@ pub fn item_page(item: &InboxItem) -> String {
 }
 
 /// Returns the path of the page with details about a news item.
-#[must_use]
 pub fn news_page(news: &News) -> String {
     let contract = escape(news.contract.as_deref().unwrap_or_default());
     match (news.kind, &news.document, &news.proposal) {

@@ -102,7 +102,6 @@ pub struct Failure {
 
 impl Failure {
     /// Creates an error with the JSON body `{"error":{"code","message"}}`.
-    #[must_use]
     pub fn new(status: u16, code: &str, message: impl AsRef<str>) -> Self {
         let body = json!({ "error": { "code": code, "message": message.as_ref() } });
         Self {
@@ -172,27 +171,23 @@ impl Failure {
         Self { retry_after: Some(seconds), ..self }
     }
 
-    #[must_use]
     pub fn status(&self) -> u16 {
         self.status.as_u16()
     }
 
     /// Returns `true` if the error means that the agent has no identity or service yet. `/configure` or the start page
     /// sets them up.
-    #[must_use]
     pub fn is_unconfigured(&self) -> bool {
         self.is_unconfigured
     }
 
     /// Returns the error code, if the body has one.
-    #[must_use]
     pub fn code(&self) -> Option<String> {
         self.error("code")
     }
 
     /// Returns a human-readable message. The body retains the service's original message, including any script stack
     /// trace.
-    #[must_use]
     pub fn message(&self) -> String {
         let message = self.error("message").unwrap_or_else(|| String::from_utf8_lossy(&self.body).into_owned());
         client::plain_reason(&message)

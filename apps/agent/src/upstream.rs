@@ -357,13 +357,11 @@ pub struct Session {
 
 impl Session {
     /// Returns the service client, for reads and for changes that need no signature.
-    #[must_use]
     pub fn service(&self) -> &Service {
         &self.service
     }
 
     /// Returns the member's ID, or `None` if the agent acts for a user.
-    #[must_use]
     pub fn member_id(&self) -> Option<&str> {
         self.upstream.member_id()
     }

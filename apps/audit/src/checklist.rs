@@ -107,7 +107,6 @@ impl Checklist {
     }
 
     /// Returns the built-in checklist called `name`, if there is one.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let (_, text) = BUILT_IN.iter().find(|(known, _)| *known == name)?;
         Self::parse(text.as_bytes()).ok()

@@ -43,7 +43,6 @@ pub struct AnsweredRow {
 }
 
 impl ChecklistAnswers {
-    #[must_use]
     pub fn count(&self, answer: &ChecklistAnswer) -> usize {
         self.rows.iter().filter(|row| row.answer == *answer).count()
     }

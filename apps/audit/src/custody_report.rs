@@ -40,7 +40,6 @@ pub struct CountersignerSummary {
 
 impl CountersignerSummary {
     /// States how much the member's checkpoints cover.
-    #[must_use]
     pub fn describe(&self) -> String {
         let Coverage { contract, signed, links, .. } = &self.coverage;
         format!(
@@ -95,7 +94,6 @@ pub struct ConstitutionSummary {
 
 impl CustodySummary {
     /// Returns the limit of the audit, which each form of the report states.
-    #[must_use]
     pub fn scope(&self) -> &'static str {
         let is_bound = self.service_key == KeyCustody::Bound;
         if is_bound && self.keys.has_admitted_milan() {
@@ -119,7 +117,6 @@ impl CustodySummary {
     }
 
     /// Describes each key, unless none was ever bound, which the [scope](Self::scope) explains.
-    #[must_use]
     pub fn describe_keys(&self) -> Vec<&str> {
         match self.keys.keys() {
             [only] if only.custody == KeyCustody::Transferable => Vec::new(),
@@ -128,7 +125,6 @@ impl CustodySummary {
     }
 
     /// Returns a sentence for each reason why the epochs or the constitutions need the reader's attention.
-    #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let unreleased = self.constitutions.iter().filter(|constitution| !constitution.released);
         let mut warnings: Vec<String> = unreleased.map(ConstitutionSummary::warning).collect();
@@ -143,7 +139,6 @@ impl CustodySummary {
     }
 
     /// Describes the transactions whose readers the epochs do not show, if there are any.
-    #[must_use]
     pub fn unrecorded(&self) -> Option<String> {
         let period = match self.epochs.first() {
             _ if self.complete => return None,
@@ -156,7 +151,6 @@ impl CustodySummary {
 
 impl EpochSummary {
     /// States which members could decrypt the ledger, and which members could choose other holders.
-    #[must_use]
     pub fn describe(&self) -> String {
         let names = |is_listed: fn(&ShareHolder) -> bool| {
             let listed = self.holders.iter().filter(|holder| is_listed(holder));

@@ -40,7 +40,6 @@ impl ChecklistAnswer {
     }
 
     /// Returns the label that the report displays for this answer.
-    #[must_use]
     pub fn label(self) -> &'static str {
         match self {
             Self::Shown => "shown",

@@ -134,7 +134,6 @@ pub struct AuditInput<'a> {
 
 impl<'a> AuditInput<'a> {
     /// Creates the input for an audit of the whole consortium, using only the ledger.
-    #[must_use]
     pub fn new(directory: &'a Path, service: &'a Certificate) -> Self {
         Self {
             directory,

@@ -57,7 +57,6 @@ impl TimeZone {
 
     /// Converts a UTC time from the report, such as `2027-07-01 10:00:00 UTC`, to this time zone for display. Returns
     /// `None` if `time` is not a UTC time.
-    #[must_use]
     pub fn shown(&self, time: &str) -> Option<String> {
         let of_text = time.strip_suffix(" UTC").map(|time| time.replacen(' ', "T", 1) + "Z");
         let time = of_text.as_deref().or_else(|| Some(time).filter(|time| time.ends_with('Z')))?;

@@ -120,7 +120,6 @@ pub struct ContractSummary {
 
 impl ContractSummary {
     /// Says who has suspended the contract, or returns `None` if nobody has.
-    #[must_use]
     pub fn describe_suspension(&self) -> Option<String> {
         (!self.suspended_by.is_empty())
             .then(|| format!("withdrawn by {}, so the contract is suspended", self.suspended_by.join(", ")))
@@ -155,7 +154,6 @@ pub struct TrustedHost {
 
 impl TrustedHost {
     /// States that no hardware protects the data, and names the operator.
-    #[must_use]
     pub fn describe(&self) -> String {
         format!(
             "no hardware protects the data of contract {:?} on the trusted host run by {:?} (key releases and charges: \
@@ -175,7 +173,6 @@ pub struct ConsentCounts {
 
 impl ConsentCounts {
     /// Describes the counts in one line, or returns `None` if consent never changed.
-    #[must_use]
     pub fn describe(&self) -> Option<String> {
         let Self { signed, unsigned } = self;
         let caveat = if *unsigned == 0 { "" } else { ", for which only the service vouches" };
@@ -220,7 +217,6 @@ pub struct Budget {
 
 impl Budget {
     /// Describes one of this budget's amounts for people.
-    #[must_use]
     pub fn describe(&self, amount: &str) -> workflows::privacy::AmountDescription {
         let amount = strict_input::amount::Amount::parse(amount).unwrap_or_default();
         let unit = self.unit.as_deref().map(protocol::terms::BudgetUnit::from_name);
@@ -261,7 +257,6 @@ pub struct JobSummary {
 
 impl JobSummary {
     /// Describes the job and its runs in one line.
-    #[must_use]
     pub fn describe(&self) -> String {
         format!(
             "{:?} (runs approved: {}, started: {}, answered: {})",
@@ -464,13 +459,11 @@ pub struct Signature {
 impl Report {
     /// Returns the seqno of the last transaction that any member's own signature confirms. The history up to that point
     /// cannot be rewritten, even with the service keys.
-    #[must_use]
     pub fn vouched(&self) -> u64 {
         let witnesses = self.members.iter().filter_map(|member| member.witness.as_ref());
         witnesses.map(|witness| witness.up_to).max().unwrap_or_default()
     }
 
-    #[must_use]
     pub fn transactions(&self) -> u64 {
         let last = self.ledger.last.as_deref().and_then(|last| last.split_once('.'));
         last.and_then(|(_, seqno)| seqno.parse().ok()).unwrap_or_default()

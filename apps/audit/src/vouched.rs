@@ -27,7 +27,6 @@ impl AcknowledgedHistory {
     }
 
     /// Returns the last seqno that a member's acknowledgement confirms, and the last seqno read.
-    #[must_use]
     pub const fn extent(&self) -> (u64, u64) {
         (self.up_to, self.last)
     }

@@ -51,7 +51,6 @@ impl Workload {
     }
 
     /// Returns the workload's name in messages.
-    #[must_use]
     pub fn title(self) -> &'static str {
         match self {
             Self::QueryEngine => "query engine",

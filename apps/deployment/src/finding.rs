@@ -32,7 +32,6 @@ pub enum Level {
 }
 
 impl Level {
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Wrong => "wrong",

@@ -10,7 +10,6 @@ use crate::{
 
 /// Returns the sidecar and attestation agent image references in a template. Returns `None` unless the template is for
 /// a small clean room, which runs the contract's workloads with only those two extra containers.
-#[must_use]
 pub fn references_in(template: &Value) -> Option<[String; 2]> {
     let group = ContainerGroup::find(template).filter(|group| Layout::from_group(group).is_none())?;
     let image = |name: &str| group.container(name);

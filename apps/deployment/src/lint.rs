@@ -11,7 +11,6 @@ use crate::{
 
 /// Returns the reason why a contract cannot be deployed, or `None` if it can be deployed or does not describe a clean
 /// room. Mistakes must be found before the vote, because an accepted contract cannot change.
-#[must_use]
 pub fn mistake(data: &Value) -> Option<String> {
     let specification = match Specification::read(data) {
         Ok(specification) => specification,

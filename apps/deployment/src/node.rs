@@ -66,7 +66,6 @@ impl NodeImage {
 
     /// Returns the image for the installed cgs version. Packaged builds include this information, but development
     /// builds do not.
-    #[must_use]
     pub fn installed() -> Option<Self> {
         Self::read(&installed_images_file()?).ok()
     }

@@ -74,7 +74,6 @@ impl PendingChanges {
     }
 
     /// Checks a proposal's actions, which may or may not be among the open proposals.
-    #[must_use]
     pub fn overlap_with(&self, actions: &[Action]) -> Option<Overlap> {
         self.overlap(&PolicyEdit::new(&self.contract, actions))
     }

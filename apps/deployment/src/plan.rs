@@ -104,7 +104,6 @@ pub async fn plans_for_proposal(service: &Service, proposal: &str, actions: &[Ac
 }
 
 /// Like [`plans_for_proposal`], for contracts that are not accepted yet, and therefore have no deployment to read.
-#[must_use]
 pub fn plans_for_new_contracts(service: &Service, proposal: &str, actions: &[Action]) -> Vec<Plan> {
     let plan = |contract| Plan::new(service, contract).apply_proposal(proposal, actions);
     affected_contracts(actions).into_iter().map(plan).collect()
@@ -244,7 +243,6 @@ impl Plan {
     }
 
     /// Returns whether a deployment spec is set or proposed.
-    #[must_use]
     pub fn has_template(&self) -> bool {
         self.template.as_object().is_some_and(|template| !template.is_empty())
     }
@@ -256,13 +254,11 @@ impl Plan {
     }
 
     /// Returns whether the template deploys the query engine or the job runner.
-    #[must_use]
     pub fn is_built_in(&self) -> bool {
         ContainerGroup::find(&self.template).is_some_and(|group| Layout::from_group(&group).is_some())
     }
 
     /// Returns whether the deployment has neither a template nor an attestation policy, and nothing to report.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         !self.has_template() && self.policy.is_empty() && self.caveats.is_empty()
     }

@@ -39,7 +39,6 @@ pub struct Artifact {
 
 impl Artifact {
     /// Returns the `oras` command that copies the artefact to an OCI image layout in `directory`.
-    #[must_use]
     pub fn copy_command(&self, directory: &str) -> String {
         let Self { reference, tag } = self;
         format!("oras cp --to-oci-layout {REGISTRY}/{reference} {directory}:{tag}")

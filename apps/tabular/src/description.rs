@@ -201,13 +201,11 @@ impl Table {
     }
 
     /// Returns the document that the data owner signs.
-    #[must_use]
     pub fn to_document(&self) -> Value {
         json!({ "table": self })
     }
 
     /// Returns the maximum number of rows per person that clean rooms use.
-    #[must_use]
     pub fn row_limit(&self) -> u32 {
         self.most_rows.unwrap_or(DEFAULT_ROW_LIMIT)
     }
@@ -218,7 +216,6 @@ impl Table {
     ///
     /// The owner, the budget and the row limit are omitted, so that they can be corrected between encrypting the file
     /// and signing the description.
-    #[must_use]
     pub fn file_schema(&self) -> String {
         let columns: BTreeMap<&String, &Column> = self.columns.iter().collect();
         let mut schema = vec![json!(self.person), json!(self.rows), json!(columns)];
@@ -292,13 +289,11 @@ impl Table {
 
 impl Person {
     /// Returns how the table identifies people.
-    #[must_use]
     pub fn key(&self) -> JoinKey {
         JoinKey { kind: self.kind, matching: self.matching.clone() }
     }
 
     /// Returns the person column's header in data files.
-    #[must_use]
     pub fn header(&self) -> &str {
         self.from.as_deref().unwrap_or(&self.column)
     }
@@ -306,7 +301,6 @@ impl Person {
 
 impl Column {
     /// Returns the column's header in data files, if it differs from the column name.
-    #[must_use]
     pub fn from(&self) -> Option<&str> {
         match self {
             Self::Date { from, .. } | Self::Text { from, .. } | Self::Integer { from, .. } => from.as_deref(),
@@ -319,7 +313,6 @@ impl Column {
     }
 
     /// Returns the codes that data files write instead of a missing value in this column.
-    #[must_use]
     pub fn missing_codes(&self) -> &[String] {
         match self {
             Self::Date { missing, .. } | Self::Integer { missing, .. } => missing,
@@ -328,13 +321,11 @@ impl Column {
     }
 
     /// Returns whether this is a date column that keeps the time of day.
-    #[must_use]
     pub fn has_time(&self) -> bool {
         matches!(self, Self::Date { time: true, .. })
     }
 
     /// Returns whether this is a date column in which an empty value means that a period is still open.
-    #[must_use]
     pub fn is_open_ended(&self) -> bool {
         matches!(self, Self::Date { open_ended: true, .. })
     }
@@ -380,7 +371,6 @@ impl Column {
 }
 
 /// Returns the factor that turns a number with `decimals` decimal places into an integer.
-#[must_use]
 pub fn decimal_scale(decimals: u8) -> i64 {
     10_i64.saturating_pow(decimals.into())
 }
@@ -391,14 +381,12 @@ pub(crate) fn fits_decimals(bound: i64, decimals: u8) -> bool {
 }
 
 /// Returns the choice that equals `other`, ignoring case. That choice is the natural replacement for unlisted values.
-#[must_use]
 pub fn find_other_choice(choices: &[String]) -> Option<String> {
     choices.iter().find(|choice| choice.eq_ignore_ascii_case(OTHER)).cloned()
 }
 
 /// Parses a list of choices with one value per line, such as a public code list. Any text after a tab is a label, and
 /// is ignored.
-#[must_use]
 pub fn parse_choices(list: &str) -> Vec<String> {
     let lines = list.trim_start_matches('\u{feff}').split(['\r', '\n']);
     let values = lines.filter_map(|line| line.trim().split('\t').next()).map(str::trim);
@@ -460,7 +448,6 @@ fn check_header(field: &str, header: Option<&str>) -> Result<(), InvalidTable> {
 }
 
 /// Returns whether `text` is a valid table or column name: letters, digits and underscores, not starting with a digit.
-#[must_use]
 pub fn is_name(text: &str) -> bool {
     let is_letter = |byte: u8| byte.is_ascii_alphabetic() || byte == b'_';
     let is_known = text.bytes().all(|byte| is_letter(byte) || byte.is_ascii_digit());

@@ -32,7 +32,6 @@ impl DateForm {
     ];
 
     /// Describes the format for the data owner.
-    #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
             Self::DayFirst => "day, month, year (31/12/2025)",
@@ -63,7 +62,6 @@ impl NumberForm {
     pub const ALL: [Self; 2] = [Self::DecimalComma, Self::DecimalPoint];
 
     /// Describes the format for the data owner.
-    #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
             Self::DecimalComma => "a decimal comma (1.234,5)",

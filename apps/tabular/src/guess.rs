@@ -115,7 +115,6 @@ impl InferredColumn {
 impl Guess {
     /// Returns the proposed description for the data named `OWNER/NAME`, or `None` if the data owner must first choose
     /// the person column.
-    #[must_use]
     pub fn table(&self, data: &str, budget: &str) -> Option<Table> {
         let person = self.columns.get(self.person?)?;
         let columns: IndexMap<String, Column> =
@@ -141,7 +140,6 @@ impl Guess {
 
     /// Returns warnings for the data owner about the proposed description. Only a conversion reports what happens to
     /// the values.
-    #[must_use]
     pub fn warnings(&self) -> Vec<TableWarning> {
         let mut warnings = Vec::from_iter(self.person_warning());
         warnings.extend(self.notes.iter().cloned());
@@ -161,7 +159,6 @@ impl Guess {
 
     /// Returns a warning if the person column is only a guess, or if the column chosen by the data owner seems to
     /// identify rows rather than people.
-    #[must_use]
     pub fn person_warning(&self) -> Option<TableWarning> {
         let person = self.columns.get(self.person?)?;
         let column = person.header.clone();

@@ -158,7 +158,6 @@ pub struct JoinKey {
 impl JoinKey {
     /// Returns whether clean rooms can join tables with these two keys. The region can differ, because it only says how
     /// a file writes its phone numbers.
-    #[must_use]
     pub fn joins(&self, other: &Self) -> bool {
         let rules = |key: &Self| Matching { region: None, ..key.matching.clone() };
         self.kind.family() == other.kind.family() && rules(self) == rules(other)

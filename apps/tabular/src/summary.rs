@@ -61,13 +61,11 @@ pub struct StatedAssumption {
 
 impl ConversionSummary {
     /// Returns the number of rows read from the file.
-    #[must_use]
     pub fn rows_read(&self) -> u64 {
         self.rows + self.without_person + self.repeated
     }
 
     /// Summarises the rows and people in one sentence.
-    #[must_use]
     pub fn overview(&self) -> String {
         let about = if self.is_people_estimated { "about " } else { "" };
         format!(
@@ -98,7 +96,6 @@ impl ColumnSummary {
     pub const HEADINGS: [&str; 5] = ["Missing", "Invalid", "Out of range", "Rounded", "Unlisted"];
 
     /// Returns the counts in the order in which reports show them.
-    #[must_use]
     pub fn counts(&self) -> [u64; 5] {
         [self.missing, self.invalid, self.out_of_range, self.rounded, self.folded]
     }

@@ -50,7 +50,6 @@ impl Tab {
 }
 
 /// Returns the path of the page that contains the form at the path `form`.
-#[must_use]
 pub fn form_page_path(form: &str) -> String {
     if form == "/ui/restart" {
         return form.to_owned();

@@ -146,7 +146,6 @@ pub struct PortalUi {
 
 impl PortalUi {
     /// Returns the CSRF token that every form must include in its `form_token` field.
-    #[must_use]
     pub fn form_token(&self) -> &str {
         self.site.form_token()
     }
@@ -157,14 +156,12 @@ impl PortalUi {
     }
 
     /// Returns the member's name, or `None` until it has been fetched from the service.
-    #[must_use]
     pub fn member(&self) -> Option<String> {
         self.site.member()
     }
 
     /// Returns the actions of an unsigned proposal, given their digest. If the actions are too long for the proposal
     /// form, they are held in memory and the form carries only the digest.
-    #[must_use]
     pub fn long_actions(&self, digest: &str) -> Option<String> {
         self.site.cached_actions(digest)
     }

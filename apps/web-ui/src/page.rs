@@ -128,7 +128,6 @@ struct LayoutWrapper<'a> {
 }
 
 /// Renders the HTML `main` in the shared page layout. Without a user, the page has no navigation.
-#[must_use]
 pub fn render_in_layout(person: Option<&Arc<PortalUser>>, status: StatusCode, title: &str, main: String) -> Response {
     let make = |frame| {
         let main = Safe(main);

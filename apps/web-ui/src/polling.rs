@@ -46,7 +46,6 @@ pub(crate) fn respond_to_poll(address: &str, known: &PollQuery, template: &impl 
 
 /// Returns a response that stops a fragment's polling (htmx status 286) and tells the reader that the page no longer
 /// updates. `why` is HTML.
-#[must_use]
 pub fn stop_polling(why: &str) -> Response {
     let status = StatusCode::from_u16(286).unwrap_or(StatusCode::OK);
     let headers = [("hx-reswap", "none"), ("content-type", "text/html; charset=utf-8")];

@@ -52,7 +52,6 @@ pub async fn long_texts(request: Request, most: usize) -> Vec<String> {
 }
 
 /// Like [`long_texts`], but for fields that are already parsed.
-#[must_use]
 pub fn long_texts_of(fields: &[(String, String)]) -> Vec<String> {
     let written = fields.iter().filter(|(name, text)| is_long_text(name) && !text.trim().is_empty());
     written.map(|(_, text)| text.clone()).collect()
@@ -91,7 +90,6 @@ async fn multipart_text_fields(request: Request) -> Vec<(String, String)> {
 }
 
 /// Returns `true` if the named field holds free text that would be tedious to retype.
-#[must_use]
 pub fn is_long_text(field: &str) -> bool {
     ["text", "comment", "reason"].contains(&field) || field.starts_with("other-")
 }

@@ -37,7 +37,6 @@ pub struct SampleAnalysis {
 
 impl SampleAnalysis {
     /// Returns the path of the page on which the analysis can be asked.
-    #[must_use]
     pub fn path(&self) -> String {
         format!("{}/analyses/{}", contract_path(&self.contract), segment(&self.document))
     }

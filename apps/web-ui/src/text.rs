@@ -77,7 +77,6 @@ pub(crate) fn with_code(message: &str) -> Safe<String> {
 
 /// Escapes a string for a `textarea`, preserving every character. A line break is prepended because browsers drop the
 /// first one.
-#[must_use]
 pub fn exact(text: &str) -> Safe<String> {
     Safe(format!("\n{}", value(text).0))
 }

@@ -147,7 +147,6 @@ impl FormRegistry {
     }
 
     /// Returns the permission required by the form at `path`, or `None` if there is no such form.
-    #[must_use]
     pub fn permission_for(&self, path: &str) -> Option<FormPermission> {
         let matching = self.0.iter().filter(|(pattern, _)| matches_pattern(pattern, path));
         // Prefer a literal segment over a parameter, as the router does.

@@ -23,13 +23,11 @@ static WORDING: LazyLock<BTreeMap<String, String>> =
     LazyLock::new(|| serde_json::from_str(include_str!("actions/wording.json")).unwrap_or_default());
 
 /// Returns a phrase that describes a proposal's actions, worded to follow "asks to".
-#[must_use]
 pub fn request(actions: &[Action], names: &Names) -> Phrase {
     request_with(actions, &|member| names.of(member).to_owned())
 }
 
 /// Like [`request`], but uses `name_of` to turn member IDs into names.
-#[must_use]
 pub fn request_with(actions: &[Action], name_of: &dyn Fn(&str) -> String) -> Phrase {
     // Omit `assert_service_identity`, which is only a precondition for the other actions.
     let guard = |action: &&Action| actions.len() > 1 && action.name == "assert_service_identity";
@@ -61,26 +59,22 @@ pub fn request_with(actions: &[Action], name_of: &dyn Fn(&str) -> String) -> Phr
 
 /// Returns whether a single vote against the proposal rejects it under the default constitution. Other proposals stay
 /// open while a required vote is missing.
-#[must_use]
 pub fn ends_with_rejection(actions: &[Action]) -> bool {
     actions.iter().filter_map(shipped).any(|action| action.veto)
 }
 
 /// Returns whether a single party can decide on the action under the default constitution.
-#[must_use]
 pub fn needs_one_party(action: &Action) -> bool {
     shipped(action).is_some_and(|action| action.one_party)
 }
 
 /// Describes the value that an action overwrites entirely under the default constitution, if any.
-#[must_use]
 pub fn replaced_value(action: &Action, names: &Names) -> Option<Phrase> {
     let template = shipped(action)?.replaces.as_deref()?;
     Some(fill_template(template, action, &|member| names.of(member).to_owned()))
 }
 
 /// Returns whether two actions overwrite the same value, so that only the later action has a lasting effect.
-#[must_use]
 pub fn replace_same_value(one: &Action, other: &Action) -> bool {
     let template = |action| shipped(action)?.replaces.as_deref();
     let Some(value) = template(one).filter(|value| template(other) == Some(*value)) else {
@@ -91,7 +85,6 @@ pub fn replace_same_value(one: &Action, other: &Action) -> bool {
 
 /// Returns the contract to which an action belongs under the default constitution. That contract's parties decide on
 /// the action.
-#[must_use]
 pub fn contract_of(action: &Action) -> Option<&str> {
     shipped(action)?.contract_in(action.args.as_ref()?)
 }

@@ -54,7 +54,6 @@ pub enum Answer {
 
 impl Answer {
     /// Parses a result's content as an answer. Returns `None` if it is not a well-formed answer.
-    #[must_use]
     pub fn parse(content: &[u8]) -> Option<Self> {
         let answer = serde_json::from_slice(content).ok()?;
         match &answer {
@@ -119,7 +118,6 @@ pub async fn tables_of_analysis(
 }
 
 /// Returns the labelled warnings that must be shown to the approvers of an analysis document.
-#[must_use]
 pub fn warnings_for_approvers(data: &Value) -> Vec<(&'static str, String)> {
     let Some(text) = AnalysisText::from_document(data) else {
         return Vec::new();
@@ -130,7 +128,6 @@ pub fn warnings_for_approvers(data: &Value) -> Vec<(&'static str, String)> {
 
 /// Explains why no clean room could start a question, and who can fix the problem. `code` comes from
 /// [`client::Question::failure`].
-#[must_use]
 pub fn explain_start_failure(code: &str) -> String {
     let why = match code {
         "DataMissing" => {

@@ -52,7 +52,6 @@ const PREFIXED_RECORDS: [(&str, &str); 2] =
     [("policies.cleanroom-", "policy claim"), ("user_invitations-", "invitation claim")];
 
 /// Describes a proposal's side effect, as opposed to a table write.
-#[must_use]
 pub fn describe_effect(name: &str) -> &str {
     match name {
         "transitionServiceToOpen" => "the service opens and recovery shares are issued",
@@ -92,7 +91,6 @@ pub struct RecordDescriber<'a> {
 
 impl<'a> RecordDescriber<'a> {
     /// Creates a describer that knows the names of the current members and of any members that `effect` adds.
-    #[must_use]
     pub fn new(names: &'a Names, effect: &'a Effect) -> Self {
         let members = effect.writes.iter().filter(|write| write.table == "public:ccf.gov.members.info");
         let name = |write: &'a Write| {
@@ -103,7 +101,6 @@ impl<'a> RecordDescriber<'a> {
     }
 
     /// Describes the change that one write makes.
-    #[must_use]
     pub fn describe<'w>(&self, write: &'w Write) -> RecordChange<'w> {
         let change = match (&write.before, &write.after) {
             (None, _) => "new",

@@ -98,7 +98,6 @@ impl From<&RiskFinding> for ProposalFinding {
 
 impl ProposalFinding {
     /// Returns whether this finding makes clients refuse to create the proposal.
-    #[must_use]
     pub fn is_error(&self) -> bool {
         self.severity == Severity::Error
     }

@@ -38,7 +38,6 @@ impl Consequences {
 }
 
 /// Returns the explanation for an action, or `None` if it has none.
-#[must_use]
 pub fn consequences(action: &str) -> Option<&'static Consequences> {
     CONSEQUENCES.get(action)
 }

@@ -102,7 +102,6 @@ pub struct WantedContract {
 
 impl WantedContract {
     /// Merges the claims from all parts of the attestation policy.
-    #[must_use]
     pub fn claims(&self) -> Map<String, Value> {
         let mut claims = Map::new();
         for part in &self.policy {

@@ -105,7 +105,6 @@ impl DataSets {
 
 impl DataSet {
     /// Describes the kind and size, such as `file (csv), 1.2 MB`.
-    #[must_use]
     pub fn summary(&self) -> String {
         let kind = match &self.kind {
             DataKind::ImportedTable => "imported table".to_owned(),
@@ -121,7 +120,6 @@ impl DataSet {
     }
 
     /// Returns whether this is an imported table whose columns the service does not report.
-    #[must_use]
     pub fn hides_columns(&self) -> bool {
         self.kind == DataKind::ImportedTable && self.columns.is_none()
     }

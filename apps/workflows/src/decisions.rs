@@ -43,7 +43,6 @@ pub enum CarriedKind {
 
 impl Subject {
     /// Returns `None` unless the caller can decide on the item now.
-    #[must_use]
     pub fn of_item(item: &InboxItem) -> Option<Self> {
         let id = item.id.clone();
         match item.kind {
@@ -56,7 +55,6 @@ impl Subject {
     }
 
     /// Returns the name by which a member selects the subject within its contract.
-    #[must_use]
     pub fn name<'a>(&'a self, contract: Option<&str>) -> &'a str {
         match self {
             Self::Proposal(id) | Self::Upgrade(id) => id.get(..SHORT_ID_CHARS).unwrap_or(id),
@@ -69,7 +67,6 @@ impl Subject {
     }
 
     /// Returns whether `typed` can mean this subject: its name or full ID, or the name of its job or analysis.
-    #[must_use]
     pub fn is_named(&self, typed: &str, contract: Option<&str>) -> bool {
         let starts = |id: &str, separator: char| id.strip_prefix(typed).is_some_and(|rest| rest.starts_with(separator));
         let name = self.name(contract);
@@ -94,13 +91,11 @@ impl fmt::Display for CarriedKind {
 }
 
 /// Returns the hex-encoded SHA-256 of a value, as the service would write it.
-#[must_use]
 pub fn digest(signed: &Value) -> String {
     hex::encode(crypto::sha256(handler::to_js_text(signed).as_bytes()))
 }
 
 /// Returns the digest of everything that an approval of a user document accepts.
-#[must_use]
 pub fn document_digest(document: &UserDocument) -> String {
     digest(&json!([document.id, document.contract_id, document.approvers, document.labels, document.data]))
 }

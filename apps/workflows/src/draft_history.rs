@@ -27,7 +27,6 @@ pub struct ClosedProposal {
 
 impl ClosedProposal {
     /// Lists the members that voted against, each with its reason. Members wrote this text, so escape it.
-    #[must_use]
     pub fn opponents(&self, names: &Names) -> String {
         let describe = |(member, reason): &(String, Option<String>)| match reason {
             Some(reason) => format!("{} ({reason:?})", names.of(member)),
@@ -110,7 +109,6 @@ impl DraftHistory {
 
     /// Returns the latest version up to `now` that a member wrote or voted on. The `merged` version is skipped, because
     /// it includes changes that the member has not read.
-    #[must_use]
     pub fn last_written_or_voted(&self, me: &str, now: TxId, merged: Option<TxId>) -> Option<(TxId, ReadKind)> {
         let written = self
             .drafts()
@@ -127,7 +125,6 @@ impl DraftHistory {
     }
 
     /// Returns the vote that rejected the current version, unless the draft has been proposed again since.
-    #[must_use]
     pub fn rejection(&self) -> Option<ClosedProposal> {
         let (version, _) = self.drafts().next()?;
         let (proposal, _) = self.proposals().next()?;
@@ -137,7 +134,6 @@ impl DraftHistory {
     }
 
     /// Returns the most recent proposal that ended without being accepted.
-    #[must_use]
     pub fn last_unsuccessful_proposal(&self) -> Option<ClosedProposal> {
         self.proposals().find_map(|(proposal, transaction)| {
             let withdrawn = || self.proposal_entries(proposal, "withdrawal").next().map(|_| "Withdrawn".to_owned());

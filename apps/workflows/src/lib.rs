@@ -99,7 +99,6 @@ fn format_date(seconds: i64) -> String {
 
 /// Formats a byte count in kB, MB or GB.
 #[expect(clippy::cast_precision_loss, reason = "one decimal is shown")]
-#[must_use]
 pub fn format_size(bytes: u64) -> String {
     match bytes {
         0..100_000 => format!("{:.1} kB", bytes as f64 / 1e3),
@@ -114,7 +113,6 @@ fn amount(thousandths: u64, exact: Option<&str>) -> String {
 }
 
 /// Formats an RFC 3339 time from a contract's terms as `YYYY-MM-DD HH:MM UTC`.
-#[must_use]
 pub fn format_moment(text: &str) -> String {
     let short = text.strip_suffix(":00Z").or_else(|| text.strip_suffix('Z')).unwrap_or(text);
     short.replace('T', " ") + " UTC"

@@ -13,7 +13,6 @@ pub use grants::Grants;
 const ID_DIGITS: usize = 12;
 
 /// Describes a log entry in one line. Text supplied by members or clean rooms is quoted.
-#[must_use]
 pub fn line(entry: &LogEntry) -> String {
     let words = fill(templates(entry).0, entry, one_line);
     let reason = entry.reason.as_deref();
@@ -23,7 +22,6 @@ pub fn line(entry: &LogEntry) -> String {
 
 /// Briefly describes what the actor of a log entry did, for a web page that already shows the context. Returns `None`
 /// if the entry is of no interest there. Member-supplied text is not escaped.
-#[must_use]
 pub fn activity_summary(entry: &LogEntry) -> Option<String> {
     let template = templates(entry).1;
     (!template.is_empty()).then(|| fill(template, entry, verbatim))

@@ -78,7 +78,6 @@ impl ProfileStore {
     }
 
     /// Returns the location that a grant gives for the object `name`, or `None` for a folder.
-    #[must_use]
     pub fn stored_file(&self, name: &str) -> Option<StoredFile> {
         match self {
             Self::Remote(store) => Some(StoredFile { store: store.clone(), file: name.to_owned(), job_outputs: None }),

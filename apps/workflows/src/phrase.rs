@@ -25,7 +25,6 @@ pub enum Part {
 
 impl Phrase {
     /// Returns the phrase's parts, so that a UI can style names differently.
-    #[must_use]
     pub fn parts(&self) -> &[Part] {
         &self.0
     }
@@ -67,7 +66,6 @@ impl Phrase {
     }
 
     /// Returns the wording without any [`Part::Jargon`].
-    #[must_use]
     pub fn plain(&self) -> String {
         let parts = self.0.iter().filter(|part| !matches!(part, Part::Jargon(_)));
         Self(parts.cloned().collect()).to_string()

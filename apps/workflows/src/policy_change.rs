@@ -31,7 +31,6 @@ pub enum Operation {
 impl Operation {
     const ALL: [Self; 3] = [Self::Add, Self::Remove, Self::Replace];
 
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Add => "add",
@@ -54,7 +53,6 @@ pub struct PolicyChange {
 
 impl PolicyChange {
     /// Creates a change that admits containers with the given host data.
-    #[must_use]
     pub fn for_host_data(host_data: &str) -> Self {
         Self {
             operation: Operation::Add,
@@ -64,14 +62,12 @@ impl PolicyChange {
     }
 
     /// Creates a change that admits a generated deployment. `present` is the current policy.
-    #[must_use]
     pub fn for_deployment(generated: &GeneratedDeployment, present: &Map<String, Value>) -> Self {
         let change = Self::for_host_data(&generated.host_data);
         if generated.has_fresh_evidence { change.requiring_nonce_on_any_platform(present) } else { change }
     }
 
     /// Creates a change that admits a guest image with the given launch measurement and host data.
-    #[must_use]
     pub fn for_guest(measurement: &str, host_data: &str) -> Self {
         let claims = [
             (LAUNCH_MEASUREMENT, json!([measurement])),
@@ -85,7 +81,6 @@ impl PolicyChange {
     }
 
     /// Creates a change that admits the trusted host of `operator`.
-    #[must_use]
     pub fn for_trusted_host(operator: &TrustedOperator) -> Self {
         Self {
             operation: Operation::Add,
@@ -158,7 +153,6 @@ impl PolicyChange {
 
     /// Splits the change into one change per evidence kind. Each claim name belongs to exactly one kind, and unknown
     /// claims stay with this change's kind.
-    #[must_use]
     pub fn by_kind(self) -> Vec<Self> {
         let mut parts: Vec<Self> = Vec::new();
         for (claim, values) in self.claims {
@@ -255,7 +249,6 @@ impl PolicyChange {
     }
 
     /// Returns a warning if the clean rooms that this change admits could present recorded evidence.
-    #[must_use]
     pub fn nonce_warning(&self, present: &Map<String, Value>) -> Option<String> {
         if self.operation == Operation::Remove {
             return None;
@@ -286,7 +279,6 @@ impl PolicyChange {
     }
 
     /// Converts the change into a proposal action for `contract`.
-    #[must_use]
     pub fn action(self, contract: &str) -> Action {
         let change = self.operation.name();
         let arguments =
@@ -318,7 +310,6 @@ fn accepts(policy: &Map<String, Value>, claim: &str, values: &Value) -> bool {
 
 /// Returns a warning if unintended containers would satisfy the policy, or if the policy relies on the default endorser
 /// (D54).
-#[must_use]
 pub fn container_policy_warning(policy: &Map<String, Value>) -> Option<&'static str> {
     let claims = Kind::Caci.part(policy);
     if claims.is_empty() {

@@ -74,7 +74,6 @@ fn mistakes_in(claims: &Map<String, Value>) -> Vec<String> {
 
 /// Returns a warning for each way in which a policy admits more than the intended clean rooms: anyone, if the evidence
 /// can be forged, or any workload, if the policy identifies no software.
-#[must_use]
 pub fn permissiveness_warnings(policy: &Map<String, Value>) -> Vec<String> {
     let kinds = EvidenceKind::of_policies().filter(|kind| !kind.part(policy).is_empty());
     kinds.filter_map(|kind| permissiveness_warning(kind, &kind.part(policy))).collect()
@@ -103,7 +102,6 @@ fn permissiveness_warning(kind: &EvidenceKind, part: &Map<String, Value>) -> Opt
 }
 
 /// If a policy admits trusted hosts, states that no hardware protects the data and lists their operators.
-#[must_use]
 pub fn describe_trusted_hosts(policy: &Map<String, Value>) -> Option<String> {
     let operators = TrustedOperator::listed_in(policy);
     let operators: Vec<String> = operators.iter().map(ToString::to_string).collect();
@@ -116,7 +114,6 @@ pub fn describe_trusted_hosts(policy: &Map<String, Value>) -> Option<String> {
 }
 
 /// Tells reviewers and recipients that a result comes from the trusted host of `operator`.
-#[must_use]
 pub fn describe_trusted_host_result(operator: &str) -> String {
     let text = format!(
         "This result comes from a trusted host run by {operator:?}. No hardware protected the data, and the software \
@@ -164,7 +161,6 @@ fn unmeasured_gpus(policy: &Map<String, Value>) -> Option<String> {
 
 /// Warns if a policy relies on virtual TPM registers without identifying the paravisor that reports them, in which case
 /// the registers prove nothing.
-#[must_use]
 pub fn unproven_registers(policy: &Map<String, Value>) -> Option<&'static str> {
     let part = Kind::Cvm.part(policy);
     // Count a software publisher claim as a TPM register. A signed software version substitutes for register values, so
@@ -198,7 +194,6 @@ pub(crate) fn unproven_token_claims(policy: &Map<String, Value>) -> Option<&'sta
 /// data.
 ///
 /// This applies only when auditing old key releases, since policies now imply an endorser (D54).
-#[must_use]
 pub fn unendorsed_machine(policy: &Map<String, Value>) -> Option<&'static str> {
     let part = Kind::Caci.part(policy);
     let text = "the service did not yet require a UVM endorsement, so the owner of any SEV-SNP machine could have \
@@ -208,7 +203,6 @@ pub fn unendorsed_machine(policy: &Map<String, Value>) -> Option<&'static str> {
 
 /// Describes the third parties that a policy trusts in addition to the CPU vendors: verifiers that vouch for machines,
 /// and publishers that sign software versions. Returns `None` if there are none.
-#[must_use]
 pub fn describe_trusted_parties(claims: &Map<String, Value>) -> Option<String> {
     let verifiers = attestation::trusted_verifiers(claims);
     let text = format!(
@@ -360,7 +354,6 @@ fn mistake(value: &Value, form: ClaimForm) -> Option<String> {
 }
 
 /// Decodes a digest from hex or base64, allowing a `0x` or `sha256:` prefix and separators between hex digits.
-#[must_use]
 pub fn digest(text: &str) -> Option<Vec<u8>> {
     static PREFIX: LazyLock<Option<regex::Regex>> = LazyLock::new(|| regex::Regex::new("^(?i:0x|sha-?256[:-])").ok());
     let text = text.trim();

@@ -33,7 +33,6 @@ impl fmt::Display for AmountDescription {
 
 /// Describes a budget's total or a charge. A budget without a unit need not measure privacy, so its description is only
 /// the number.
-#[must_use]
 pub fn describe(amount: Amount, unit: Option<&BudgetUnit>) -> AmountDescription {
     let number = format_amount(amount);
     let rho = number.parse::<f64>().ok().filter(|_| unit == Some(&BudgetUnit::Rho));
@@ -44,7 +43,6 @@ pub fn describe(amount: Amount, unit: Option<&BudgetUnit>) -> AmountDescription 
     }
 }
 
-#[must_use]
 pub fn unit_of(budget: &BudgetStatus) -> Option<BudgetUnit> {
     budget.unit.as_deref().map(BudgetUnit::from_name)
 }

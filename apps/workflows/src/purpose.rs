@@ -52,7 +52,6 @@ impl Purpose {
     }
 
     /// Returns the value of `--for` that selects this purpose.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Jobs => "jobs",
@@ -60,13 +59,11 @@ impl Purpose {
         }
     }
 
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|purpose| purpose.name() == name)
     }
 
     /// Explains the purpose to a voter. It is shown beside the terms, so it must not read as a restriction.
-    #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
             Self::Jobs => {
@@ -97,7 +94,6 @@ impl Purpose {
 
 /// Returns whether a contract's clean room is the query engine. A contract without a purpose shows this by reserving a
 /// budget for approved analyses.
-#[must_use]
 pub fn is_for_queries(purpose: Option<Purpose>, terms: &Terms) -> bool {
     match purpose {
         Some(purpose) => purpose == Purpose::Queries,
@@ -106,7 +102,6 @@ pub fn is_for_queries(purpose: Option<Purpose>, terms: &Terms) -> bool {
 }
 
 /// Returns a purpose as a line of text, for showing it in a diff.
-#[must_use]
 pub fn as_line(purpose: Option<Purpose>) -> String {
     format!("{}\n", purpose.map_or("none", Purpose::name))
 }
@@ -142,7 +137,6 @@ impl StatedPurpose {
     }
 
     /// Returns the purpose, if there is one and the caller can read it.
-    #[must_use]
     pub fn known(self) -> Option<Purpose> {
         match self {
             Self::Readable(purpose) => purpose,

@@ -16,7 +16,6 @@ pub const PODS_AFTER_RENEWAL: &str = "pods whose init data contains the current 
      with the new digest";
 
 /// Returns one-line remarks on a changed record, covering facts and mistakes that its diff does not show.
-#[must_use]
 pub fn remarks(write: &Write) -> Vec<String> {
     [
         placeholder_remarks(write),
@@ -132,14 +131,12 @@ fn member(write: &Write, record: Option<&Value>) -> Option<Member> {
 // Remarks on personal data, such as user names, which a proposal's actions contain only as digests.
 
 /// Returns a label for the field that holds a personal value, such as `preferred_username of invitation analyst`.
-#[must_use]
 pub fn field_of(value: &PersonalValue) -> String {
     format!("{} of {} {}", value.field, value.kind, value.id)
 }
 
 /// Explains why members cannot vote for a proposal with these personal values. Returns `None` if the service returned
 /// every value that the proposer signed.
-#[must_use]
 pub fn unverified_value_message(values: &[PersonalValue]) -> Option<String> {
     let unknown = values.iter().find(|value| value.state != PersonalValueState::Verified)?;
     let name = field_of(unknown);
@@ -168,7 +165,6 @@ pub struct Departure<'a> {
 
 impl Departure<'_> {
     /// Describes the consequences of the departure, one per line. Contracts that are certain to stop come first.
-    #[must_use]
     pub fn lines(self) -> Vec<String> {
         let Self { name, contracts, removed } = self;
         let mut lines = Vec::new();

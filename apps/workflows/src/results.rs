@@ -45,7 +45,6 @@ impl ResultVerdict {
 }
 
 /// Returns whether the clean room submitted a result inline, so that the service stores its encrypted file.
-#[must_use]
 pub fn is_inline(result: &CleanRoomResult) -> bool {
     result
         .description

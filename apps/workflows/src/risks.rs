@@ -14,7 +14,6 @@ pub enum RiskQuestion {
 
 impl RiskQuestion {
     /// Returns the question that covers a risk. A contract that the owner has not seen is shown, and not asked about.
-    #[must_use]
     pub fn of(risk: Risk) -> Option<Self> {
         match risk {
             Risk::VirtualPlatform | Risk::UnattestedProgram | Risk::UnprovenCustody | Risk::ForgeableEvidence => {
@@ -27,7 +26,6 @@ impl RiskQuestion {
     }
 
     /// Sorts findings under their questions. Returns `None` if no question covers one of them.
-    #[must_use]
     pub fn group(findings: &[RiskFinding]) -> Option<Vec<(Self, Vec<&RiskFinding>)>> {
         let mut groups: Vec<(Self, Vec<&RiskFinding>)> = Vec::new();
         for finding in findings {
@@ -42,7 +40,6 @@ impl RiskQuestion {
     }
 
     /// Returns the question, to which yes accepts the causes that are shown with it.
-    #[must_use]
     pub fn text(self) -> &'static str {
         match self {
             Self::ServiceHosts => "Do you trust the service's hosts with your data?",

@@ -25,7 +25,6 @@ pub const DEFAULT_BUDGET: &str = "privacy of people";
 const EXECUTION_OPTION: &str = "execution";
 
 /// Returns the ID of the document that contains the first description of the table `name`.
-#[must_use]
 pub fn document(contract: &str, name: &str) -> String {
     document_id(contract, name, 1)
 }
@@ -46,7 +45,6 @@ pub async fn allow(contract: &str, name: &str, service: &Service) -> client::Res
 
 /// Returns the name of the owner's secret that holds a table's key. A description that was proposed as a plain document
 /// can specify a name other than the table's.
-#[must_use]
 pub fn data_name(table: &Table) -> &str {
     table.data.split_once('/').map_or(&table.data, |(_, name)| name)
 }
@@ -55,7 +53,6 @@ pub fn data_name(table: &Table) -> &str {
 /// any version of the table, and its key is no longer released to clean rooms.
 ///
 /// Send them together, so that the key is deleted even if the first request fails or stays pending.
-#[must_use]
 pub fn withdrawals(contract: &str, name: &str, data: &str) -> [AccessWithdrawal; 2] {
     [
         // The service requires consent to the first version for every question about the table.

@@ -72,7 +72,6 @@ impl Checklist {
     }
 
     /// Returns whether the next task belongs to this step.
-    #[must_use]
     pub fn is_current(&self, step: &Step) -> bool {
         self.next.as_ref().is_some_and(|next| step.tasks.contains(next))
     }

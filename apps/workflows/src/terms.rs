@@ -53,13 +53,11 @@ impl TermDescription {
 }
 
 /// Returns whether the terms seal the contract text, so that only the parties can read it.
-#[must_use]
 pub fn is_sealed(terms: Option<&Value>) -> bool {
     terms.is_some_and(|terms| Terms::from_json_lossy(terms).sealed)
 }
 
 /// Returns the terms of an accepted contract, including extensions. They are empty if the contract has no terms.
-#[must_use]
 pub fn in_force(status: &TermsStatus) -> Terms {
     let document = status.terms.as_ref().map(TermsDocument::from);
     document.unwrap_or_default().known
@@ -67,7 +65,6 @@ pub fn in_force(status: &TermsStatus) -> Terms {
 
 /// Describes all of a contract's terms. For an accepted contract, `status` supplies the remaining release limits and
 /// budgets.
-#[must_use]
 pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Names) -> Vec<TermDescription> {
     let Terms {
         parties: party_ids,
@@ -144,7 +141,6 @@ fn describe_expiry(valid_until: Option<&str>) -> Phrase {
 }
 
 /// Lists a contract's parties and explains that they decide on it.
-#[must_use]
 pub fn parties(parties: &[String], names: &Names) -> Phrase {
     Phrase::default()
         .names(sorted_names(parties, names).into_iter())
@@ -169,7 +165,6 @@ pub const SPARK: &str = "allowed, so a job can run on several machines if the ow
 
 /// Describes a release limit and, if known, how much of it remains, such as `20 releases of secret key of ada, 13 left`
 /// or `1 token an hour`. The CLI uses the same vocabulary for limits.
-#[must_use]
 pub fn limit(limit: &Limit, left: Option<u64>, names: &Names) -> Phrase {
     let Limit { kind, item, most, per_seconds } = limit;
     let phrase = match item {
@@ -189,7 +184,6 @@ pub fn limit(limit: &Limit, left: Option<u64>, names: &Names) -> Phrase {
 }
 
 /// Formats a release limit in the syntax that the CLI accepts, such as `secret ada/vitals: 20` or `tokens: 1 an hour`.
-#[must_use]
 pub fn limit_option(limit: &Limit, names: &Names) -> String {
     let Limit { kind, item, most, per_seconds } = limit;
     let kind = kind.name();
@@ -231,7 +225,6 @@ fn window(seconds: u64) -> String {
 }
 
 /// Describes the approval of results.
-#[must_use]
 pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
     let ResultTerms { reviewers, needs: _, recipients, first_reviewers } = terms;
     let reviewers = sorted_names(reviewers, names);

@@ -106,7 +106,6 @@ impl TextKind {
     pub const ALL: [Self; 3] = [Self::Contract, Self::Document, Self::UserDocument];
 
     /// Returns the kind's name on the command line, as in `cgs user-document show`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Contract => "contract",
@@ -116,14 +115,12 @@ impl TextKind {
     }
 
     /// Returns the noun for this kind in messages: "contract" or "document".
-    #[must_use]
     pub fn noun(self) -> &'static str {
         if self == Self::Contract { "contract" } else { "document" }
     }
 
     /// Builds the identifier for requests about a draft's history. `contract` is `None` for a removed document, whose
     /// contract is unknown.
-    #[must_use]
     pub fn draft<'a>(self, contract: Option<&'a str>, id: &'a str) -> DraftId<'a> {
         let contract = contract.unwrap_or(NO_CONTRACT);
         match self {
@@ -212,7 +209,6 @@ impl TextKind {
 
 /// Returns the title of a contract or document: the first line of a string, or the `title` field of a JSON object or of
 /// its analysis.
-#[must_use]
 pub fn title(data: &Value) -> Option<&str> {
     let title = match data {
         Value::String(text) => text_diff::title(text).map(without_heading_mark),
@@ -229,7 +225,6 @@ fn without_heading_mark(line: &str) -> &str {
 impl CurrentText {
     /// Returns the contract terms that this version of cgs understands, ignoring any others. They are empty for a
     /// document or a contract without terms.
-    #[must_use]
     pub fn known_terms(&self) -> Terms {
         self.terms.as_ref().map(Terms::from_json_lossy).unwrap_or_default()
     }
@@ -253,7 +248,6 @@ impl CurrentText {
         Ok(())
     }
 
-    #[must_use]
     pub fn stated_purpose(&self) -> StatedPurpose {
         match self.seal {
             Seal::Closed => StatedPurpose::Sealed,
@@ -262,20 +256,17 @@ impl CurrentText {
     }
 
     /// Returns the title, or `None` if there is no title or the text is sealed from the caller.
-    #[must_use]
     pub fn title(&self) -> Option<&str> {
         (self.seal != Seal::Closed).then(|| title(&self.data)).flatten()
     }
 
     /// Returns the content as recorded in the ledger and included in proposals. For a sealed text, this is the
     /// commitment.
-    #[must_use]
     pub fn recorded(&self) -> &Value {
         self.whole.get("data").unwrap_or(&self.data)
     }
 
     /// Returns the hex SHA-256 digest of the [recorded](Self::recorded) content, as shown in audit reports.
-    #[must_use]
     pub fn digest(&self) -> String {
         let recorded = self.recorded();
         let text = recorded.as_str().map_or_else(|| handler::to_js_text(recorded), str::to_owned);
@@ -284,14 +275,12 @@ impl CurrentText {
 
     /// Returns the fields that a proposal of this contract or document would sign: its version, data, purpose,
     /// terms and contract ID. The web UI compares them with what it showed the user.
-    #[must_use]
     pub fn signed(&self) -> (&str, &Value, Option<Purpose>, &Option<Value>, &Option<String>) {
         (&self.version, &self.data, self.purpose, &self.terms, &self.contract)
     }
 
     /// Returns the action with which members accept this contract or document. Returns `None` for a user document,
     /// which its own approvers decide on.
-    #[must_use]
     pub fn action(&self) -> Option<Action> {
         let Self { id, whole, .. } = self;
         match self.kind {
@@ -305,7 +294,6 @@ impl CurrentText {
     }
 
     /// Returns the identifier for requests about this draft's history.
-    #[must_use]
     pub fn draft(&self) -> DraftId<'_> {
         self.kind.draft(self.contract.as_deref(), &self.id)
     }
@@ -342,7 +330,6 @@ impl CurrentText {
     }
 
     /// Returns the metadata that was written along with the content.
-    #[must_use]
     pub fn details(&self) -> DraftDetails {
         let document = self.user_document.as_ref();
         DraftDetails {

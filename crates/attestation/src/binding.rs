@@ -46,7 +46,6 @@ pub enum BindingError {
 
 /// Returns the 64 bytes that evidence must bind for a public key: the SHA-256 hash of its PEM exactly as sent, followed
 /// by a nonce (D28) or 32 zero bytes.
-#[must_use]
 pub fn report_data_of(pem: &[u8], nonce: Option<&[u8; 32]>) -> [u8; 64] {
     let mut bytes = [0; 64];
     let (digest, rest) = bytes.split_at_mut(32);
@@ -57,7 +56,6 @@ pub fn report_data_of(pem: &[u8], nonce: Option<&[u8; 32]>) -> [u8; 64] {
 
 /// Returns the nonce that a confidential VM's TPM quote must contain if its evidence binds a nonce (D28). This is the
 /// SHA-256 hash of the user data. Without it, a fresh report could be combined with PCR values from a previous boot.
-#[must_use]
 pub fn quote_nonce_of(user_data: &[u8; 64]) -> [u8; 32] {
     sha256(user_data)
 }

@@ -19,7 +19,6 @@ macro_rules! checks {
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
             /// Returns the check's name, such as `report.signature`.
-            #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)+
@@ -27,7 +26,6 @@ macro_rules! checks {
             }
 
             /// Returns a sentence describing the property that the check verifies.
-            #[must_use]
             pub fn meaning(self) -> &'static str {
                 match self {
                     $(Self::$variant => concat!($($doc),+).trim_ascii(),)+
@@ -208,13 +206,11 @@ pub struct Trail {
 
 impl Trail {
     /// Creates a trail in which no verification check has passed yet.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// Returns the passed checks, in order.
-    #[must_use]
     pub fn passed(&self) -> &[Check] {
         &self.passed
     }

@@ -205,7 +205,6 @@ pub struct Quote<'a> {
 
 impl<'a> Quote<'a> {
     /// Returns the TPMS_ATTEST structure, which is the part of the quote that the signature covers.
-    #[must_use]
     pub fn attest(&self) -> &'a [u8] {
         self.attest
     }

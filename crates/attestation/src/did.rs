@@ -47,7 +47,6 @@ pub fn resolve(did: &str, chain: &[Certificate]) -> Result<()> {
 
 /// Normalises an identifier's fingerprint to unpadded base64url, as the specification requires. Some tools write
 /// standard base64 instead.
-#[must_use]
 pub fn canonical(did: &str) -> String {
     match did.split_once("::").filter(|_| did.starts_with("did:x509:")) {
         Some((head, policies)) => {
@@ -61,7 +60,6 @@ pub fn canonical(did: &str) -> String {
 /// Derives the did:x509 identifier of a chain's signer, from the root certificate's fingerprint and the leaf's common
 /// name or, failing that, its organisation. Returns `None` if the leaf has neither name, or the chain does not resolve
 /// the identifier.
-#[must_use]
 pub fn of_signer(chain: &[Certificate]) -> Option<String> {
     let signer = path_validation::parse(chain.first()?).ok()?;
     let subject = signer.subject();

@@ -77,7 +77,6 @@ pub fn host_certificate(bytes: &[u8]) -> crypto::Result<Certificate> {
 
 /// Returns the certificates as PEM. If they consist of only an AMD CPU certificate (VCEK or VLEK), with or without its
 /// issuer, the chain is completed with AMD's built-in CA certificates. The chain is not verified.
-#[must_use]
 pub fn complete_chain(certificates: &[Certificate]) -> String {
     if let Some(chip) = certificates.first().filter(|_| certificates.len() < FULL_CHAIN_LEN)
         && let Some(above) = authorities::issuer_chain_pem(chip)

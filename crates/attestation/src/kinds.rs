@@ -65,7 +65,6 @@ macro_rules! kinds {
 
         impl Platform {
             /// Returns the kind of evidence that the platform produces.
-            #[must_use]
             pub fn kind(self) -> &'static EvidenceKind {
                 match self {
                     $(Self::$platform => &$module::KIND,)+
@@ -111,7 +110,6 @@ impl Platform {
     pub const ALL: [Self; 3] = [Self::SnpCaci, Self::SnpCvm, Self::Virtual];
 
     /// Returns the platform's name as used in requests.
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.kind().name
     }
@@ -298,13 +296,11 @@ impl EvidenceKind {
     }
 
     /// Looks up an evidence kind by the name used in proposals.
-    #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         Self::all().find(|kind| kind.name == name)
     }
 
     /// Returns the default evidence kind, for requests and proposals that do not specify one.
-    #[must_use]
     pub fn of_unnamed() -> &'static Self {
         &container::KIND
     }
@@ -380,7 +376,6 @@ impl Eq for EvidenceKind {}
 ///
 /// A container policy that does not pin the launch measurement requires a utility VM that [`uvm::AZURE_ISSUER`] has
 /// endorsed under [`uvm::AZURE_FEED`], unless it lists another endorser (D54). A trusted host always needs a nonce.
-#[must_use]
 pub fn with_defaults(policy: Map<String, Value>) -> Map<String, Value> {
     trusted_host::with_nonce_required(container::with_default_endorser(policy))
 }
@@ -426,7 +421,6 @@ impl Document {
     }
 
     /// Returns the evidence as a trait object.
-    #[must_use]
     pub fn evidence(&self) -> &dyn ParsedEvidence {
         match self {
             Self::Caci(evidence) => evidence,
@@ -436,7 +430,6 @@ impl Document {
     }
 
     /// Converts the evidence to a boxed trait object, the form shared by all kinds.
-    #[must_use]
     pub fn into_evidence(self) -> Box<dyn ParsedEvidence> {
         match self {
             Self::Caci(evidence) => Box::new(evidence),
@@ -455,7 +448,6 @@ impl Document {
     }
 
     /// Returns the platform that the evidence comes from.
-    #[must_use]
     pub fn platform(&self) -> Platform {
         self.evidence().platform()
     }
@@ -467,7 +459,6 @@ impl Document {
     }
 
     /// Serialises the evidence as a request's `attestation` field, which [`Document::of_platform`] can parse.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         self.evidence().to_json()
     }

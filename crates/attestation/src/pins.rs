@@ -15,7 +15,6 @@ const MEASUREMENTS: [(&str, &[&str]); 5] = [
 const HOST_DATA: [(&str, &str); 2] = [("snp-caci", "x-ms-sevsnpvm-hostdata"), ("tdx", "tdx-mrconfigid")];
 
 /// Returns the claims from which [`measurement`] is derived. The list is empty if the kind of evidence has none.
-#[must_use]
 pub fn measurement_claims(kind: &EvidenceKind) -> &'static [&'static str] {
     let found = MEASUREMENTS.iter().find(|(name, _)| *name == kind.name);
     found.map_or(&[], |(_, claims)| claims)
@@ -24,7 +23,6 @@ pub fn measurement_claims(kind: &EvidenceKind) -> &'static [&'static str] {
 /// Returns one value that identifies the booted software, for relying parties to pin. If the platform measures the boot
 /// in several registers, the value is the hexadecimal SHA-256 of their values, joined by spaces. Returns `None` if one
 /// of the [`measurement_claims`] is missing.
-#[must_use]
 pub fn measurement(kind: &EvidenceKind, claims: &Claims) -> Option<String> {
     let values = measurement_claims(kind).iter().map(|name| claims.get(*name)?.as_str());
     match values.collect::<Option<Vec<_>>>()?.as_slice() {
@@ -35,14 +33,12 @@ pub fn measurement(kind: &EvidenceKind, claims: &Claims) -> Option<String> {
 }
 
 /// Returns the name of the claim that [`host_data`] reads, if the kind of evidence has one.
-#[must_use]
 pub fn host_data_claim(kind: &EvidenceKind) -> Option<&'static str> {
     let found = HOST_DATA.iter().find(|(name, _)| *name == kind.name);
     found.map(|(_, claim)| *claim)
 }
 
 /// Returns the configuration digest that the host fixed at launch, such as the digest of a container group's policy.
-#[must_use]
 pub fn host_data(kind: &EvidenceKind, claims: &Claims) -> Option<String> {
     claims.get(host_data_claim(kind)?)?.as_str().map(str::to_owned)
 }

@@ -38,7 +38,6 @@ impl Policy {
     }
 
     /// Returns whether the policy has no claims. A missing policy is stored as an empty policy.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.claims.is_empty()
     }
@@ -138,14 +137,12 @@ pub struct Explained {
 
 /// Returns the claims that a delegate must satisfy under the policy that members voted for
 /// ([`EvidenceKind::delegated_policy`]), covering every evidence kind that the policy can admit.
-#[must_use]
 pub fn delegated(voted: &Map<String, Value>, delegate: &Map<String, Value>) -> Map<String, Value> {
     let parts = EvidenceKind::of_policies().filter_map(|kind| kind.delegated_policy(voted, delegate).ok());
     parts.flatten().collect()
 }
 
 /// Compares `claims` with each named policy and reports which claims match.
-#[must_use]
 pub fn explain(policies: &[(&str, &Policy)], claims: &Claims) -> Explanation {
     let alternatives: Vec<_> = policies.iter().map(|(name, policy)| policy.explain(name, claims)).collect();
     let misses = |alternative: &&Alternative| alternative.claims.iter().filter(|claim| !claim.met).count();
@@ -207,7 +204,6 @@ impl Kind {
     pub const ALL: [Self; 3] = [Self::Caci, Self::Cvm, Self::Jwt];
 
     /// Returns the evidence kind for a platform, or `None` for the virtual platform, which has no TEE.
-    #[must_use]
     pub fn of(platform: Platform) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == platform.name())
     }
@@ -217,20 +213,17 @@ impl Kind {
     }
 
     /// Returns the name used for this kind in requests and proposals.
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.evidence_kind().name
     }
 
     /// Returns whether a policy for this kind may contain `claim`. Each kind has an exact list of allowed claims (D15).
-    #[must_use]
     pub fn has(self, claim: &str) -> bool {
         self.evidence_kind().has(claim)
     }
 
     /// Returns the claims to evaluate against a policy, given the verified claims and whether the evidence is bound to
     /// a nonce from this service.
-    #[must_use]
     pub fn claims(self, proven: &Claims, is_fresh: bool) -> Claims {
         self.evidence_kind().claims(proven, is_fresh)
     }
@@ -243,7 +236,6 @@ impl Kind {
 
     /// Returns the part of a policy that applies to this evidence kind. The result is empty if the policy has no claims
     /// for this kind.
-    #[must_use]
     pub fn part(self, policy: &Map<String, Value>) -> Map<String, Value> {
         self.evidence_kind().part(policy)
     }

@@ -54,7 +54,6 @@ pub fn accept_root(fingerprint: &str) {
 
 /// Returns whether this process accepts evidence from simulated machines. If it does, a TEE-protected service refuses
 /// to start.
-#[must_use]
 pub fn are_accepted() -> bool {
     any_accepted_root(|_| true)
 }

@@ -157,7 +157,6 @@ impl Ledgers {
     }
 
     /// Returns whether no ledger is trusted.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -194,31 +193,26 @@ impl Statement {
     }
 
     /// Returns the issuer.
-    #[must_use]
     pub fn issuer(&self) -> &str {
         &self.issuer
     }
 
     /// Returns the feed, if the statement has one.
-    #[must_use]
     pub fn feed(&self) -> Option<&str> {
         self.feed.as_deref()
     }
 
     /// Returns the security version, if the statement has one.
-    #[must_use]
     pub fn svn(&self) -> Option<u64> {
         read_svn(&self.message)
     }
 
     /// Returns the signing time claimed by the issuer, in Unix seconds.
-    #[must_use]
     pub fn issued_at(&self) -> Option<i64> {
         self.message.issued_at()
     }
 
     /// Returns the digest of the software that the statement describes, or `None` if the payload is not a digest.
-    #[must_use]
     pub fn digest(&self) -> Option<Vec<u8>> {
         let payload = self.message.payload()?;
         let (algorithm, digest) = match self.message.content_type() {
@@ -386,25 +380,21 @@ impl Receipt {
     }
 
     /// Returns the name of the ledger that claims to have issued the receipt.
-    #[must_use]
     pub fn ledger(&self) -> &str {
         self.message.claimed_issuer().unwrap_or_default()
     }
 
     /// Returns the time at which the receipt was issued, in Unix seconds.
-    #[must_use]
     pub fn time(&self) -> Option<i64> {
         self.message.issued_at()
     }
 
     /// Returns the ID of the key that signed the receipt.
-    #[must_use]
     pub fn key_id(&self) -> String {
         key_id(&self.message)
     }
 
     /// Returns the ID of the ledger transaction that contains the statement, such as `458.12440`.
-    #[must_use]
     pub fn transaction(&self) -> &str {
         let evidence = self.proofs.first().map(|proof| proof.commit_evidence.as_str());
         evidence.and_then(|text| text.split(':').nth(1)).unwrap_or_default()

@@ -209,7 +209,6 @@ impl EndorsementCache {
     ///
     /// Each entry takes less than 3 KiB, most of which allows for a long issuer name. Real endorsements take a few
     /// hundred bytes.
-    #[must_use]
     pub fn new(capacity: usize) -> Self {
         Self(FifoCache::new(capacity))
     }

@@ -18,7 +18,6 @@ pub struct RunsAsVirtual;
 impl Verifier {
     /// Creates a verifier that caches at most `capacity` certificate chains, of about 3 KiB each, and the same number
     /// of endorsements.
-    #[must_use]
     pub fn new(capacity: usize) -> Self {
         let chains = ChainCache::new(capacity);
         let endorsements = EndorsementCache::new(capacity);

@@ -46,7 +46,6 @@ const KNOWN_VERIFIERS: [KnownVerifier; 2] = [
 
 /// Returns the human-readable names of the verifiers that a policy trusts. When such a verifier vouches for a machine,
 /// no other party sees the machine's evidence.
-#[must_use]
 pub fn trusted_verifiers(policy: &Map<String, Value>) -> Vec<String> {
     let accepted = policy.get("verifier");
     let accepted = accepted.map(|accepted| accepted.as_array().map_or(std::slice::from_ref(accepted), Vec::as_slice));

@@ -11,7 +11,6 @@ const ANCHORED_DOMAIN: &[u8] = b"cgs clean room 2\0";
 ///
 /// The clean room's attestation policy pins this value, and the init program compares it with its own report. A host
 /// therefore cannot obtain acceptable evidence from a clean room that takes its instructions from another service.
-#[must_use]
 pub fn host_data(service_certificate: &Certificate, anchor: Option<&[u8]>, contract: &str) -> [u8; 32] {
     let certificate = crypto::sha256(service_certificate.der());
     match anchor.map(crypto::sha256) {

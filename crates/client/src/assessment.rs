@@ -73,7 +73,6 @@ pub struct Assessment {
 
 impl Assessment {
     /// Returns the service's protection level.
-    #[must_use]
     pub fn protection(&self) -> Protection {
         let is_reported = |level: &Protection| {
             let name = protection::finding_name(*level);
@@ -85,7 +84,6 @@ impl Assessment {
 
     /// Returns whether the node's attestation evidence identifies its software by a launch measurement alone, and that
     /// measurement was not computed from a node image. Such a measurement may not cover cgs.
-    #[must_use]
     pub fn has_bare_measurement(&self) -> bool {
         self.findings.iter().any(|finding| finding.what == LAUNCH_MEASUREMENT)
     }

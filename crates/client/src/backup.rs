@@ -140,7 +140,6 @@ impl Backup {
     }
 
     /// Returns the last transaction in the backup, or `None` if the backup is empty.
-    #[must_use]
     pub fn last(&self) -> Option<TxId> {
         self.last.max(self.known)
     }
@@ -396,7 +395,6 @@ impl Backup {
 }
 
 /// Returns the ledger subdirectory if `directory` is a backup, or `directory` itself otherwise.
-#[must_use]
 pub fn ledger_in(directory: &Path) -> PathBuf {
     if directory.join(directory::LOCK_FILE).is_file() {
         directory.join(directory::LEDGER_DIR)

@@ -16,7 +16,6 @@ pub enum Ballot {
 
 impl Ballot {
     /// Returns the ballot script that the service evaluates.
-    #[must_use]
     pub fn script(&self) -> &str {
         match self {
             Self::Accept => ballots::ACCEPT,
@@ -31,7 +30,6 @@ impl Ballot {
     }
 
     /// Creates a ballot from a script, recognising the standard accept and reject scripts.
-    #[must_use]
     pub fn from_script(text: String) -> Self {
         [Self::Accept, Self::Reject].into_iter().find(|ballot| ballot.script() == text).unwrap_or(Self::Script(text))
     }

@@ -208,7 +208,6 @@ impl Connection {
     }
 
     /// Returns the attestation policy that the nodes must satisfy, if any.
-    #[must_use]
     pub fn required(&self) -> Option<&NodePolicy> {
         self.policy.as_ref()
     }
@@ -219,7 +218,6 @@ impl Connection {
     }
 
     /// Returns the pinned service certificate.
-    #[must_use]
     pub fn service(&self) -> &Certificate {
         &self.service
     }
@@ -240,14 +238,12 @@ impl Connection {
     }
 
     /// Returns the highest transaction ID seen in any response so far.
-    #[must_use]
     pub fn highest_seen(&self) -> Option<TxId> {
         self.rollback_detector.highest()
     }
 
     /// Returns whether the service may have lost transactions, because it restarted or a response was older than a
     /// previous response. Use [`Service::check_seen`](crate::Service::check_seen) to find out.
-    #[must_use]
     pub fn is_doubtful(&self) -> bool {
         self.rollback_detector.is_doubtful()
     }
@@ -269,20 +265,17 @@ impl Connection {
     }
 
     /// Returns whether requests are authenticated with a user token.
-    #[must_use]
     pub fn has_token(&self) -> bool {
         self.token.is_some()
     }
 
     /// Returns whether the service has accepted a request on this connection that can modify state, such as a signed
     /// request.
-    #[must_use]
     pub fn has_written(&self) -> bool {
         self.has_written.load(Relaxed)
     }
 
     /// Returns the TLS certificate of the node that responded most recently.
-    #[must_use]
     pub fn peer(&self) -> Option<Certificate> {
         let peer = self.peer.lock();
         Certificate::from_der(peer.as_deref()?).ok()

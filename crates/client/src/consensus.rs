@@ -83,20 +83,17 @@ struct RaftConfiguration {
 
 impl Consensus {
     /// Returns whether this state was reported by the primary itself.
-    #[must_use]
     pub fn is_from_primary(&self) -> bool {
         self.leadership_state == "Leader"
     }
 
     /// Returns the address at which the other nodes reach the given cluster node.
-    #[must_use]
     pub fn address(&self, node_id: &str) -> Option<&str> {
         let voters = self.configs.iter().find_map(|configuration| configuration.nodes.get(node_id));
         voters.or_else(|| self.learners.get(node_id))?.get("address")?.as_str()
     }
 
     /// Returns a node's role, or `None` if the node is not in the cluster.
-    #[must_use]
     pub fn role(&self, node_id: &str) -> Option<NodeRole> {
         let votes = || self.configs.iter().any(|configuration| configuration.nodes.contains_key(node_id));
         if self.primary_id.as_deref() == Some(node_id) {

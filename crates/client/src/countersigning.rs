@@ -195,7 +195,6 @@ impl Service {
 
     /// Returns whether a withdrawal is known to hold in every copy of the service, because this profile enforces it or this
     /// client has seen the caller's countersignature for it.
-    #[must_use]
     pub fn holds_everywhere(&self, withdrawal: &AccessWithdrawal) -> bool {
         self.enforces(withdrawal) || self.countersigned_withdrawals().contains(withdrawal)
     }

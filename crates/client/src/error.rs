@@ -286,7 +286,6 @@ pub enum ClientError {
 
 impl ClientError {
     /// Returns whether a retry may succeed because the node is only unreachable or still starting.
-    #[must_use]
     pub fn is_transient(&self) -> bool {
         matches!(self, Self::Unreachable { .. } | Self::NotYet { .. } | Self::Refused { status: 503, .. })
     }
@@ -314,13 +313,11 @@ impl ClientError {
 
     /// Returns whether the service may have executed the request despite this error. The service itself can report an
     /// unknown outcome, for example if it lost its primary before the request was committed.
-    #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
         matches!(self, Self::OutcomeUnknown { .. }) || self.code() == Some(OUTCOME_UNKNOWN_CODE)
     }
 
     /// Returns the OData error code if the error is [`Self::Refused`].
-    #[must_use]
     pub fn code(&self) -> Option<&str> {
         match self {
             Self::Refused { code, .. } => Some(code),

@@ -203,20 +203,17 @@ impl Identity {
 
     /// Returns the reference through which [`Self::read`] found the key in a hardware token or vault. The reference
     /// always identifies the same key, so for a vault it includes the key version.
-    #[must_use]
     pub fn key_reference(&self) -> Option<&KeyReference> {
         self.reference.as_ref()
     }
 
     /// Returns the member ID, which is the hex-encoded SHA-256 hash of the member's first certificate. A renewed
     /// certificate carries the original ID.
-    #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
     /// Returns the member's certificate.
-    #[must_use]
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
     }

@@ -171,7 +171,6 @@ impl InboxItem {
 
     /// Returns whether the caller cannot act on the item yet, because it is a result that the caller can read only
     /// after other reviewers have approved it.
-    #[must_use]
     pub fn awaits_others(&self) -> bool {
         // The summary contains the result's ID instead of its name exactly when the caller is not allowed to read that
         // name yet.
@@ -179,7 +178,6 @@ impl InboxItem {
     }
 
     /// Returns the job's name and version number, if the item is a job that awaits approval or was rejected.
-    #[must_use]
     pub fn job(&self) -> Option<(&str, u32)> {
         let is_document = matches!(self.kind, InboxKind::UserDocument | InboxKind::JobRejection);
         let contract = self.contract.as_ref().filter(|_| is_document);
@@ -187,7 +185,6 @@ impl InboxItem {
     }
 
     /// Returns the `cgs` arguments that show the item, such as `proposal show 4f2a91c07d55`. IDs are shell-quoted.
-    #[must_use]
     pub fn command(&self) -> String {
         let id = shell_word(&self.id);
         let contract = shell_word(self.contract.as_deref().unwrap_or_default());
@@ -230,7 +227,6 @@ impl InboxItem {
 
 /// Summarises a proposal by the names and subjects of its first few actions, such as `set_contract trial`. The subjects
 /// are strings supplied by the proposer.
-#[must_use]
 pub fn summarize_actions(actions: &[Action]) -> String {
     summarize_first_actions(actions, actions.len())
 }

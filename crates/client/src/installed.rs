@@ -24,7 +24,6 @@ pub struct InstalledImages {
 
 impl InstalledImages {
     /// Reads the running program's file, if there is one.
-    #[must_use]
     pub fn read() -> Option<Self> {
         Self::read_beside(&std::env::current_exe().ok()?)
     }

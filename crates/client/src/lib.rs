@@ -183,7 +183,6 @@ pub async fn first_seen(url: &str, service: &crypto::Certificate) -> Result<Opti
 }
 
 /// Returns the current Unix time in seconds.
-#[must_use]
 pub fn now() -> i64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     now.map_or(0, |since| since.as_secs().cast_signed())

@@ -378,7 +378,6 @@ pub struct ProfileSource {
 
 impl ProfileSource {
     /// Creates a source for the profile `name`. `policy` determines how its pinned receipt is handled.
-    #[must_use]
     pub fn new(profiles: &Profiles, name: &str, policy: PinPolicy) -> Self {
         Self { profiles: profiles.clone(), name: name.to_owned(), policy, has_identity: true, spare_key: None }
     }

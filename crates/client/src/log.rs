@@ -72,13 +72,11 @@ pub struct LogFilter {
 
 impl LogFilter {
     /// Creates a filter for a contract, including its proposals and documents.
-    #[must_use]
     pub fn of_contract(contract: impl Into<String>) -> Self {
         Self { contract: Some(contract.into()), ..Self::default() }
     }
 
     /// Creates a filter for a single proposal.
-    #[must_use]
     pub fn of_proposal(proposal: impl Into<String>) -> Self {
         Self { proposal: Some(proposal.into()), ..Self::default() }
     }

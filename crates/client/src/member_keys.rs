@@ -86,13 +86,11 @@ pub struct SpareKey(IdentityKey);
 
 impl SpareKey {
     /// Creates a spare key from an in-memory key.
-    #[must_use]
     pub fn new(key: SigningKey) -> Self {
         Self(IdentityKey::Local(Arc::new(key)))
     }
 
     /// Creates a spare key that stays in a hardware token or vault.
-    #[must_use]
     pub fn external(key: Arc<dyn ExternalKey>) -> Self {
         Self(IdentityKey::External(key))
     }
@@ -113,7 +111,6 @@ impl SpareKey {
     }
 
     /// Returns the public key.
-    #[must_use]
     pub fn public(&self) -> &PublicKey {
         self.0.public()
     }

@@ -125,14 +125,12 @@ impl News {
 
     /// Returns a key that is shared by all news items of the same kind about the same subject. Comments by different
     /// authors have different keys.
-    #[must_use]
     pub fn subject(&self) -> String {
         let by = self.by.as_ref().filter(|_| self.kind == NewsKind::Comment);
         serde_json::json!([self.kind, self.contract, self.document, self.proposal, by]).to_string()
     }
 
     /// Returns the transaction that caused the news item, or `None` for an expiring contract.
-    #[must_use]
     pub fn transaction(&self) -> Option<TxId> {
         self.event.parse().ok()
     }
@@ -140,7 +138,6 @@ impl News {
 
 /// Returns whether a document ID identifies a comment on a draft contract. The web UI writes these IDs as `comment-`,
 /// twelve hex digits for the contract, a hyphen, and twelve hex digits for the comment.
-#[must_use]
 pub fn is_comment(document: &str) -> bool {
     let is_digits = |part: &str| part.len() == 12 && part.bytes().all(|digit| digit.is_ascii_hexdigit());
     document

@@ -142,13 +142,11 @@ impl NodePolicy {
     /// Host data alone proves nothing, because the host chooses it at launch. It is meaningful only if the launched
     /// software enforces it. Without a measurement, the policy therefore requires the Microsoft-endorsed utility VM for
     /// Azure confidential containers.
-    #[must_use]
     pub fn promised(measurement: Option<&str>, host_data: Option<&str>) -> Option<Self> {
         Self::promised_any(measurement, host_data)
     }
 
     /// Like [`Self::promised`], but accepts any of several values for each claim.
-    #[must_use]
     pub fn promised_any<'a>(
         measurements: impl IntoIterator<Item = &'a str>,
         host_data: impl IntoIterator<Item = &'a str>,

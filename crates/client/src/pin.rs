@@ -38,13 +38,11 @@ pub struct Pin {
 
 impl Pin {
     /// Creates a pin from a verified receipt.
-    #[must_use]
     pub fn new(tx_id: TxId, receipt: Receipt) -> Self {
         Self { transaction_id: tx_id.to_string(), receipt }
     }
 
     /// Returns the pinned transaction ID, or `None` if `transaction_id` is malformed.
-    #[must_use]
     pub fn tx_id(&self) -> Option<TxId> {
         self.transaction_id.parse().ok()
     }

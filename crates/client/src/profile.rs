@@ -115,13 +115,11 @@ pub struct Profiles {
 
 impl Profiles {
     /// Uses `directory` as the profile store. The directory does not have to exist yet.
-    #[must_use]
     pub fn in_directory(directory: PathBuf) -> Self {
         Self { directory }
     }
 
     /// Returns the directory that contains the profiles.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }

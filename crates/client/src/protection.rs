@@ -47,7 +47,6 @@ pub struct ServiceProtection {
 
 impl ServiceProtection {
     /// Determines the level of a service. A service without any known node has no protection.
-    #[must_use]
     pub fn new(nodes: Vec<NodeProtection>, limits: Vec<ProtectionLimit>) -> Self {
         let weakest_node = nodes.iter().map(|node| node.level).min().unwrap_or_default();
         let level = limits.iter().map(|limit| limit.level).fold(weakest_node, Ord::min);
@@ -62,7 +61,6 @@ impl ServiceProtection {
     }
 
     /// Explains the level: by the weakest nodes if they determine it, and otherwise by the limits that do.
-    #[must_use]
     pub fn explanation(&self) -> String {
         let mut nodes_by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for node in self.nodes.iter().filter(|node| node.level == self.level) {
@@ -79,7 +77,6 @@ impl ServiceProtection {
     }
 
     /// Returns the images that the nodes booted, without duplicates.
-    #[must_use]
     pub fn images(&self) -> Vec<&TrustedImage> {
         let images = self.nodes.iter().filter_map(|node| node.image.as_ref());
         let images: BTreeMap<&str, &TrustedImage> = images.map(|image| (image.measurement.as_str(), image)).collect();
@@ -87,7 +84,6 @@ impl ServiceProtection {
     }
 
     /// Returns a warning if the level may rest on simulated evidence, which only test builds accept.
-    #[must_use]
     pub fn test_build_warning(&self) -> Option<&'static str> {
         let has_evidence = self.nodes.iter().any(|node| node.level > Protection::None);
         (snp::ACCEPTS_SIMULATED_PROCESSOR && has_evidence).then_some(

@@ -23,7 +23,6 @@ pub struct User {
 
 impl User {
     /// Returns the data that the members have assigned to the user.
-    #[must_use]
     pub fn data(&self) -> &Value {
         self.user_data.get("user_data").unwrap_or(&Value::Null)
     }

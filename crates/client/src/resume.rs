@@ -114,7 +114,6 @@ pub(crate) struct SeenTransaction {
 
 impl Status {
     /// Returns whether the given member has yet to sign.
-    #[must_use]
     pub fn awaits(&self, member: &str) -> bool {
         self.awaited.iter().any(|awaited| awaited == member)
     }

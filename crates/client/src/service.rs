@@ -77,7 +77,6 @@ struct StoredProfile {
 
 impl Service {
     /// Creates a service client that has no stored pinned receipt.
-    #[must_use]
     pub fn without_pin(connection: Connection) -> Self {
         Self {
             connection,
@@ -178,14 +177,12 @@ impl Service {
     }
 
     /// Returns the underlying connection.
-    #[must_use]
     pub fn connection(&self) -> &Connection {
         &self.connection
     }
 
     /// Returns the recoveries that [`Self::open`] followed, oldest first. The profile now has the new certificate, so
     /// the next `open` does not report them again.
-    #[must_use]
     pub fn recovered(&self) -> &[Recovered] {
         &self.recovered
     }

@@ -20,7 +20,6 @@ pub struct Network {
 
 impl Network {
     /// Returns whether the service is being recovered and the members have not opened it yet.
-    #[must_use]
     pub fn is_recovering(&self) -> bool {
         matches!(self.service_status.as_str(), "Recovering" | "WaitingForRecoveryShares")
     }
@@ -71,7 +70,6 @@ pub struct Quote {
 
 impl Quote {
     /// Returns whether the node runs on the `virtual` platform, whose evidence provides no security guarantees.
-    #[must_use]
     pub fn is_virtual(&self) -> bool {
         self.format == "Insecure_Virtual"
     }
@@ -153,49 +151,41 @@ pub struct Member {
 
 impl Member {
     /// Returns the member's name, from the `identifier` or `name` field of its member data.
-    #[must_use]
     pub fn name(&self) -> Option<&str> {
         protocol::given_name(&self.member_data)
     }
 
     /// Returns whether the given field of the member data is truthy by JavaScript's rules.
-    #[must_use]
     pub fn flag(&self, name: &str) -> bool {
         self.member_data.get(name).is_some_and(protocol::is_truthy)
     }
 
     /// Returns whether the member has an application role, such as `cgsOperator`.
-    #[must_use]
     pub fn has_role(&self, role: &str) -> bool {
         self.member_data.get("cgsRoles").and_then(|roles| roles.get(role)).and_then(Value::as_str) == Some("true")
     }
 
     /// Returns whether the member's vote is required on proposals under the bundled constitution.
-    #[must_use]
     pub fn is_counted(&self) -> bool {
         protocol::is_counted(&self.member_data)
     }
 
     /// Returns whether the member has activated its membership.
-    #[must_use]
     pub fn is_active(&self) -> bool {
         self.status == "Active"
     }
 
     /// Returns whether this is a voting member, meaning that it is active and its vote counts.
-    #[must_use]
     pub fn decides(&self) -> bool {
         self.is_active() && self.is_counted()
     }
 
     /// Returns whether the member holds a recovery share. Members receive their share when they become active.
-    #[must_use]
     pub fn holds_share(&self) -> bool {
         self.is_active() && self.recovery_role == "Participant"
     }
 
     /// Returns whether the member holds the whole recovery secret.
-    #[must_use]
     pub fn holds_recovery_secret(&self) -> bool {
         self.is_active() && self.recovery_role == "Owner"
     }
@@ -221,7 +211,6 @@ pub struct Recovered {
 impl Recovered {
     /// Describes the flaws that the new key tolerates, but the versions in the binding `previous` exclude. The origin's
     /// evidence can show a flaw that [`Self::binding`] does not.
-    #[must_use]
     pub fn added_flaws(&self, previous: &protocol::custody::Binding) -> Option<String> {
         let checked = key_origin::Admission::from_binding(previous).check_next(self.admission.as_ref()?);
         checked.err().map(|added| added.to_string())
@@ -264,7 +253,6 @@ pub struct Proposal {
 
 impl Proposal {
     /// Returns whether members can vote on the proposal.
-    #[must_use]
     pub fn is_open(&self) -> bool {
         self.state == "Open"
     }

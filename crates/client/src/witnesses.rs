@@ -105,7 +105,6 @@ impl SignedWitnesses {
 
 impl Witness {
     /// Returns the member's name, or its ID if it has no name.
-    #[must_use]
     pub fn label(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.id)
     }

@@ -50,7 +50,6 @@ impl AesKey {
     }
 
     /// Returns the raw key, for sealing or wrapping.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.bytes
     }

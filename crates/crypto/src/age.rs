@@ -99,7 +99,6 @@ impl Identity {
     }
 
     /// Returns the corresponding public key.
-    #[must_use]
     pub fn recipient(&self) -> Recipient {
         self.recipient
     }
@@ -197,7 +196,6 @@ impl fmt::Debug for Recipient {
 }
 
 /// Returns whether any line of `text` starts like an age private key.
-#[must_use]
 pub fn is_key_file(text: &str) -> bool {
     text.lines().any(|line| line.starts_with(IDENTITY_PREFIX))
 }

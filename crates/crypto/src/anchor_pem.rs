@@ -7,7 +7,6 @@ use crate::pem_file;
 const LABEL: &str = "CGS ANCHOR";
 
 /// Encodes the block.
-#[must_use]
 pub fn encode(contents: &[u8]) -> String {
     pem_file::encode_pem(&pem::Pem::new(LABEL, contents))
 }
@@ -32,7 +31,6 @@ pub fn find(file: &[u8]) -> Result<Option<Vec<u8>>, String> {
 }
 
 /// Splits a text into the block with which it starts, which is empty if there is none, and the remainder.
-#[must_use]
 pub fn split(text: &str) -> (&str, &str) {
     let end = format!("-----END {LABEL}-----\n");
     let at = text.find(&end).filter(|_| text.starts_with(&format!("-----BEGIN {LABEL}-----")));

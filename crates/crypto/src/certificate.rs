@@ -66,19 +66,16 @@ impl Certificate {
     }
 
     /// Returns the certificate as DER.
-    #[must_use]
     pub fn der(&self) -> &[u8] {
         &self.der
     }
 
     /// Returns the certificate as PEM.
-    #[must_use]
     pub fn to_pem(&self) -> String {
         encode_pem(&pem::Pem::new("CERTIFICATE", self.der.clone()))
     }
 
     /// Returns the hex-encoded SHA-256 hash of the DER, which serves as a member or user ID.
-    #[must_use]
     pub fn id(&self) -> String {
         hex::encode(sha256(&self.der))
     }
@@ -87,7 +84,6 @@ impl Certificate {
     /// first certificate. Otherwise, it is [`Self::id`].
     ///
     /// The claim is not verified: whoever creates a certificate can put any ID in it.
-    #[must_use]
     pub fn member_id(&self) -> String {
         parse(&self.der).ok().and_then(|parsed| digest_from_san(&parsed)).unwrap_or_else(|| self.id())
     }
@@ -101,32 +97,27 @@ impl Certificate {
     }
 
     /// Returns the subject's public key as SubjectPublicKeyInfo DER, regardless of key type.
-    #[must_use]
     pub fn spki_der(&self) -> &[u8] {
         &self.spki
     }
 
     /// Returns the subject name, such as `CN=CCF Service`.
-    #[must_use]
     pub fn subject(&self) -> &str {
         &self.subject
     }
 
     /// Returns the start of the validity period, in seconds since the Unix epoch.
-    #[must_use]
     pub fn not_before(&self) -> i64 {
         self.not_before
     }
 
     /// Returns the end of the validity period, in seconds since the Unix epoch.
-    #[must_use]
     pub fn not_after(&self) -> i64 {
         self.not_after
     }
 
     /// Returns the time at which to start warning about expiry, in seconds since the Unix epoch. This is 30 days before
     /// expiry, or the start of the last third of the validity period if that period is shorter than 90 days.
-    #[must_use]
     pub fn expiry_warning_from(&self) -> i64 {
         const MAX_WARNING_SECONDS: i64 = 30 * 86_400;
         self.not_after - MAX_WARNING_SECONDS.min(self.not_after.saturating_sub(self.not_before) / 3)
@@ -134,7 +125,6 @@ impl Certificate {
 
     /// Renamed to [`Self::expiry_warning_from`].
     #[deprecated(note = "renamed to expiry_warning_from")]
-    #[must_use]
     pub fn ends_soon_from(&self) -> i64 {
         self.expiry_warning_from()
     }
@@ -152,7 +142,6 @@ impl Certificate {
 
     /// Returns the DNS names and IP addresses among the subject alternative names, in the form in which certificates
     /// are requested: `dNSName:localhost` or `iPAddress:127.0.0.1`.
-    #[must_use]
     pub fn host_names(&self) -> Vec<String> {
         let Ok(parsed) = parse(&self.der) else {
             return Vec::new();

@@ -63,7 +63,6 @@ impl Sign1 {
     }
 
     /// Returns the protected `alg` header if it is an integer.
-    #[must_use]
     pub fn algorithm(&self) -> Option<i64> {
         match self.inner.protected.header.alg.as_ref()? {
             RegisteredLabelWithPrivate::Assigned(algorithm) => Some(iana::EnumI64::to_i64(algorithm)),
@@ -73,34 +72,29 @@ impl Sign1 {
     }
 
     /// Returns the key ID, or `None` if it is missing or empty.
-    #[must_use]
     pub fn kid(&self) -> Option<&[u8]> {
         let kid = &self.inner.protected.header.key_id;
         (!kid.is_empty()).then_some(kid.as_slice())
     }
 
     /// Returns the value of the protected header labelled `name`.
-    #[must_use]
     pub fn header(&self, name: &str) -> Option<&Value> {
         let wanted = Label::Text(name.to_owned());
         self.inner.protected.header.rest.iter().find(|(label, _)| *label == wanted).map(|(_, value)| value)
     }
 
     /// Returns the protected header `name` if its value is a string.
-    #[must_use]
     pub fn text_header(&self, name: &str) -> Option<&str> {
         self.header(name)?.as_text()
     }
 
     /// Returns the protected header `name` if its value is an integer.
-    #[must_use]
     pub fn int_header(&self, name: &str) -> Option<i64> {
         self.header(name)?.as_integer()?.try_into().ok()
     }
 
     /// Returns the signing time from the CWT `iat` claim (RFC 8392), in seconds since the Unix epoch. Floating-point
     /// values are truncated, and the CBOR epoch time tag that some issuers add is accepted.
-    #[must_use]
     pub fn issued_at(&self) -> Option<i64> {
         let is_claims = |(label, _): &&(Label, Value)| *label == Label::Int(CWT_CLAIMS);
         let (_, claims) = self.inner.protected.header.rest.iter().find(is_claims)?;
@@ -116,7 +110,6 @@ impl Sign1 {
     }
 
     /// Returns the payload, or `None` if it is detached.
-    #[must_use]
     pub fn payload(&self) -> Option<&[u8]> {
         self.inner.payload.as_deref()
     }
@@ -132,13 +125,11 @@ impl Sign1 {
     }
 
     /// Returns the signed bytes of a message with an attached payload (`Sig_structure`, RFC 9052 section 4.4).
-    #[must_use]
     pub fn signed(&self) -> Vec<u8> {
         self.inner.tbs_data(b"")
     }
 
     /// Returns the signature, r ‖ s.
-    #[must_use]
     pub fn signature(&self) -> &[u8] {
         &self.inner.signature
     }

@@ -26,7 +26,6 @@ impl Curve {
     pub const ALL: [Self; 3] = [Self::P256, Self::P384, Self::P521];
 
     /// Returns the curve's JSON Web Key name (RFC 7518, section 6.2.1.1).
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::P256 => "P-256",
@@ -36,13 +35,11 @@ impl Curve {
     }
 
     /// Looks up a curve by its JSON Web Key name.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|curve| curve.name() == name)
     }
 
     /// Returns the length of a signature r ‖ s, in bytes.
-    #[must_use]
     pub fn signature_length(self) -> usize {
         match self {
             Self::P256 => 64,
@@ -53,13 +50,11 @@ impl Curve {
 
     /// Converts an r ‖ s signature to DER (RFC 3279 section 2.2.3), as used by TLS and X.509. Returns `None` if the
     /// signature's length is wrong for this curve.
-    #[must_use]
     pub fn signature_to_der(self, signature: &[u8]) -> Option<Vec<u8>> {
         fixed_signature_to_der(signature, self.signature_length() / 2)
     }
 
     /// Hashes a message with this curve's hash function: SHA-256, SHA-384 or SHA-512.
-    #[must_use]
     pub fn hash(self, message: &[u8]) -> Vec<u8> {
         self.hash_function().digest(message)
     }

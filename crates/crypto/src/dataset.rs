@@ -52,13 +52,11 @@ pub struct DataLabel {
 
 impl DataLabel {
     /// Creates a label from a file name and a version number.
-    #[must_use]
     pub fn new(name: impl Into<String>, number: u64) -> Self {
         Self { name: name.into(), number, description: None, contract: None, extension: None }
     }
 
     /// Serialises the label for storage in an encrypted file.
-    #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut label = Map::from_iter([("name".into(), json!(self.name)), ("number".into(), json!(self.number))]);
         for (member, text) in
@@ -70,7 +68,6 @@ impl DataLabel {
     }
 
     /// Parses a file's label, returning `None` if it is not a data label.
-    #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let value: Value = serde_json::from_slice(bytes).ok()?;
         Some(Self {
@@ -83,7 +80,6 @@ impl DataLabel {
     }
 
     /// Returns the extension that describes the decrypted content, such as `csv.gz`. It is empty if it is unknown.
-    #[must_use]
     pub fn format(&self) -> String {
         match (&self.description, &self.extension) {
             (Some(_), _) => TABLE_FORMAT.to_owned(),
@@ -93,7 +89,6 @@ impl DataLabel {
     }
 
     /// Returns whether the labelled file belongs to the dataset `name` (see [`is_file_of`]).
-    #[must_use]
     pub fn is_of(&self, name: &str) -> bool {
         is_file_of(&self.name, name)
     }
@@ -101,7 +96,6 @@ impl DataLabel {
 
 /// Returns whether the file name `file`, given without its `.age` extension, belongs to the dataset `name`. For
 /// example, `patients.tar` belongs to `patients`.
-#[must_use]
 pub fn is_file_of(file: &str, name: &str) -> bool {
     let rest = file.strip_prefix(name);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
@@ -198,7 +192,6 @@ pub struct DataGrant {
 
 impl DataGrant {
     /// Returns the contents of `key_file` with a line added that specifies the granted files.
-    #[must_use]
     pub fn write(key_file: &str, files: &GrantedFiles) -> Zeroizing<String> {
         let line = match files {
             GrantedFiles::Any => return Zeroizing::new(key_file.to_owned()),

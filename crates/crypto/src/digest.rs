@@ -15,20 +15,17 @@ fn to_array(bytes: &[u8]) -> Digest {
 }
 
 /// Returns the SHA-256 digest of `data`.
-#[must_use]
 pub fn sha256(data: &[u8]) -> Digest {
     to_array(digest::digest(&SHA256, data).as_ref())
 }
 
 /// Returns whether `text` consists of 64 hexadecimal digits, the format of a SHA-256 digest. Member and proposal IDs
 /// use this format too.
-#[must_use]
 pub fn is_sha256(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
 /// Returns the SHA-256 digest of the concatenated parts.
-#[must_use]
 pub fn sha256_parts(parts: &[&[u8]]) -> Digest {
     let mut context = Context::new(&SHA256);
     for part in parts {
@@ -65,7 +62,6 @@ pub enum Hash {
 
 impl Hash {
     /// Returns the digest of `data`.
-    #[must_use]
     pub fn digest(self, data: &[u8]) -> Vec<u8> {
         digest::digest(self.algorithm(), data).as_ref().to_vec()
     }
@@ -105,7 +101,6 @@ impl Hasher {
 }
 
 /// HMAC-SHA256 (RFC 2104).
-#[must_use]
 pub fn hmac_sha256(key: &[u8], data: &[u8]) -> Digest {
     to_array(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), data).as_ref())
 }

@@ -109,13 +109,11 @@ impl SigningKey {
     }
 
     /// Returns the public key.
-    #[must_use]
     pub fn public(&self) -> &PublicKey {
         &self.public
     }
 
     /// Returns the key's curve.
-    #[must_use]
     pub fn curve(&self) -> Curve {
         self.curve
     }

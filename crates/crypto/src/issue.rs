@@ -95,7 +95,6 @@ pub fn node_certificate(
 }
 
 /// Returns whether a certificate has the subject and the alternative names that [`node_certificate`] would give it.
-#[must_use]
 pub fn has_names(certificate: &Certificate, common_name: &str, names: &[String]) -> bool {
     subject_alt_names(names).is_ok_and(|names| is_named(certificate, &distinguished_name(common_name), &names))
 }

@@ -27,7 +27,6 @@ impl PeerPublicKey {
 
 impl PublicKey {
     /// Returns the key's JWK fields, sorted by name.
-    #[must_use]
     pub fn to_jwk(&self) -> Map<String, Value> {
         let (x, y) = self.coordinates();
         let members = [

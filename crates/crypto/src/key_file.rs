@@ -100,7 +100,6 @@ impl ConversionPaths {
 }
 
 /// Quotes a string as a single shell word, for commands that users copy into a terminal.
-#[must_use]
 pub fn shell_word(text: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "_@%+=:,./-".contains(c);
     // Quote a word that starts with `=`, because some shells expand a word such as `=cat` to the program's path.
@@ -112,7 +111,6 @@ pub fn shell_word(text: &str) -> String {
 
 /// Like [`shell_word`], but for a path. A path that starts with a dash is prefixed with `./` so that programs do not
 /// mistake it for an option. A lone `-` denotes a standard stream and is left unchanged.
-#[must_use]
 pub fn shell_path(path: &Path) -> String {
     let text = path.display().to_string();
     if text.len() > 1 && text.starts_with('-') { shell_word(&format!("./{text}")) } else { shell_word(&text) }
@@ -249,13 +247,11 @@ impl KeyFile {
     }
 
     /// Returns all certificates, in file order.
-    #[must_use]
     pub fn certificates(&self) -> &[Certificate] {
         &self.certificates
     }
 
     /// Returns whether the file contains a private key, which must not be published with the certificates.
-    #[must_use]
     pub fn has_private_key(&self) -> bool {
         !self.private_keys.is_empty()
     }
@@ -307,7 +303,6 @@ impl KeyFile {
     }
 
     /// Returns the certificate that matches `key`, if any.
-    #[must_use]
     pub fn certificate_for(&self, key: &PublicKey) -> Option<&Certificate> {
         self.certificates.iter().find(|certificate| certificate.spki_der() == key.spki_der())
     }
@@ -397,7 +392,6 @@ impl KeyFile {
 
     /// Derives the public key (SubjectPublicKeyInfo DER) for each private key in the file. Encrypted keys and key types
     /// other than EC and RSA are skipped.
-    #[must_use]
     pub fn derived_public_keys(&self) -> Vec<Vec<u8>> {
         let of_ec = |key: Result<SigningKey>| key.ok().map(|key| key.public().spki_der().to_vec());
         let derived = |key: &PrivateKey| match key {

@@ -88,19 +88,16 @@ impl fmt::Display for ExposedKey {
 
 impl ExposedKey {
     /// Finds the first private key in `bytes`, which can be JSON, plain text or a key file.
-    #[must_use]
     pub fn find(bytes: &[u8]) -> Option<Self> {
         Self::in_bytes(bytes, MAX_NESTING)
     }
 
     /// Returns the first private key in a JSON document.
-    #[must_use]
     pub fn find_in_json(value: &Value) -> Option<Self> {
         Self::in_json(value, &mut Vec::new(), MAX_NESTING)
     }
 
     /// Returns whether the exposed key is an age key, the kind of key that is only used to decrypt data.
-    #[must_use]
     pub fn is_of_data(&self) -> bool {
         [AGE_FORM, ENCODED_AGE_FORM].contains(&self.form)
     }

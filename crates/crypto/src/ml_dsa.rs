@@ -72,7 +72,6 @@ impl MlDsaKey {
     }
 
     /// Returns the key as SubjectPublicKeyInfo DER.
-    #[must_use]
     pub fn spki_der(&self) -> Vec<u8> {
         // The algorithm identifier takes 13 bytes, and the BIT STRING header takes 5.
         let length = self.parameters.key_bytes + 18;
@@ -85,7 +84,6 @@ impl MlDsaKey {
     }
 
     /// Returns the key ID, which is the hex-encoded SHA-256 hash of the DER key, as for other key types.
-    #[must_use]
     pub fn id(&self) -> String {
         hex::encode(sha256(&self.spki_der()))
     }

@@ -110,13 +110,11 @@ impl PeerPublicKey {
     }
 
     /// Returns the SubjectPublicKeyInfo as DER.
-    #[must_use]
     pub fn spki_der(&self) -> &[u8] {
         &self.spki
     }
 
     /// Returns the key as a [`PublicKey`] if it is an ECDSA key.
-    #[must_use]
     pub fn as_ecdsa(&self) -> Option<&PublicKey> {
         match &self.kind {
             PeerKeyKind::Ec(key) => Some(key),
@@ -125,7 +123,6 @@ impl PeerPublicKey {
     }
 
     /// Returns whether this is an RSA key.
-    #[must_use]
     pub fn is_rsa(&self) -> bool {
         self.kind == PeerKeyKind::Rsa
     }

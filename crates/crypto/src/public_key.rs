@@ -118,40 +118,34 @@ impl PublicKey {
     }
 
     /// Returns the uncompressed point (SEC 1).
-    #[must_use]
     pub fn point(&self) -> &[u8] {
         &self.point
     }
 
     /// Returns the SubjectPublicKeyInfo as DER.
-    #[must_use]
     pub fn spki_der(&self) -> &[u8] {
         &self.spki
     }
 
     /// Returns the curve.
-    #[must_use]
     pub fn curve(&self) -> Curve {
         self.curve
     }
 
     /// Returns the hex-encoded SHA-256 hash of the SPKI DER, which serves as a node ID and as the `kid` in ledger
     /// signatures.
-    #[must_use]
     pub fn id(&self) -> String {
         hex::encode(sha256(&self.spki))
     }
 
     /// Returns whether `id` identifies this key, either as [`Self::id`] or in the `did:key:z…` form that newer CCF
     /// versions can use for nodes.
-    #[must_use]
     pub fn is_named(&self, id: &str) -> bool {
         id == self.id() || id == self.did_key()
     }
 
     /// Returns the key's `did:key` identifier, which is the base58 encoding of the curve's multicodec code followed by
     /// the compressed point.
-    #[must_use]
     pub fn did_key(&self) -> String {
         let code = match self.curve {
             Curve::P256 => [0x80, 0x24],
@@ -165,7 +159,6 @@ impl PublicKey {
     }
 
     /// Returns the key as PEM (`PUBLIC KEY`).
-    #[must_use]
     pub fn to_pem(&self) -> String {
         encode_pem(&pem::Pem::new("PUBLIC KEY", self.spki.clone()))
     }
@@ -336,7 +329,6 @@ impl OkpCurve {
 
 /// Describes the kind of key in a SubjectPublicKeyInfo for error messages: `RSA with 2048 bits`, `EC on secp256k1`,
 /// `Ed25519`.
-#[must_use]
 pub fn key_kind(spki_der: &[u8]) -> String {
     let Ok((_, info)) = SubjectPublicKeyInfo::from_der(spki_der) else {
         return "of an unknown type".into();

@@ -52,7 +52,6 @@ impl Plaintext {
 }
 
 /// Returns the encrypted length of a file with `plain` bytes of plaintext.
-#[must_use]
 pub fn encrypted_length(plain: u64) -> u64 {
     let segments = (plain + HEADER_LEN as u64).div_ceil((SEGMENT_LEN - TAG_LEN) as u64).max(1);
     plain + HEADER_LEN as u64 + segments * TAG_LEN as u64
@@ -144,7 +143,6 @@ opaque!(Decryption);
 
 impl Decryption {
     /// Starts decrypting a file with `key`.
-    #[must_use]
     pub fn new(key: &[u8; 32]) -> Self {
         Self { key: Zeroizing::new(*key), cipher: None, measure: PlaintextHasher::default() }
     }

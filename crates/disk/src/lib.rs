@@ -290,7 +290,6 @@ pub fn remove_if_present(disk: &dyn Disk, path: &Path) -> Result<()> {
 }
 
 /// Returns a path's parent directory, or the current directory for a bare file name.
-#[must_use]
 pub fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
@@ -368,7 +367,6 @@ impl DiskError {
     }
 
     /// Returns whether the operation failed because the path does not exist.
-    #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::NotFound { .. })
     }

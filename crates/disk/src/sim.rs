@@ -41,7 +41,6 @@ impl Default for SimDisk {
 
 impl SimDisk {
     /// Creates a disk that contains only the empty root directory `/`.
-    #[must_use]
     pub fn new() -> Self {
         Self::from_state(DiskState::new())
     }
@@ -96,7 +95,6 @@ impl SimDisk {
     }
 
     /// Returns whether the disk is read-only after a failed directory sync.
-    #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.state.lock().faults.is_read_only()
     }
@@ -113,14 +111,12 @@ impl SimDisk {
 
     /// Returns the errors injected since the disk was created, crashed, copied or restarted, in the same format as
     /// [`SimDisk::trace`].
-    #[must_use]
     pub fn failures(&self) -> Vec<(&'static str, PathBuf)> {
         self.state.lock().faults.failures().to_vec()
     }
 
     /// Returns the action and path of each change counted by [`SimDisk::operations`]. For a sync, the action is the
     /// sync's purpose.
-    #[must_use]
     pub fn trace(&self) -> Vec<(&'static str, PathBuf)> {
         self.state.lock().faults.trace().to_vec()
     }
@@ -139,14 +135,12 @@ impl SimDisk {
     }
 
     /// Returns the purposes of all syncs so far, including those before crashes.
-    #[must_use]
     pub fn syncs_seen(&self) -> BTreeSet<&'static str> {
         self.state.lock().faults.syncs_seen().clone()
     }
 
     /// Returns the number of changes since the disk was created, crashed or restarted, counted as in
     /// [`SimDisk::fail_after`].
-    #[must_use]
     pub fn operations(&self) -> u64 {
         self.state.lock().faults.operations()
     }

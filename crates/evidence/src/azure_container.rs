@@ -20,7 +20,6 @@ pub struct AzureContainer {
 
 impl AzureContainer {
     /// Reads the security context that `UVM_SECURITY_CONTEXT_DIR` points to. Returns `None` if the variable is not set.
-    #[must_use]
     pub fn from_environment() -> Option<Self> {
         let directory = std::env::var_os("UVM_SECURITY_CONTEXT_DIR").filter(|directory| !directory.is_empty());
         directory.map(|directory| Self::read(Path::new(&directory)))
@@ -28,7 +27,6 @@ impl AzureContainer {
 
     /// Reads the security context in `directory`. An unreadable file is only logged, because an attestation agent or a
     /// certificate server can provide the same data.
-    #[must_use]
     pub fn read(directory: &Path) -> Self {
         let read = |name| {
             read_base64(&directory.join(name))
@@ -40,7 +38,6 @@ impl AzureContainer {
 
     /// Returns whether this process can obtain complete evidence without an attestation agent, and logs the reason if
     /// it cannot. The device is preferable, because the agent can neither bind a nonce nor derive keys.
-    #[must_use]
     pub fn can_use_device(&self) -> bool {
         let access = GuestDevice.check_access();
         if let Err(why) = &access {

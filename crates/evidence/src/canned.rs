@@ -54,13 +54,11 @@ impl Canned {
     }
 
     /// Returns the public key, as the exact PEM string that the evidence binds.
-    #[must_use]
     pub fn public_key_pem(&self) -> &str {
         &self.public_key
     }
 
     /// Returns the private key as PEM.
-    #[must_use]
     pub fn private_key_pem(&self) -> &Zeroizing<String> {
         &self.private_key
     }

@@ -292,7 +292,6 @@ fn join_chain(chip: &Certificate, authorities: &[u8]) -> String {
 
 /// Returns the URL of a chip's VCEK certificate for a TCB version in AMD's Key Distribution Service (AMD publication
 /// 57230, section 4.1). The chip ID is truncated to the length that the CPU family uses.
-#[must_use]
 pub fn chip_url(base: &str, family: Family, chip_id: &[u8], tcb: Tcb) -> String {
     let chip = hex::encode(chip_id.get(..family.chip_id_bytes()).unwrap_or(chip_id));
     let fmc = tcb.fmc().map(|level| format!("fmcSPL={level:02}&")).unwrap_or_default();
@@ -305,7 +304,6 @@ pub fn chip_url(base: &str, family: Family, chip_id: &[u8], tcb: Tcb) -> String 
 }
 
 /// Returns the URL of the CA certificates for a CPU family and key type in AMD's Key Distribution Service.
-#[must_use]
 pub fn chain_url(base: &str, family: Family, key: ChipKey) -> String {
     format!("{}/{}/v1/{family}/cert_chain", base.trim_end_matches('/'), key.name().to_lowercase())
 }

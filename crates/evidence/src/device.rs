@@ -27,13 +27,11 @@ impl GuestDevice {
     pub const PATH: &str = "/dev/sev-guest";
 
     /// Returns whether the device exists, even if this process cannot open it.
-    #[must_use]
     pub fn exists(&self) -> bool {
         Path::new(Self::PATH).exists()
     }
 
     /// Returns whether the kernel identifies this machine as an SEV-SNP guest, even if the device does not exist.
-    #[must_use]
     pub fn is_expected(&self) -> bool {
         Path::new(PLATFORM_DEVICE).exists()
             || fs::read_to_string("/proc/cpuinfo").is_ok_and(|cpuinfo| has_guest_flags(&cpuinfo))

@@ -137,7 +137,6 @@ pub struct NvidiaTool {
 
 impl NvidiaTool {
     /// Uses the `nvattest` binary at the given path.
-    #[must_use]
     pub fn at(program: impl Into<PathBuf>) -> Self {
         Self { program: program.into(), driver: None, references: None }
     }
@@ -155,7 +154,6 @@ impl NvidiaTool {
     }
 
     /// Finds `nvattest` in `PATH`. Returns `None` if it is not installed or the machine has no NVIDIA GPUs.
-    #[must_use]
     pub fn find() -> Option<Self> {
         if !Path::new(DEVICE_PATH).exists() {
             return None;

@@ -138,13 +138,11 @@ pub struct TdxKernel {
 impl TdxKernel {
     /// Creates a source that uses the configfs-tsm `directory`, usually
     /// [`KernelReports::DEFAULT_DIRECTORY`](crate::KernelReports).
-    #[must_use]
     pub fn new(directory: impl Into<PathBuf>, service: IntelService) -> Self {
         Self { directory: directory.into(), service }
     }
 
     /// Returns whether the TDX guest device exists on this machine.
-    #[must_use]
     pub fn is_here() -> bool {
         std::path::Path::new("/dev/tdx_guest").exists()
     }

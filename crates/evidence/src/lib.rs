@@ -308,7 +308,6 @@ pub struct FirstOf(Vec<Box<dyn Source>>);
 
 impl FirstOf {
     /// Creates a source that tries `sources` in the given order.
-    #[must_use]
     pub fn new(sources: Vec<Box<dyn Source>>) -> Self {
         Self(sources)
     }

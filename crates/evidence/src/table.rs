@@ -29,7 +29,6 @@ pub(crate) struct CertificateTable {
 
 /// Splits an extended report, as returned by the kernel and by tools, into the CPU's report and the host's PEM
 /// certificate chain. Returns `None` if `bytes` is not an extended report with a complete chain.
-#[must_use]
 pub fn extended_report(bytes: &[u8]) -> Option<(&[u8], String)> {
     let (report, table) = bytes.split_at_checked(snp::SIZE)?;
     Some((report, CertificateTable::read(table).ok()?.chain()?))

@@ -37,7 +37,6 @@ impl OperatorKey {
     }
 
     /// Returns the public key, which the contract's policy must list.
-    #[must_use]
     pub fn public(&self) -> &PublicKey {
         self.key.public()
     }

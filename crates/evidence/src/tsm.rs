@@ -44,7 +44,6 @@ impl KernelReports {
     pub const DEFAULT_DIRECTORY: &str = "/sys/kernel/config/tsm/report";
 
     /// Creates a source that uses the configfs-tsm `directory`.
-    #[must_use]
     pub fn new(directory: impl Into<PathBuf>, certificates: Arc<Certificates>) -> Self {
         Self { directory: directory.into(), certificates }
     }

@@ -19,7 +19,6 @@ pub struct Admission {
 impl Admission {
     /// Describes a key whose program enforces the baseline with the date `baseline`, which is `None` for cgs 0.2.
     /// `origin` is the verified evidence of the key's origin.
-    #[must_use]
     pub fn new(binding: &Binding, origin: Option<&Proven>, baseline: Option<&str>) -> Self {
         let later = BASELINE.flaws.iter().filter(|flaw| flaw.since.as_deref() > baseline);
         let unchecked = later.map(|flaw| Shortfall { flaw, detail: "which the key's program does not check".into() });
@@ -32,7 +31,6 @@ impl Admission {
 
     /// Applies this version's baseline to an origin. Returns `None` for a key that is not bound. Invalid evidence excuses
     /// no flaw.
-    #[must_use]
     pub fn from_origin(attested: &AttestedOrigin) -> Option<Self> {
         let binding = attested.origin.binding.as_ref()?;
         let proven = verify(attested).ok().flatten();
@@ -40,7 +38,6 @@ impl Admission {
     }
 
     /// Applies this version's baseline to a binding's versions alone.
-    #[must_use]
     pub fn from_binding(binding: &Binding) -> Self {
         Self::new(binding, None, Some(&BASELINE.date))
     }
@@ -135,7 +132,6 @@ pub fn admits_milan(binding: &Binding) -> bool {
 ///
 /// A key that replaces the key `recovered` also admits that key's versions, unless they make its custody unproven. A
 /// service can never tolerate more later, so a recovery on a newer machine would otherwise lock out the others for good.
-#[must_use]
 pub fn new_binding(node: &Binding, configured: &[(String, String)], recovered: Option<&Binding>) -> Binding {
     let is_kept = |(cpuid, version): &(&String, &String)| {
         let alone =

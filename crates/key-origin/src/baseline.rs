@@ -101,13 +101,11 @@ pub struct UnprovenFix {
 }
 
 impl Baseline {
-    #[must_use]
     pub fn model(&self, cpuid: &str) -> Option<&Model> {
         self.models.iter().find(|model| model.cpuid == cpuid)
     }
 
     /// Returns the lowest TCB version that meets every rule for a known model.
-    #[must_use]
     pub fn minimum_tcb(&self, cpuid: &str) -> Option<Tcb> {
         let family = self.model(cpuid).and(family_of(cpuid))?;
         let (mut snp, mut microcode) = (0, 0);
@@ -132,7 +130,6 @@ impl Baseline {
     }
 
     /// Returns the lowest version of Microsoft's utility VM that meets every rule.
-    #[must_use]
     pub fn minimum_utility_vm(&self) -> u64 {
         let versions = self.rules().filter_map(|rule| match rule.need {
             Need::UtilityVm(least) => Some(least),
@@ -158,7 +155,6 @@ impl Rule {
 pub(crate) const UNKNOWN_MODEL: &str = "00000000";
 
 /// Returns the family of a CPUID. A report that states no model may be from Milan.
-#[must_use]
 pub fn family_of(cpuid: &str) -> Option<Family> {
     if cpuid == UNKNOWN_MODEL {
         return Some(Family::Milan);
@@ -169,7 +165,6 @@ pub fn family_of(cpuid: &str) -> Option<Family> {
 }
 
 /// Returns whether a CPUID is a Milan processor's.
-#[must_use]
 pub fn is_milan(cpuid: &str) -> bool {
     family_of(cpuid) == Some(Family::Milan)
 }

@@ -11,7 +11,6 @@ use protocol::custody::{AttestedOrigin, Binding, Program, SnpEvidence};
 use crate::baseline::UNKNOWN_MODEL;
 
 /// Returns the binding that describes the node in verified evidence, or `None` without an SEV-SNP report.
-#[must_use]
 pub fn describe_node(proven: &Proven) -> Option<Binding> {
     let snp = proven.snp.as_ref()?;
     let host_data = hex::encode(snp.report.host_data());

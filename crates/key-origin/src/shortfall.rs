@@ -40,7 +40,6 @@ struct Machine<'a> {
 
 impl Shortfalls {
     /// Returns the shortfalls of the machine that produced the evidence. Evidence without an SEV-SNP report has none.
-    #[must_use]
     pub fn from_evidence(proven: &Proven) -> Self {
         let Some((snp, binding)) = proven.snp.as_ref().zip(describe_node(proven)) else {
             return Self::default();
@@ -49,7 +48,6 @@ impl Shortfalls {
     }
 
     /// Returns the shortfalls of the weakest machines that a binding's versions admit.
-    #[must_use]
     pub fn from_binding(binding: &Binding) -> Self {
         let machines = binding.minimum_tcb.iter().map(|(cpuid, tcb)| Machine {
             cpuid,
@@ -71,12 +69,10 @@ impl Shortfalls {
         self.0.iter().map(|shortfall| shortfall.flaw)
     }
 
-    #[must_use]
     pub fn contains(&self, flaw: &Flaw) -> bool {
         self.flaws().any(|own| own.id == flaw.id)
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -88,13 +84,11 @@ impl Shortfalls {
     }
 
     /// Returns the risk whose acceptance covers all the shortfalls.
-    #[must_use]
     pub fn risk(&self) -> Option<Risk> {
         self.flaws().map(|flaw| flaw.risk).min()
     }
 
     /// Lists the flaws without the details.
-    #[must_use]
     pub fn names(&self) -> String {
         self.flaws().map(|flaw| &*flaw.name).collect::<Vec<_>>().join(", ")
     }

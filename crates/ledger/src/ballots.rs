@@ -6,7 +6,6 @@ pub const ACCEPT: &str = "export function vote (proposal, proposerId) { return t
 pub const REJECT: &str = "export function vote (proposal, proposerId) { return false }";
 
 /// Returns the vote if `ballot` is exactly [`ACCEPT`] or [`REJECT`], so that the script does not have to be run.
-#[must_use]
 pub fn constant_vote(ballot: &str) -> Option<bool> {
     match ballot {
         ACCEPT => Some(true),

@@ -41,20 +41,17 @@ pub struct ChunkName {
 
 impl ChunkName {
     /// Returns the name of a chunk that is being written: `ledger_<start>`.
-    #[must_use]
     pub const fn open(start: u64) -> Self {
         Self { start, end: None, committed: false, recovery: false, ignored: false }
     }
 
     /// Returns the name of a complete and committed chunk: `ledger_<start>-<end>.committed`.
-    #[must_use]
     pub const fn committed(start: u64, end: u64) -> Self {
         Self { start, end: Some(end), committed: true, recovery: false, ignored: false }
     }
 
     /// Returns whether a file name claims to be a chunk, meaning that it has the chunk prefix and none of CCF's
     /// unused-file suffixes. It is an error for such a name to be malformed.
-    #[must_use]
     pub fn is_chunk(name: &str) -> bool {
         name.starts_with(PREFIX) && !UNUSED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
     }

@@ -109,20 +109,17 @@ impl EntryType {
     }
 
     /// Returns whether the public domain has a claims digest.
-    #[must_use]
     pub fn has_claims(self) -> bool {
         matches!(self, Self::WriteSetWithClaims | Self::WriteSetWithCommitEvidenceAndClaims)
     }
 
     /// Returns whether the public domain has a commit evidence digest.
-    #[must_use]
     pub fn has_commit_evidence(self) -> bool {
         matches!(self, Self::WriteSetWithCommitEvidence | Self::WriteSetWithCommitEvidenceAndClaims)
     }
 }
 
 /// Computes the Merkle leaf of a transaction in the current format (entry type 4).
-#[must_use]
 pub fn leaf(write_set_digest: &Digest, commit_evidence_digest: &Digest, claims_digest: &Digest) -> Digest {
     sha256([*write_set_digest, *commit_evidence_digest, *claims_digest].as_flattened())
 }
@@ -218,7 +215,6 @@ impl std::fmt::Debug for Domains {
 
 impl Domains {
     /// Serialises the maps in a write set.
-    #[must_use]
     pub fn from_writes(writes: &WriteSet) -> Self {
         let len: usize = writes.maps().map(|(name, map)| map_len(name, map)).sum();
         let mut bytes = Vec::with_capacity(MAPS_AT + len);
@@ -234,19 +230,16 @@ impl Domains {
     }
 
     /// Returns the serialised public maps.
-    #[must_use]
     pub fn public(&self) -> &[u8] {
         self.bytes.get(MAPS_AT..self.private_at).unwrap_or_default()
     }
 
     /// Returns the serialised private maps, which are not yet encrypted.
-    #[must_use]
     pub fn private(&self) -> &[u8] {
         self.bytes.get(self.private_at..).unwrap_or_default()
     }
 
     /// Returns the size of the complete entry in bytes.
-    #[must_use]
     pub fn entry_len(&self) -> usize {
         self.bytes.len()
     }

@@ -15,7 +15,6 @@ pub enum Step {
 }
 
 /// Computes the Merkle root from a leaf and its proof.
-#[must_use]
 pub fn root_from_proof(leaf: Digest, proof: &[Step]) -> Digest {
     proof.iter().fold(leaf, |node, step| match step {
         Step::Left(sibling) => join(sibling, &node),
@@ -25,7 +24,6 @@ pub fn root_from_proof(leaf: Digest, proof: &[Step]) -> Digest {
 
 /// Renamed to [`root_from_proof`].
 #[deprecated(note = "renamed to root_from_proof")]
-#[must_use]
 pub fn fold(leaf: Digest, proof: &[Step]) -> Digest {
     root_from_proof(leaf, proof)
 }
@@ -68,7 +66,6 @@ impl Default for Tree {
 
 impl Tree {
     /// Creates the tree for an empty ledger, which contains only leaf 0.
-    #[must_use]
     pub fn new() -> Self {
         let mut tree = Self { levels: Vec::new(), first: 0, size: 0 };
         tree.append([0; 32]);
@@ -76,20 +73,17 @@ impl Tree {
     }
 
     /// Returns the number of leaves, which is the seqno of the next transaction.
-    #[must_use]
     pub fn size(&self) -> u64 {
         self.size
     }
 
     /// Returns the index of the first leaf that can be proven. This is 0 unless the tree was parsed from a signature
     /// transaction or [flushed](Self::forget).
-    #[must_use]
     pub fn first(&self) -> u64 {
         self.first
     }
 
     /// Returns the leaf at `index`, if the tree still holds it.
-    #[must_use]
     pub fn leaf(&self, index: u64) -> Option<&Digest> {
         self.levels.first().filter(|_| index >= self.first)?.get(index)
     }
@@ -145,7 +139,6 @@ impl Tree {
     }
 
     /// Returns the root over all leaves.
-    #[must_use]
     pub fn root(&self) -> Digest {
         self.partial(self.size, 64).unwrap_or_default()
     }

@@ -92,7 +92,6 @@ pub struct Components {
 
 impl Components {
     /// Computes the Merkle leaf from these components.
-    #[must_use]
     pub fn leaf(&self) -> Digest {
         let evidence = sha256(self.commit_evidence.as_bytes());
         match &self.claims_digest {
@@ -272,7 +271,6 @@ const SERVICE: &str = "the service";
 impl ReceiptError {
     /// Returns whether the receipt is internally consistent but was issued by a different service than the given
     /// certificate identifies.
-    #[must_use]
     pub fn is_of_other_service(&self) -> bool {
         match self {
             Self::Chain { issuer, .. } => issuer == SERVICE,

@@ -45,26 +45,22 @@ impl Drop for CommitKey {
 
 impl Secret {
     /// Creates a secret that takes effect at seqno `version`.
-    #[must_use]
     pub fn new(version: u64, key: AesKey) -> Self {
         let commit_nonce_key = CommitKey(hmac_sha256(key.as_bytes(), COMMIT_LABEL));
         Self { version, key, commit_nonce_key }
     }
 
     /// Returns the first seqno to which this secret applies.
-    #[must_use]
     pub fn version(&self) -> u64 {
         self.version
     }
 
     /// Returns the AES key that encrypts private domains.
-    #[must_use]
     pub fn key(&self) -> &AesKey {
         &self.key
     }
 
     /// Returns the derived key that generates the nonces in commit evidence.
-    #[must_use]
     pub fn commit_nonce_key(&self) -> &Digest {
         &self.commit_nonce_key.0
     }
@@ -73,7 +69,6 @@ impl Secret {
     ///
     /// The ledger entry contains only the digest of the evidence. Disclosing the evidence itself in a receipt proves
     /// that the transaction is committed.
-    #[must_use]
     pub fn commit_evidence(&self, tx_id: TxId) -> String {
         let id = tx_id.to_string();
         let nonce = hmac_sha256(self.commit_nonce_key(), id.as_bytes());
@@ -88,7 +83,6 @@ impl Secret {
     }
 
     /// Returns the SHA-256 digest of [`Secret::commit_evidence`].
-    #[must_use]
     pub fn commit_evidence_digest(&self, tx_id: TxId) -> Digest {
         sha256(self.commit_evidence(tx_id).as_bytes())
     }
@@ -102,7 +96,6 @@ pub struct LedgerSecrets {
 
 impl LedgerSecrets {
     /// Creates an empty list.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -136,20 +129,17 @@ impl LedgerSecrets {
 
     /// Returns the secret that encrypts transaction `seqno`, which is the secret with the highest version not above
     /// `seqno`.
-    #[must_use]
     pub fn for_seqno(&self, seqno: u64) -> Option<&Secret> {
         let behind = self.secrets.partition_point(|secret| secret.version <= seqno);
         self.secrets.get(behind.checked_sub(1)?)
     }
 
     /// Returns the secret that takes effect exactly at seqno `version`, if there is one.
-    #[must_use]
     pub fn of_version(&self, version: u64) -> Option<&Secret> {
         self.for_seqno(version).filter(|secret| secret.version == version)
     }
 
     /// Returns whether `key` is one of these secrets.
-    #[must_use]
     pub fn contains(&self, key: &AesKey) -> bool {
         self.secrets.iter().any(|secret| secret.key == *key)
     }
@@ -204,7 +194,6 @@ impl LedgerSecrets {
     }
 
     /// Returns the secret with the greatest version.
-    #[must_use]
     pub fn latest(&self) -> Option<&Secret> {
         self.secrets.last()
     }

@@ -49,7 +49,6 @@ impl fmt::Debug for Share {
 
 impl Share {
     /// Serialises the share as x followed by the ten y values, each a 32-bit little-endian integer.
-    #[must_use]
     pub fn to_bytes(&self) -> Zeroizing<Vec<u8>> {
         let mut bytes = Zeroizing::new(Vec::with_capacity(SHARE_LEN));
         bytes.extend_from_slice(&self.x.to_le_bytes());
@@ -78,20 +77,17 @@ impl Share {
 
     /// Returns a proof of possession of this share. The proof is a digest and reveals nothing about the share's 310
     /// random bits.
-    #[must_use]
     pub fn proof(&self) -> Digest {
         sha256_parts(&[b"cgs recovery rehearsal\0", &self.to_bytes()])
     }
 
     /// Returns whether this is an owner's share, which contains the secret itself.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         self.x == OWNER_X
     }
 }
 
 /// Returns the digest to record for a share, so that a [proof](Share::proof) can later be verified without the share.
-#[must_use]
 pub fn expected_proof(proof: &Digest) -> Digest {
     sha256_parts(&[b"cgs recovery rehearsal, expected\0", proof])
 }
@@ -114,7 +110,6 @@ impl fmt::Debug for SharedSecret {
 
 impl SharedSecret {
     /// Returns the share for a recovery owner, which contains the secret itself.
-    #[must_use]
     pub fn owner_share(&self) -> Share {
         Share { x: OWNER_X, y: self.0 }
     }

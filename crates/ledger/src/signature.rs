@@ -76,7 +76,6 @@ impl NodeSignature {
     }
 
     /// Returns the ID of the signature transaction.
-    #[must_use]
     pub fn tx_id(&self) -> TxId {
         TxId::new(self.view, self.seqno)
     }

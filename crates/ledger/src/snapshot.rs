@@ -77,7 +77,6 @@ pub(crate) struct Evidence {
 /// Builds the write set of a snapshot's evidence transaction.
 ///
 /// `digest` is the SHA-256 digest of the snapshot entry, and must also be used as the transaction's claims digest.
-#[must_use]
 pub fn evidence(digest: &Digest, seqno: u64) -> WriteSet {
     let json = format!(r#"{{"hash":"{}","version":{seqno}}}"#, hex::encode(digest));
     let mut writes = WriteSet::default();
@@ -143,7 +142,6 @@ pub struct SnapshotName {
 impl SnapshotName {
     /// Returns whether a file name starts with the snapshot prefix and is not marked as ignored. The rest of the name
     /// is not checked here, so parsing it can still fail.
-    #[must_use]
     pub fn is_snapshot(name: &str) -> bool {
         name.starts_with(PREFIX) && !name.ends_with(IGNORED)
     }
@@ -203,7 +201,6 @@ impl Snapshot {
     }
 
     /// Returns the file name.
-    #[must_use]
     pub fn name(&self) -> SnapshotName {
         self.name
     }

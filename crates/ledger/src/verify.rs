@@ -92,7 +92,6 @@ pub struct Report {
 
 impl Report {
     /// Returns the number of transactions after the last signature, which are not verified.
-    #[must_use]
     pub fn unverified_tail(&self) -> u64 {
         let seqno = |tx_id: Option<TxId>| tx_id.map_or(0, |tx_id| tx_id.seqno);
         seqno(self.last) - seqno(self.verified)
@@ -310,7 +309,6 @@ impl Default for Continuation {
 
 impl Continuation {
     /// Starts verification at the first transaction of a ledger.
-    #[must_use]
     pub fn new() -> Self {
         Self { validator: Validator::new(Options::default()) }
     }
@@ -325,7 +323,6 @@ impl Continuation {
     }
 
     /// Returns the seqno of the next transaction.
-    #[must_use]
     pub fn next_seqno(&self) -> u64 {
         self.validator.tree().size()
     }
@@ -355,7 +352,6 @@ impl Continuation {
 
 impl Report {
     /// Returns whether the last signature is endorsed by a service with the same key as `service`.
-    #[must_use]
     pub fn is_of(&self, service: &Certificate) -> bool {
         let last = self.services.last();
         self.nodes_alone.is_none() && last.is_some_and(|last| last.certificate.spki_der() == service.spki_der())

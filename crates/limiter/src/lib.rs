@@ -41,13 +41,11 @@ pub struct Limit {
 
 impl Limit {
     /// Creates a limit on the number of concurrent units of work.
-    #[must_use]
     pub const fn slots(name: &'static str, slots: usize) -> Self {
         Self { name, slots, bytes: u64::MAX, slots_per_caller: usize::MAX, retry_after: 1 }
     }
 
     /// Creates a limit on the total bytes held by all concurrent units of work.
-    #[must_use]
     pub const fn bytes(name: &'static str, bytes: u64) -> Self {
         Self::slots(name, usize::MAX).and_bytes(bytes)
     }
@@ -114,7 +112,6 @@ pub enum Bound {
 }
 
 impl Limiter {
-    #[must_use]
     pub fn new(limit: Limit) -> Self {
         let (slots, bytes, callers) = Default::default();
         Self { shared: Arc::new(LimiterState { limit, slots, bytes, callers }) }
@@ -160,7 +157,6 @@ impl Limiter {
     }
 
     /// Returns the number of units of work in progress.
-    #[must_use]
     pub fn in_use(&self) -> usize {
         self.shared.slots.load(Relaxed)
     }
@@ -204,7 +200,6 @@ impl LimiterState {
 
 impl Permit {
     /// Returns the number of units of work that were in progress when this permit was issued, including its own.
-    #[must_use]
     pub fn position(&self) -> usize {
         self.position
     }

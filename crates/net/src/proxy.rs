@@ -117,7 +117,6 @@ impl Route {
         Ok(Self { target, proxy, tunnel })
     }
 
-    #[must_use]
     pub fn has_proxy(&self) -> bool {
         self.proxy.is_some()
     }
@@ -136,7 +135,6 @@ impl Route {
 
     /// Adds proxy context to a connection error message. Returns the tunnel's error if there is one, and otherwise
     /// appends the proxy's URL to `why`.
-    #[must_use]
     pub fn explain(&self, why: String) -> String {
         let Some(proxy) = &self.proxy else { return why };
         let said = self.tunnel.as_ref().and_then(Tunnel::take_error);
@@ -157,7 +155,6 @@ impl Route {
 
 /// Returns the innermost cause of a connection or request error. That cause is the most specific, whereas the outer
 /// errors only repeat the URL.
-#[must_use]
 pub fn root_cause(error: &dyn Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
@@ -169,7 +166,6 @@ pub fn root_cause(error: &dyn Error) -> String {
 /// Returns the delay requested by the `Retry-After` header, which is either a number of seconds or a date (RFC 9110
 /// section 10.2.3). A date is measured against the response's `Date` header, to tolerate clock skew between client and
 /// server.
-#[must_use]
 pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = |name| Some(headers.get(name)?.to_str().ok()?.trim());
     let asked = text(RETRY_AFTER)?;
@@ -184,7 +180,6 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 
 /// Returns the proxy setting for an HTTP client that talks to several servers. The client verifies the proxy with the
 /// same TLS configuration as the servers. An environment variable that does not specify a usable proxy is ignored.
-#[must_use]
 pub fn for_any_server() -> reqwest::Proxy {
     reqwest::Proxy::custom(|url| {
         let proxy = proxy_for(&Target::parse(url.as_str())?, true).ok().flatten()?;

@@ -53,19 +53,16 @@ impl Endpoint {
     }
 
     /// Returns the URL. Its query string can contain a credential, so use the endpoint's `Display` form in messages.
-    #[must_use]
     pub fn url(&self) -> &Url {
         &self.url
     }
 
     /// Returns the URL without a trailing slash, so that a path can be appended.
-    #[must_use]
     pub fn base(&self) -> &str {
         self.url.as_str().trim_end_matches('/')
     }
 
     /// Returns the certificate authority in PEM, or `None` if the public roots are trusted.
-    #[must_use]
     pub fn ca(&self) -> Option<&str> {
         self.ca.as_deref()
     }

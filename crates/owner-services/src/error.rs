@@ -94,7 +94,6 @@ impl OwnerError {
     }
 
     /// Returns whether this machine's proxy did not provide a connection, so that the server may not be at fault.
-    #[must_use]
     pub fn is_at_proxy(&self) -> bool {
         self.is_at_proxy
     }

@@ -60,7 +60,6 @@ impl Grant {
 
     /// Returns the grant `text`, which covers `files`, with a line that identifies the file that jobs read. Returns
     /// `None` if the result would be too long for a secret, which can happen with long CA files.
-    #[must_use]
     pub fn with_input(text: &str, files: &GrantedFiles, input: &InputVersion) -> Option<Zeroizing<String>> {
         let line = format!("{INPUT_LINE}{}\n", input.to_json(files));
         let end = if text.ends_with('\n') { "" } else { "\n" };
@@ -69,14 +68,12 @@ impl Grant {
     }
 
     /// Returns the file that jobs read under the grant `text`, which covers `files`.
-    #[must_use]
     pub fn read_input(text: &str, files: &GrantedFiles) -> Option<InputVersion> {
         InputVersion::from_json(&serde_json::from_str(grant_line(text, INPUT_LINE)?).ok()?, files)
     }
 
     /// Returns the grant `text` with the unwrapped `key_file` in place of its key service, as [`DataGrant::read`]
     /// expects it.
-    #[must_use]
     pub fn with_key_file(text: &str, key_file: &str) -> Zeroizing<String> {
         let others = text.lines().filter(|line| !line.starts_with(KEY_LINE));
         let lines: Vec<&str> = key_file.lines().chain(others).collect();

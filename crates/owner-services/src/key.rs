@@ -65,7 +65,6 @@ impl Kek {
     }
 
     /// Returns the audience of the ID token that the key service accepts.
-    #[must_use]
     pub fn audience(&self) -> String {
         match self {
             Self::Vault(key) => key.vault.base().to_owned(),
@@ -116,19 +115,16 @@ impl fmt::Display for Kek {
 
 impl KeyService {
     /// Returns the KEK that wrapped the data key.
-    #[must_use]
     pub fn kek(&self) -> &Kek {
         &self.kek
     }
 
     /// Returns the public keys (`age1…`) of the wrapped key file.
-    #[must_use]
     pub fn public_keys(&self) -> &[String] {
         &self.public_keys
     }
 
     /// Returns the audience of the ID token that the key service accepts.
-    #[must_use]
     pub fn audience(&self) -> String {
         self.kek.audience()
     }

@@ -47,14 +47,12 @@ pub struct Network {
 impl Network {
     /// Returns the rules for a clean room. Loopback addresses must be allowed only if its evidence does not come from
     /// real hardware.
-    #[must_use]
     pub fn for_clean_room(allows_loopback: bool) -> Self {
         Self { allows_loopback, skr_url: DEFAULT_SKR_URL.to_owned(), read_timeout: READ_TIMEOUT }
     }
 
     /// Returns the rules for the owner's own machine. They trust the same roots as a clean room, so that the owner
     /// notices a missing CA before a clean room does.
-    #[must_use]
     pub fn for_owner() -> Self {
         Self::for_clean_room(true)
     }
@@ -71,7 +69,6 @@ impl Network {
     }
 
     /// Returns the URL of the `skr` container, which the clean room's configuration sets and a grant cannot change.
-    #[must_use]
     pub fn skr_url(&self) -> &str {
         &self.skr_url
     }

@@ -61,7 +61,6 @@ pub enum Store {
 
 impl Store {
     /// Returns the audience of the ID token that the storage accepts, or `None` if it needs no sign-in.
-    #[must_use]
     pub fn audience(&self) -> Option<String> {
         match self {
             Self::S3(_) => Some(AWS_AUDIENCE.to_owned()),
@@ -71,7 +70,6 @@ impl Store {
     }
 
     /// Returns whether [`Self::upload`] and [`Self::delete`] support this kind of storage.
-    #[must_use]
     pub fn can_upload(&self) -> bool {
         !matches!(self, Self::Https { .. })
     }
@@ -86,7 +84,6 @@ impl Store {
     }
 
     /// Returns whether both stores are the same folder on the same server.
-    #[must_use]
     pub fn has_same_location(&self, other: &Self) -> bool {
         matches!((self.output_location(), other.output_location()), (Ok(own), Ok(other)) if own == other)
     }
@@ -144,7 +141,6 @@ impl fmt::Display for Store {
 
 /// Builds the URL of the file at `path` in an HTTP folder. If `folder` contains [`FILE_PLACEHOLDER`], the path replaces
 /// the placeholder. Otherwise, the path is appended before any query string.
-#[must_use]
 pub fn file_url(folder: &str, path: &str) -> String {
     let path = utf8_percent_encode(path, IN_PATH).to_string();
     if folder.contains(FILE_PLACEHOLDER) {

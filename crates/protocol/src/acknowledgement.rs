@@ -22,7 +22,6 @@ pub enum AckStatement {
 
 impl AckStatement {
     /// Returns the name of the JSON field that contains the digest.
-    #[must_use]
     pub const fn field(self) -> &'static str {
         match self {
             Self::State => "stateDigest",
@@ -34,7 +33,6 @@ impl AckStatement {
     /// Returns the statement that a payload makes. For compatibility with previous versions, a payload with
     /// `stateDigest` is an ordinary acknowledgement regardless of its other fields. So is a payload with none of the
     /// statement fields.
-    #[must_use]
     pub fn of(payload: &Value) -> Self {
         [Self::State, Self::RollbackAccepted, Self::ConsentsConfirmed]
             .into_iter()

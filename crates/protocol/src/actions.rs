@@ -55,7 +55,6 @@ pub enum Phrases {
 
 impl Phrases {
     /// Returns the alternative descriptions of an action, starting with the one that uses the most arguments.
-    #[must_use]
     pub fn all(&self) -> &[String] {
         match self {
             Self::One(phrase) => std::slice::from_ref(phrase),
@@ -73,7 +72,6 @@ pub struct Action {
 }
 
 impl Action {
-    #[must_use]
     pub fn new(name: &str, args: Value) -> Self {
         Self { name: name.to_owned(), args: Some(args) }
     }
@@ -82,25 +80,21 @@ impl Action {
 impl ShippedAction {
     /// Returns the ID of the contract that this action applies to, given its arguments. That contract's parties decide
     /// on the action.
-    #[must_use]
     pub fn contract_in<'a>(&self, arguments: &'a Value) -> Option<&'a str> {
         argument(arguments, self.contract.as_ref()?)?.as_str()
     }
 }
 
 /// Looks up an action argument by dotted path, as used in phrase templates.
-#[must_use]
 pub fn argument<'a>(arguments: &'a Value, name: &str) -> Option<&'a Value> {
     name.split('.').try_fold(arguments, |value, field| value.get(field))
 }
 
-#[must_use]
 pub fn shipped_action(name: &str) -> Option<&'static ShippedAction> {
     ACTIONS.get(name)
 }
 
 /// Returns all actions of the built-in constitution, keyed by name.
-#[must_use]
 pub fn shipped_actions() -> &'static BTreeMap<String, ShippedAction> {
     &ACTIONS
 }

@@ -109,19 +109,16 @@ impl Anchor {
     }
 
     /// Returns the service certificate, followed by the anchor's block.
-    #[must_use]
     pub fn to_pem(&self) -> String {
         self.certificate.to_pem() + &anchor_pem::encode(&self.block())
     }
 
     /// Returns the contents of the anchor's block.
-    #[must_use]
     pub fn block(&self) -> Vec<u8> {
         json(&self.contents)
     }
 
     /// Returns the PEM block of the [`Declaration`].
-    #[must_use]
     pub fn declaration(&self) -> String {
         anchor_pem::encode(&json(&Declaration {
             service_key: self.contents.service_key.clone(),
@@ -144,24 +141,20 @@ impl Anchor {
         self.signers.keys().all(votes).then_some(()).ok_or("it admits a disk from before one of its signers joined")
     }
 
-    #[must_use]
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    #[must_use]
     pub fn binding(&self) -> &Binding {
         &self.contents.binding
     }
 
     /// Returns the head that every copy's custody chain must contain.
-    #[must_use]
     pub fn custody(&self) -> CustodyHead {
         self.contents.custody
     }
 
     /// Returns the signers' certificates by member ID.
-    #[must_use]
     pub fn signers(&self) -> &BTreeMap<String, Certificate> {
         &self.signers
     }
@@ -169,7 +162,6 @@ impl Anchor {
 
 /// Returns why the key `next` retires all earlier anchors even if no member asks for it. `previous` is the binding of
 /// the key that it replaces.
-#[must_use]
 pub fn retirement(previous: &Binding, next: &Origin) -> Option<&'static str> {
     let Some(binding) = &next.binding else {
         return Some("the new key is not bound to a program");

@@ -178,12 +178,10 @@ impl ChainStatus {
         std::iter::once(&self.contract_id).chain(&self.successors)
     }
 
-    #[must_use]
     pub fn latest_contract(&self) -> &str {
         self.successors.last().unwrap_or(&self.contract_id)
     }
 
-    #[must_use]
     pub fn countersigner(&self, member: &str) -> Option<&CountersignerStatus> {
         self.countersigners.iter().find(|signer| signer.member_id == member)
     }

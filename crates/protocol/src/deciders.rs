@@ -29,7 +29,6 @@ impl<'a> From<&'a Action> for ActionView<'a> {
 
 impl<'a> ActionView<'a> {
     /// Creates a view of an action from its stored JSON form.
-    #[must_use]
     pub fn of_json(action: &'a Value) -> Self {
         Self {
             name: action.get("name").and_then(Value::as_str).unwrap_or_default(),
@@ -38,13 +37,11 @@ impl<'a> ActionView<'a> {
     }
 
     /// Returns the named argument if it is a string.
-    #[must_use]
     pub fn text(&self, argument: &str) -> Option<&'a str> {
         self.arguments.get(argument)?.as_str()
     }
 
     /// Returns the ID of the contract that the action applies to. That contract's parties decide on the action.
-    #[must_use]
     pub fn contract(&self) -> Option<&'a str> {
         shipped_action(self.name)?.contract_in(self.arguments)
     }
@@ -80,7 +77,6 @@ pub struct Matter<'a> {
 
 impl<'a> Matter<'a> {
     /// Determines a proposal's scope from all of its actions.
-    #[must_use]
     pub fn new(actions: impl IntoIterator<Item: Into<ActionView<'a>>>) -> Self {
         let actions: Vec<ActionView<'a>> = actions
             .into_iter()
@@ -92,7 +88,6 @@ impl<'a> Matter<'a> {
     }
 
     /// Returns the accepted contracts whose current parties take part in the decision.
-    #[must_use]
     pub fn contracts(&self) -> BTreeSet<&'a str> {
         let changed = self.actions.iter().filter_map(ActionView::contract);
         let changed = changed.filter(|contract| !self.new.contains_key(contract));
@@ -101,7 +96,6 @@ impl<'a> Matter<'a> {
 
     /// Returns the members that must approve the proposal. `in_force` maps each contract in [`Self::contracts`] to its
     /// current parties. A missing entry is treated as a contract without parties.
-    #[must_use]
     pub fn deciders(&self, in_force: &BTreeMap<String, Parties>) -> Deciders {
         let of_contract = |contract: &str| in_force.get(contract).cloned().flatten();
         let mut deciders = Deciders { consortium: self.actions.is_empty(), parties: BTreeSet::new() };
@@ -137,13 +131,11 @@ pub struct Deciders {
 
 impl Deciders {
     /// Returns whether the given voting member must approve.
-    #[must_use]
     pub fn includes(&self, member: &str) -> bool {
         self.consortium || self.parties.contains(member)
     }
 
     /// Returns all members that must approve, given the list of voting members in `consortium`.
-    #[must_use]
     pub fn among<'m>(&self, consortium: impl IntoIterator<Item = &'m str>) -> BTreeSet<String> {
         let consortium = consortium.into_iter().filter(|_| self.consortium);
         consortium.map(str::to_owned).chain(self.parties.iter().cloned()).collect()

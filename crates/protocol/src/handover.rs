@@ -95,7 +95,6 @@ pub struct Successors {
 }
 
 /// Returns whether the service has committed its final transaction.
-#[must_use]
 pub fn has_handed_over(state: &State) -> bool {
     state.get(HANDOVER, &UNIT_KEY).is_some()
 }

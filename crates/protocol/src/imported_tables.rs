@@ -39,27 +39,23 @@ pub struct DescribedInput {
 }
 
 impl DescribedInput {
-    #[must_use]
     pub fn new(input: GrantedInput, columns: Option<Vec<SharedColumn>>) -> Self {
         Self { input, columns }
     }
 }
 
 /// Returns whether data in this format is an imported table.
-#[must_use]
 pub fn is_imported(format: &str) -> bool {
     matches!(format, FILE_FORMAT | PARTS_FORMAT)
 }
 
 /// Returns the [`COLUMNS_LINE`] for a grant. Each column is a pair, because a grant has little room.
-#[must_use]
 pub fn columns_line(columns: &[SharedColumn]) -> String {
     let pairs: Vec<[&str; 2]> = columns.iter().map(|column| [&*column.name, &*column.kind]).collect();
     format!("{COLUMNS_LINE}{}\n", serde_json::json!(pairs))
 }
 
 /// Returns the columns in a grant's [`COLUMNS_LINE`], if it has a valid one.
-#[must_use]
 pub fn shared_columns(grant: &str) -> Option<Vec<SharedColumn>> {
     let pairs: Vec<(String, String)> = serde_json::from_str(grant_line(grant, COLUMNS_LINE)?).ok()?;
     let columns = pairs.into_iter().map(|(name, kind)| SharedColumn { name, kind });

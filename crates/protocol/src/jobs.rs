@@ -196,7 +196,6 @@ pub struct GrantedInput {
 
 impl Job {
     /// Returns the analysis language in which this job must be stored.
-    #[must_use]
     pub fn language(&self) -> &'static str {
         match self.environment {
             _ if self.kind.is_spark() => SPARK_LANGUAGE,
@@ -206,19 +205,16 @@ impl Job {
     }
 
     /// Returns the member IDs of the inputs' owners, who must all sign the job and review each result.
-    #[must_use]
     pub fn owners(&self) -> BTreeSet<&str> {
         self.inputs.values().map(|input| input.owner.as_str()).collect()
     }
 }
 
 impl ScriptKind {
-    #[must_use]
     pub fn is_spark(self) -> bool {
         matches!(self, Self::SparkSql | Self::PySpark)
     }
 
-    #[must_use]
     pub fn is_sql(self) -> bool {
         matches!(self, Self::Sql | Self::SparkSql)
     }
@@ -230,7 +226,6 @@ impl ScriptKind {
     }
 
     /// Returns the language's name for display.
-    #[must_use]
     pub fn title(self) -> &'static str {
         match self {
             Self::Python => "Python",
@@ -243,7 +238,6 @@ impl ScriptKind {
 
 impl JobInput {
     /// Returns the ID of the secret that holds the input's grant.
-    #[must_use]
     pub fn secret_id(&self) -> String {
         SecretId::new(&self.owner, &self.data).to_string()
     }
@@ -262,19 +256,16 @@ impl Default for JobLimits {
 }
 
 /// Returns whether an analysis in `language` is a job.
-#[must_use]
 pub fn is_job_language(language: &str) -> bool {
     LANGUAGES.contains(&language)
 }
 
 /// Returns the ID of the user document for a version of a job. Versions are numbered from 1.
-#[must_use]
 pub fn document_id(contract: &str, name: &str, version: u32) -> String {
     format!("{contract}.{name}.job-{version}")
 }
 
 /// Returns the job name and version in a document ID, if [`document_id`] could have produced it for `contract`.
-#[must_use]
 pub fn parse_document_id<'a>(contract: &str, id: &'a str) -> Option<(&'a str, u32)> {
     let (name, version) = id.strip_prefix(contract)?.strip_prefix('.')?.rsplit_once(".job-")?;
     let version = version.parse().ok().filter(|number| (1..=MAX_VERSIONS).contains(number))?;
@@ -282,14 +273,12 @@ pub fn parse_document_id<'a>(contract: &str, id: &'a str) -> Option<(&'a str, u3
 }
 
 /// Returns the contract for which a document with this ID would be a job.
-#[must_use]
 pub fn contract_of(id: &str) -> Option<&str> {
     let (contract, _) = id.rsplit_once(".job-")?.0.rsplit_once('.')?;
     parse_document_id(contract, id).map(|_| contract)
 }
 
 /// Returns whether `name` consists of 1 to 40 ASCII letters, digits, `_` and `-`, and does not start with `-`.
-#[must_use]
 pub fn is_job_name(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
     (1..=40).contains(&name.len()) && name.bytes().all(is_allowed) && !name.starts_with('-')

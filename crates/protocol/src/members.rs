@@ -5,7 +5,6 @@ use serde_json::Value;
 use crate::JsonFields as _;
 
 /// Returns whether a value is truthy in JavaScript.
-#[must_use]
 pub fn is_truthy(value: &Value) -> bool {
     match value {
         Value::Null => false,
@@ -17,14 +16,12 @@ pub fn is_truthy(value: &Value) -> bool {
 }
 
 /// Returns the name in a member's or user's data: the `identifier` field, or otherwise `name`.
-#[must_use]
 pub fn given_name(data: &Value) -> Option<&str> {
     ["identifier", "name"].into_iter().find_map(|key| data.text(key))
 }
 
 /// Returns whether a member with this data has a vote, meaning that it has no operator role. The built-in constitution
 /// applies the same rule (`constitution/roles.js`).
-#[must_use]
 pub fn is_counted(data: &Value) -> bool {
     let is = |flag: &str| data.get(flag).is_some_and(is_truthy);
     let has_role = |role: &str| data.get("cgsRoles").and_then(|roles| roles.text(role)) == Some("true");

@@ -22,13 +22,11 @@ pub enum NodeStatus {
 
 impl NodeStatus {
     /// Parses the `status` field of a record or response. That field alone never means [`Self::Left`].
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Pending, Self::Trusted, Self::Retired].into_iter().find(|status| status.name() == name)
     }
 
     /// Returns the value of the `status` field in records and responses.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Pending => "Pending",
@@ -38,7 +36,6 @@ impl NodeStatus {
     }
 
     /// Returns whether the node was removed from the service, whether or not it has left the Raft group.
-    #[must_use]
     pub fn is_retired(self) -> bool {
         matches!(self, Self::Retired | Self::Left)
     }
@@ -74,7 +71,6 @@ json_record! {
 
 impl NodeRecord<'_> {
     /// Returns the node's status, or `None` if the record has no known status.
-    #[must_use]
     pub fn status(&self) -> Option<NodeStatus> {
         match NodeStatus::from_name(self.stored_status.as_str()?)? {
             NodeStatus::Retired if self.retired_committed => Some(NodeStatus::Left),
@@ -96,7 +92,6 @@ impl NodeRecord<'_> {
 
     /// Returns the highest format level that the node supports, or `None` if the field is invalid.
     /// Records omit level 1.
-    #[must_use]
     pub fn supported_level(&self) -> Option<u64> {
         self.format_level.map_or(Some(1), Value::as_u64)
     }
@@ -116,7 +111,6 @@ json_record! {
 
 impl QuoteInfo<'_> {
     /// Returns whether the node runs without a TEE.
-    #[must_use]
     pub fn is_virtual(&self) -> bool {
         self.format == "Insecure_Virtual"
     }

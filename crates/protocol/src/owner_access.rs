@@ -89,7 +89,6 @@ impl AccessPurpose {
     pub const ALL: [Self; 4] = [Self::Store, Self::Key, Self::Renew, Self::Output];
 
     /// Returns the value of the `purpose` query parameter.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Store => "store",
@@ -101,7 +100,6 @@ impl AccessPurpose {
 }
 
 /// Describes the `access` field of a release record, as a list such as "wrapped key, KEK and data".
-#[must_use]
 pub fn describe_access(access: &str) -> String {
     let words = access.split(' ').map(|word| match word {
         "wrapped-key" => "wrapped key",
@@ -117,13 +115,11 @@ pub fn describe_access(access: &str) -> String {
 }
 
 /// Returns the rest of the first line of `grant` that starts with `prefix`.
-#[must_use]
 pub fn grant_line<'a>(grant: &'a str, prefix: &str) -> Option<&'a str> {
     grant.lines().find_map(|line| line.strip_prefix(prefix))
 }
 
 /// Returns whether only the service can choose this subject. Case is ignored, because some relying parties ignore it.
-#[must_use]
 pub fn is_reserved(subject: &str) -> bool {
     let start = subject.trim_start().get(..RESERVED_PREFIX.len());
     start.is_some_and(|start| start.eq_ignore_ascii_case(RESERVED_PREFIX))
@@ -131,14 +127,12 @@ pub fn is_reserved(subject: &str) -> bool {
 
 /// Returns the subject of the tokens for `owner`'s services. `first_contract` is the ID of the contract's first
 /// version, so that the subject stays the same when the contract is replaced.
-#[must_use]
 pub fn owner_subject(owner: &str, first_contract: &str, is_trusted_host: bool) -> String {
     let host = if is_trusted_host { "trusted-host:" } else { "" };
     format!("{RESERVED_PREFIX}{host}owner:{}:{}", escape(owner), escape(first_contract))
 }
 
 /// Returns the subject that a trusted host receives when it requests an ordinary token for `subject`.
-#[must_use]
 pub fn trusted_host_subject(subject: &str) -> String {
     format!("{RESERVED_PREFIX}trusted-host:subject:{}", escape(subject))
 }

@@ -19,7 +19,6 @@ pub enum PrincipalKind {
 
 impl PrincipalKind {
     /// Returns the string that represents this kind in records.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Member => "member",
@@ -28,7 +27,6 @@ impl PrincipalKind {
     }
 
     /// Parses a kind from the string that represents it in records.
-    #[must_use]
     pub fn of_json(name: &Value) -> Option<Self> {
         [Self::Member, Self::User].into_iter().find(|kind| *name == kind.name())
     }
@@ -47,19 +45,16 @@ pub struct Principal {
 }
 
 impl Principal {
-    #[must_use]
     pub fn member(id: impl Into<String>) -> Self {
         Self { id: id.into(), kind: PrincipalKind::Member }
     }
 
     /// Reads a principal from the record fields whose names are given by `id` and `kind`. Returns `None` if either
     /// field is missing or invalid.
-    #[must_use]
     pub fn from_record(record: &Value, id: &str, kind: &str) -> Option<Self> {
         Some(Self { kind: PrincipalKind::of_json(record.get(kind)?)?, id: record.text(id)?.to_owned() })
     }
 
-    #[must_use]
     pub fn is_member(&self, id: &str) -> bool {
         self.kind == PrincipalKind::Member && self.id == id
     }

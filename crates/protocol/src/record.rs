@@ -30,7 +30,6 @@ macro_rules! json_record {
 
         impl<$life> $name<$life> {
             /// Reads the fields of `record`. A value that is not an object has no fields.
-            #[must_use]
             $visibility fn new(record: &$life impl $crate::JsonFields) -> Self {
                 Self {
                     $($field: $crate::RecordField::from_field($crate::JsonFields::field(record, $key)),)+

@@ -13,26 +13,22 @@ pub struct SecretId<'a> {
 impl<'a> SecretId<'a> {
     const SEPARATOR: char = '_';
 
-    #[must_use]
     pub fn new(owner: &'a str, name: &'a str) -> Self {
         Self { owner, name }
     }
 
     /// Splits an ID into its owner and name. Returns `None` if the ID has no owner.
-    #[must_use]
     pub fn parse(id: &'a str) -> Option<Self> {
         let (owner, name) = id.split_once(Self::SEPARATOR)?;
         Some(Self { owner, name })
     }
 
     /// Returns the string with which the IDs of all of an owner's secrets start.
-    #[must_use]
     pub fn prefix(owner: &str) -> String {
         SecretId::new(owner, "").to_string()
     }
 
     /// Returns whether `id` starts with the [prefix](Self::prefix) of `owner`.
-    #[must_use]
     pub fn belongs_to(id: &str, owner: &str) -> bool {
         id.strip_prefix(owner).is_some_and(|rest| rest.starts_with(Self::SEPARATOR))
     }

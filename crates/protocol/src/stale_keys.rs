@@ -57,19 +57,16 @@ pub enum StaleKeyKind {
 
 impl StaleKey {
     /// Creates a report without names.
-    #[must_use]
     pub fn new(kind: StaleKeyKind, contract: Option<&str>, seqno: u64) -> Self {
         Self { kind, contract: contract.map(str::to_owned), related: Vec::new(), names: Vec::new(), seqno }
     }
 
     /// Returns whether the clean rooms that receive the deposits of `contract` can depend on the keys.
-    #[must_use]
     pub fn is_relevant_to(&self, contract: &str) -> bool {
         self.contract.as_deref().is_none_or(|own| own == contract) || self.related.iter().any(|other| other == contract)
     }
 
     /// Returns a sentence that tells members how to replace the keys.
-    #[must_use]
     pub fn remedy(&self) -> String {
         let contract = self.contract.as_deref().unwrap_or("CONTRACT");
         match self.kind {

@@ -5,7 +5,6 @@
 pub const MAX_VERSIONS: u32 = 100;
 
 /// Returns the ID of the document for a table's description. Versions are numbered from 1.
-#[must_use]
 pub fn document_id(contract: &str, name: &str, version: u32) -> String {
     match version {
         1 => format!("{contract}.{name}"),

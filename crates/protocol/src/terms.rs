@@ -215,13 +215,11 @@ pub enum BudgetUnit {
 }
 
 impl BudgetUnit {
-    #[must_use]
     pub fn from_name(name: &str) -> Self {
         Self::deserialize(json!(name)).unwrap_or_else(|_| Self::Unknown(name.to_owned()))
     }
 
     /// Returns the unit's name as it appears in the terms.
-    #[must_use]
     pub fn name(&self) -> &str {
         match self {
             Self::Rho => "rho",
@@ -232,7 +230,6 @@ impl BudgetUnit {
 
 impl Budget {
     /// Creates a budget without a unit that all parties own.
-    #[must_use]
     pub fn new(name: impl Into<String>, total: Amount) -> Self {
         Self {
             name: name.into(),
@@ -246,7 +243,6 @@ impl Budget {
     }
 
     /// Returns the budget's total size, using the exact value if there is one.
-    #[must_use]
     pub fn total(&self) -> Amount {
         let exact = self.exact_most.as_ref().map(|exact| exact.amount);
         exact.unwrap_or(Amount::from_thousandths(self.most))
@@ -269,7 +265,6 @@ impl Budget {
     }
 
     /// Returns the budget as JSON, without the fields that are not set.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         let Self { name, most, exact_most, unit, warn_at, owners, only_approved } = self;
         let mut json = Map::new();
@@ -293,7 +288,6 @@ pub struct ExactAmount {
 
 impl ExactAmount {
     /// Returns the amount as it was written.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }
@@ -356,13 +350,11 @@ impl fmt::Display for Moment {
 
 impl LimitedKind {
     /// Looks up a kind by its name. Returns `None` for a kind that this version does not support.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::deserialize(json!(name)).ok()
     }
 
     /// Returns the name of this kind as it appears in key release records.
-    #[must_use]
     pub fn name(&self) -> &str {
         match self {
             Self::Secret => "secret",
@@ -382,7 +374,6 @@ pub struct InvalidTerms(pub String);
 impl Terms {
     /// Reads the terms without validating them, and skips anything that is unknown or malformed. Never enforce the
     /// result. To display terms, use [`TermsDocument`], which keeps the skipped terms.
-    #[must_use]
     pub fn from_json_lossy(json: &Value) -> Self {
         let limits = json.list(key::LIMITS).iter();
         let budgets = json.list(key::BUDGETS).iter();
@@ -400,7 +391,6 @@ impl Terms {
     }
 
     /// Returns the terms that are set, as a JSON object. Drafts store the keys in this order.
-    #[must_use]
     pub fn to_json(&self) -> Map<String, Value> {
         let Self { parties, sealed, valid_until, limits, budgets, results, replaces, private_outputs, spark } = self;
         let non_empty = |entries: Vec<Value>| Some(entries).filter(|entries| !entries.is_empty());
@@ -434,14 +424,12 @@ impl Terms {
     }
 
     /// Returns whether `name` is the name of a supported term.
-    #[must_use]
     pub fn is_known(name: &str) -> bool {
         ALL.contains(&name)
     }
 
     /// Returns whether `member` is a listed party, or `None` if the terms list no parties, so that every voting member
     /// is one.
-    #[must_use]
     pub fn has_party(&self, member: &str) -> Option<bool> {
         self.parties.as_ref().map(|parties| parties.iter().any(|party| party == member))
     }
@@ -457,7 +445,6 @@ impl Terms {
         }
     }
 
-    #[must_use]
     pub fn budget(&self, name: &str) -> Option<&Budget> {
         self.budgets.iter().find(|budget| budget.name == name)
     }
@@ -466,21 +453,18 @@ impl Terms {
 impl Limit {
     /// Returns the fields that distinguish this limit from the contract's other limits. `most` is excluded, because it
     /// can be raised.
-    #[must_use]
     pub fn identity(&self) -> (&LimitedKind, Option<&str>, Option<u64>) {
         (&self.kind, self.item.as_deref(), self.per_seconds)
     }
 
     /// Returns whether this limit is only allowed in a contract with an expiry time, which is the case for a limit per
     /// time window.
-    #[must_use]
     pub fn requires_expiry(&self) -> bool {
         self.per_seconds.is_some()
     }
 
     /// Reads a limit of any kind and ignores unknown fields. Returns `None` if a known field is missing or has the
     /// wrong type.
-    #[must_use]
     pub fn from_json_lossy(json: &Value) -> Option<Self> {
         let kind = json.text("kind")?;
         Some(Self {
@@ -492,7 +476,6 @@ impl Limit {
     }
 
     /// Returns the limit as JSON, without the fields that are not set.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         let Self { kind, item, most, per_seconds } = self;
         let mut json = Map::new();
@@ -521,7 +504,6 @@ fn optional<T: DeserializeOwned>(json: &Value, name: &str) -> serde_json::Result
 pub type Parties = Option<Vec<String>>;
 
 /// Returns the parties listed in a contract's terms.
-#[must_use]
 pub fn parties_in(terms: &Value) -> Parties {
     let parties = terms.get(key::PARTIES)?.as_array()?;
     Some(parties.iter().filter_map(Value::as_str).map(str::to_owned).collect())

@@ -29,7 +29,6 @@ pub struct CleanRoom {
 
 impl CleanRoom {
     /// Creates a clean room client that is not yet bound to a contract.
-    #[must_use]
     pub fn new(link: Link, mut credentials: Credentials) -> Self {
         if let Some(anchor) = link.anchor() {
             credentials.declare(anchor);
@@ -60,7 +59,6 @@ impl CleanRoom {
     }
 
     /// Returns the connection to the service.
-    #[must_use]
     pub fn link(&self) -> &Link {
         &self.link
     }
@@ -110,7 +108,6 @@ impl CleanRoom {
     }
 
     /// Returns the pinned receipt from the last check, without contacting the service.
-    #[must_use]
     pub fn last_pin(&self) -> Option<Pin> {
         self.link.last_pin()
     }

@@ -216,7 +216,6 @@ impl OpenData {
     }
 
     /// Returns the length of the decrypted data in bytes, if the length of the encrypted file is known.
-    #[must_use]
     pub fn length(&self) -> Option<u64> {
         self.length
     }

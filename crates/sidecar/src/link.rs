@@ -139,7 +139,6 @@ impl Link {
 
     /// Returns the node URLs to pass on to the next clean room. The list is empty if the service publishes only the
     /// configured URL.
-    #[must_use]
     pub fn addresses(&self) -> Vec<String> {
         let Some(service) = self.live.opened() else {
             return self.source().state.lock().addresses.clone();
@@ -155,13 +154,11 @@ impl Link {
     }
 
     /// Returns the configured service URL.
-    #[must_use]
     pub fn url(&self) -> &str {
         &self.source().url
     }
 
     /// Returns the trust anchor.
-    #[must_use]
     pub fn trust(&self) -> &Trust {
         &self.source().trust
     }

@@ -12,7 +12,6 @@ pub struct Secret(Zeroizing<Vec<u8>>);
 
 impl Secret {
     /// Returns the secret's raw bytes.
-    #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

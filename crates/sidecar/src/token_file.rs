@@ -113,7 +113,6 @@ impl TokenFile {
     }
 
     /// Returns the directory that contains the token file.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         directory(&self.path)
     }

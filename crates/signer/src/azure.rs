@@ -227,13 +227,11 @@ impl From<Token> for AccessToken {
 
 impl AccessToken {
     /// Parses a token endpoint's response. Returns `None` if it contains no token that can be sent in a header.
-    #[must_use]
     pub fn from_json(response: &Value) -> Option<Self> {
         token_from_json(SIGN_IN, response).ok().map(Into::into)
     }
 
     /// Returns the time until the token expires.
-    #[must_use]
     pub fn remaining(&self) -> Duration {
         Duration::from_secs(self.expires.saturating_sub(now()))
     }
@@ -241,7 +239,6 @@ impl AccessToken {
 
 impl FederatedApplication {
     /// Creates an application whose tenant signs in at the URL `authority`. The caller must have validated the URL.
-    #[must_use]
     pub fn new(authority: &str, tenant: &str, client: &str) -> Self {
         Self { authority: authority.to_owned(), tenant: tenant.to_owned(), client: client.to_owned() }
     }
@@ -264,7 +261,6 @@ impl FederatedApplication {
     }
 
     /// Returns the application's client ID.
-    #[must_use]
     pub fn client(&self) -> &str {
         &self.client
     }

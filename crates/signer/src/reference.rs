@@ -25,7 +25,6 @@ impl KeyReference {
     ///
     /// # Errors
     /// The inner result is [`SignerError::Reference`] if the reference is malformed. The error never contains a PIN.
-    #[must_use]
     pub fn parse(path: &Path) -> Option<Result<Self>> {
         let text = path.to_str()?;
         let (scheme, _) = text.split_once(':')?;
@@ -38,7 +37,6 @@ impl KeyReference {
 
     /// Returns whether this is a vault reference without a version. Such a reference resolves to the latest version, so
     /// the key that it identifies can change.
-    #[must_use]
     pub fn follows_versions(&self) -> bool {
         matches!(self, Self::Vault(vault) if vault.version.is_none())
     }

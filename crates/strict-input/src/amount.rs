@@ -22,14 +22,12 @@ impl Amount {
     pub const MAX: Self = Self(1_000_000_000_000 * THOUSANDTH);
 
     /// Creates an amount from a number of thousandths, saturating at [`Self::MAX`].
-    #[must_use]
     pub const fn from_thousandths(thousandths: u64) -> Self {
         let amount = thousandths.saturating_mul(THOUSANDTH);
         if amount > Self::MAX.0 { Self::MAX } else { Self(amount) }
     }
 
     /// Parses a decimal such as `8`, `0.5` or `0.000001`. Returns `None` if it is malformed or exceeds [`Self::MAX`].
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (whole, decimals) = text.split_once('.').unwrap_or((text, "0"));
         let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|digit| digit.is_ascii_digit());
@@ -44,19 +42,16 @@ impl Amount {
 
     /// Creates an amount from its representation in ledger records and API responses: a number of thousandths, plus an
     /// `exact` decimal string if more precision is needed. A valid `exact` takes precedence.
-    #[must_use]
     pub fn from_record(thousandths: u64, exact: Option<&str>) -> Self {
         exact.and_then(Self::parse).unwrap_or(Self::from_thousandths(thousandths))
     }
 
     /// Returns the amount in thousandths, rounded down.
-    #[must_use]
     pub const fn thousandths(self) -> u64 {
         self.0 / THOUSANDTH
     }
 
     /// Returns the amount in thousandths, rounded up.
-    #[must_use]
     pub const fn thousandths_up(self) -> u64 {
         self.0.div_ceil(THOUSANDTH)
     }
@@ -67,7 +62,6 @@ impl Amount {
         (!self.0.is_multiple_of(THOUSANDTH)).then_some(self)
     }
 
-    #[must_use]
     pub const fn is_zero(self) -> bool {
         self.0 == 0
     }
@@ -85,7 +79,6 @@ impl Amount {
     }
 
     /// Returns whether this amount is at least `percent` percent of `whole`.
-    #[must_use]
     pub fn is_at_least_percent_of(self, whole: Self, percent: u64) -> bool {
         u128::from(self.0) * 100 >= u128::from(whole.0) * u128::from(percent)
     }

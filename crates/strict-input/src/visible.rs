@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 /// Escapes deceptive characters in serialised JSON, which may be printed to a terminal. The JSON still parses to the
 /// same value.
-#[must_use]
 pub fn visible_in_json(json: &str) -> Cow<'_, str> {
     escape_deceptive(json, |c, shown| {
         shown.extend(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
@@ -12,7 +11,6 @@ pub fn visible_in_json(json: &str) -> Cow<'_, str> {
 }
 
 /// Escapes line breaks and tabs, so that a name chosen by another party cannot imitate this program's output.
-#[must_use]
 pub fn one_line(text: &str) -> Cow<'_, str> {
     if text.contains(['\n', '\t']) { text.replace('\n', "\\n").replace('\t', "\\t").into() } else { text.into() }
 }
@@ -30,7 +28,6 @@ pub fn shorten(text: &str, max_chars: usize) -> String {
 const MAX_INDENT: usize = 120;
 
 /// Indents every line except the first, so that text from another party cannot imitate this program's output.
-#[must_use]
 pub fn indent_continuation_lines(text: &str, by: usize) -> String {
     text.replace('\n', &format!("\n{}", " ".repeat(by.min(MAX_INDENT))))
 }
@@ -40,7 +37,6 @@ pub fn indent_continuation_lines(text: &str, by: usize) -> String {
 ///
 /// Invisible characters are preserved where they are part of normal spelling: joiners between letters of joining
 /// scripts and within emoji, and directional marks in right-to-left lines.
-#[must_use]
 pub fn visible(text: &str) -> Cow<'_, str> {
     escape_deceptive(text, |c, shown| shown.extend(c.escape_unicode()))
 }
@@ -134,7 +130,6 @@ fn is_ideograph(c: char) -> bool {
 
 /// Returns whether the majority of letters in `text` are right-to-left, or `None` if it contains no letters. The first
 /// letter alone is unreliable, because text can start with a name in another script.
-#[must_use]
 pub fn is_right_to_left(text: &str) -> Option<bool> {
     let mut letters = 0_usize;
     let mut from_right = 0_usize;

@@ -22,7 +22,6 @@ pub struct Clause<'a> {
 impl Clause<'_> {
     /// Returns the number written in front of the clause. Returns `None` if the number was derived from the clause's
     /// position, or is part of [`Self::text`].
-    #[must_use]
     pub fn own_number(&self) -> Option<&str> {
         (!self.mark.is_empty()).then_some(self.number.as_str())
     }
@@ -30,7 +29,6 @@ impl Clause<'_> {
 
 /// Splits a document into clauses at blank lines and at lines that start with a number. If the document has neither,
 /// each line is a clause.
-#[must_use]
 pub fn clauses(text: &str) -> Vec<Clause<'_>> {
     let starts = clause_offsets(text);
     let has_numbers = starts.iter().any(|start| text.get(*start..).is_some_and(|rest| first_number(rest).is_some()));

@@ -215,7 +215,6 @@ pub fn merge(base: &Value, mine: &Value, theirs: &Value, other: &str) -> MergeOu
 }
 
 /// Returns whether `text` contains a conflict marker of the given length.
-#[must_use]
 pub fn has_markers(text: &str, length: usize) -> bool {
     text.lines().any(|line| ['<', '>'].iter().any(|mark| line.starts_with(&mark.to_string().repeat(length))))
 }

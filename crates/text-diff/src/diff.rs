@@ -9,7 +9,6 @@ const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns a unified diff of two strings with three lines of context, or an empty string if they are equal. A changed
 /// long line is followed by lines starting with `\` that show the changed words.
-#[must_use]
 pub fn texts(old_name: &str, new_name: &str, old: &str, new: &str) -> String {
     if old == new {
         return String::new();
@@ -20,13 +19,11 @@ pub fn texts(old_name: &str, new_name: &str, old: &str, new: &str) -> String {
 }
 
 /// Returns a diff of two records, without a file header. `None` means that the record does not exist.
-#[must_use]
 pub fn changes(before: Option<&Value>, after: Option<&Value>) -> String {
     changes_within(DIFF_TIMEOUT, before, after)
 }
 
 /// Like [`changes`], but with a custom time limit for finding a minimal diff.
-#[must_use]
 pub fn changes_within(timeout: Duration, before: Option<&Value>, after: Option<&Value>) -> String {
     let [before, after] = render_both(before, after);
     with_changed_words(&diff(timeout, &before, &after).unified_diff().context_radius(3).to_string())
@@ -37,7 +34,6 @@ fn diff<'a>(timeout: Duration, old: &'a str, new: &'a str) -> TextDiff<'a, 'a, '
 }
 
 /// Returns a diff of two documents, each rendered by [`lines`](crate::lines()).
-#[must_use]
 pub fn documents(old_name: &str, new_name: &str, old: &Value, new: &Value) -> String {
     let [old, new] = render_both(Some(old), Some(new));
     texts(old_name, new_name, &old, &new)
@@ -135,7 +131,6 @@ const MAX_INDENT: usize = 16 * INDENT;
 ///
 /// A multi-line string inside JSON is printed below its field name, with each line prefixed by `|` so that it cannot be
 /// mistaken for a field. The output is meant for people and is not valid JSON.
-#[must_use]
 pub fn lines(document: &Value) -> String {
     match document {
         Value::String(text) => text.clone(),
@@ -144,7 +139,6 @@ pub fn lines(document: &Value) -> String {
 }
 
 /// Returns a document in editable form, and whether that form is plain text rather than JSON.
-#[must_use]
 pub fn editable(document: &Value) -> (String, bool) {
     match document {
         Value::String(text) => (text.clone(), true),

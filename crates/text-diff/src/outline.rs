@@ -26,7 +26,6 @@ pub enum Role {
 }
 
 /// Returns the first line of a document if it looks like a title.
-#[must_use]
 pub fn title(text: &str) -> Option<&str> {
     let clauses = crate::clauses(text);
     let first = clauses.first()?;
@@ -34,7 +33,6 @@ pub fn title(text: &str) -> Option<&str> {
 }
 
 /// Returns the structural role of each clause in a document.
-#[must_use]
 pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
     let has_title = clauses.len() > 1 && clauses.first().is_some_and(is_title);
     let has_numbers = clauses.iter().any(|clause| level(clause) > 0);
@@ -71,7 +69,6 @@ pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
 }
 
 /// Returns the first line of a clause, which is the heading if the clause has one.
-#[must_use]
 pub fn first_line(text: &str) -> &str {
     text.lines().next().unwrap_or_default().trim()
 }
@@ -132,7 +129,6 @@ const MAX_MARK_CHARS: usize = 5;
 const BULLETS: [char; 7] = ['•', '·', '–', '—', '-', '*', '▪'];
 
 /// Returns the sub-clause marker at the start of a line, if any.
-#[must_use]
 pub fn mark(line: &str) -> Option<Mark> {
     let start = line.len() - line.trim_start_matches(' ').len();
     let rest = line.get(start..)?;

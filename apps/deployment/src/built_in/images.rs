@@ -118,7 +118,6 @@ impl ReleaseImages {
 
     /// Returns the images for the installed cgs version. Packaged builds include this information, but development
     /// builds do not.
-    #[must_use]
     pub fn installed() -> Option<&'static Self> {
         static IMAGES: LazyLock<Option<ReleaseImages>> =
             LazyLock::new(|| ReleaseImages::read(&installed_images_file()?).ok());

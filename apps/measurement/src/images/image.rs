@@ -114,7 +114,6 @@ impl Image {
     }
 
     /// Returns the hex-encoded dm-verity root hash of each layer, base layer first.
-    #[must_use]
     pub fn root_hashes(&self) -> Vec<String> {
         self.layers.iter().map(|layer| hex::encode(layer.root_hash)).collect()
     }
@@ -198,7 +197,6 @@ pub struct Config {
 
 impl Config {
     /// Returns the full command line: `entrypoint` followed by `cmd`.
-    #[must_use]
     pub fn command(&self) -> Vec<String> {
         self.entrypoint.iter().chain(&self.cmd).cloned().collect()
     }

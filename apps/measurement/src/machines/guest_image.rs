@@ -134,20 +134,17 @@ impl GuestImage {
     }
 
     /// Returns whether the image runs a node or a clean room.
-    #[must_use]
     pub fn role(&self) -> GuestRole {
         self.role
     }
 
     /// Returns the SHA-256 digest of the lock file that lists a job runner's libraries.
-    #[must_use]
     pub fn environment(&self) -> Option<&str> {
         self.environment.as_deref()
     }
 
     /// Returns the memory that the image needs to start, in MiB. The kernel unpacks the whole image into memory, and
     /// uses at most half of the memory for it.
-    #[must_use]
     pub fn min_memory(&self) -> u32 {
         match self.role {
             GuestRole::Node => MIB_PER_GIB,
@@ -162,7 +159,6 @@ impl GuestImage {
 
     /// Returns the memory that a guest gets unless its operator chooses otherwise, in MiB. A job runner then has room
     /// for a job with the default limits.
-    #[must_use]
     pub fn default_memory(&self) -> u32 {
         match self.role {
             GuestRole::Node | GuestRole::CleanRoom => 4 * MIB_PER_GIB,
@@ -171,26 +167,22 @@ impl GuestImage {
     }
 
     /// Returns the cgs version in the image.
-    #[must_use]
     pub fn version(&self) -> &str {
         &self.version
     }
 
     /// Returns the SHA-256 digest of the manifest, which members can compare with a release's `SHA256SUMS`.
-    #[must_use]
     pub fn manifest_digest(&self) -> &str {
         &self.manifest_digest
     }
 
     /// Returns the SHA-256 digest that the manifest lists for a program in the image, such as `cgs-node`.
-    #[must_use]
     pub fn program_digest(&self, name: &str) -> Option<&str> {
         self.programs.get(name).map(String::as_str)
     }
 
     /// Returns whether the kernel runs the AML code in the ACPI tables, which the host supplies and which are not
     /// measured. The kernel loads that code in `acpi_init`.
-    #[must_use]
     pub fn runs_aml(&self) -> bool {
         let skips_acpi_init = |parameter: &str| {
             let skipped = parameter.strip_prefix("initcall_blacklist=").unwrap_or_default();

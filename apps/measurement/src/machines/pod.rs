@@ -74,7 +74,6 @@ impl Pod {
 
     /// Returns the policy that controls which programs can run, or `None` if the guest uses only the policy built into
     /// its image.
-    #[must_use]
     pub fn policy(&self) -> Option<&str> {
         match self.platform {
             Platform::VirtualNode => Some(&self.text),

@@ -70,7 +70,6 @@ impl PodSpec {
     }
 
     /// Returns whether any container runs `cgs sidecar`, which needs attestation evidence from the guest.
-    #[must_use]
     pub fn has_sidecar(&self) -> bool {
         let mut containers = self.containers("initContainers").chain(self.containers("containers"));
         containers.any(|container| {

@@ -18,7 +18,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns whether `who` is a successor's ID, ID prefix, address or host name.
-#[must_use]
 pub fn is_meant(offer: &Offer, who: &str) -> bool {
     let address = offer.url.trim_start_matches("https://");
     let is_prefix = !who.is_empty() && offer.key.origin.node.starts_with(who);
@@ -26,7 +25,6 @@ pub fn is_meant(offer: &Offer, who: &str) -> bool {
 }
 
 /// Describes a successor and its program in one line.
-#[must_use]
 pub fn describe(offer: &Offer) -> String {
     let origin = &offer.key.origin;
     let program = origin.binding.as_ref().map_or("no TEE".into(), |binding| binding.program.to_string());
@@ -68,7 +66,6 @@ pub async fn wait_and_follow(
 }
 
 /// Reports that `node` has taken over. `backup` is the command that backs up the ledger.
-#[must_use]
 pub fn completion(node: &str, backup: &str) -> String {
     format!(
         "node {} has taken over the service, and your profile trusts its new certificate. Keep an old node running until \

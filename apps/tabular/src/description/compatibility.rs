@@ -4,7 +4,6 @@ use super::{Column, Table};
 
 impl Table {
     /// Returns a notice for the data owner if older programs cannot read this description.
-    #[must_use]
     pub fn version_notice(&self) -> Option<String> {
         Some(format!(
             "The description keeps {}. The clean room and the other parties need a version of cgs that supports \
@@ -14,7 +13,6 @@ impl Table {
     }
 
     /// Returns the warning that applies if this description is published in a contract that cannot run `people_3`.
-    #[must_use]
     pub fn version_warning(&self) -> Option<String> {
         Some(format!(
             "The description keeps {}, but the service or this contract's query engine does not support that yet. \

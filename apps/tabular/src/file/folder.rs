@@ -135,7 +135,6 @@ impl PartFolder {
     }
 
     /// Returns the total size of the parts, in bytes.
-    #[must_use]
     pub fn size(&self) -> u64 {
         self.parts.iter().fold(0, |size, part| size.saturating_add(part.length))
     }

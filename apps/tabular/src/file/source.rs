@@ -74,13 +74,11 @@ impl<'a> Source<'a> {
     }
 
     /// Creates a source that reads a Parquet file in place, so that the file can have any size.
-    #[must_use]
     pub fn file(file: File) -> Self {
         Self::new(Input::File(file))
     }
 
     /// Creates a source that reads the parts of a folder as one table.
-    #[must_use]
     pub fn folder(folder: PartFolder) -> Self {
         Self::new(Input::Folder(Arc::new(folder)))
     }
@@ -94,7 +92,6 @@ impl<'a> Source<'a> {
     }
 
     /// Returns the size of a regular file or of a folder's parts, in bytes.
-    #[must_use]
     pub fn size(&self) -> Option<u64> {
         match &self.input {
             Input::Stream(_) => None,

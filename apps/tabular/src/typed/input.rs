@@ -35,14 +35,12 @@ impl fmt::Debug for Input {
 
 impl Input {
     /// Refers to a file or a folder of parts. `follows_links` applies to the symbolic links within a folder.
-    #[must_use]
     pub fn path(path: &Path, follows_links: bool) -> Self {
         let path = path.into();
         Self(Origin::Path { path, follows_links })
     }
 
     /// Refers to an upload of `size` bytes. `open` must return the same file or folder each time.
-    #[must_use]
     pub fn opener(name: impl Into<String>, size: u64, open: Arc<Opener>) -> Self {
         let name = name.into().into();
         Self(Origin::Opener { name, size, open })
@@ -57,7 +55,6 @@ impl Input {
 }
 
 /// Returns whether an input is meant as a table, unlike a model, an image or a JSON file. It need not be a valid one.
-#[must_use]
 pub fn is_table(input: &Input) -> bool {
     match &input.0 {
         Origin::Path { path, .. } if path.is_dir() => PartFolder::holds_only(path, is_table_file),

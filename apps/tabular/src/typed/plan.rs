@@ -160,42 +160,35 @@ impl Plan {
         })
     }
 
-    #[must_use]
     pub fn schema(&self) -> &Schema {
         &self.schema
     }
 
-    #[must_use]
     pub fn report(&self) -> &Report {
         &self.report
     }
 
     /// Returns whether the column names are known not to be a row of data. Otherwise, the owner must confirm them
     /// before anyone else sees them.
-    #[must_use]
     pub fn is_header_certain(&self) -> bool {
         let mut notes = self.report.normalisations.iter();
         notes.all(|note| note.code != Code::UncertainHeader)
     }
 
     /// Returns a sentence for each name or type that differs from the agreed schema.
-    #[must_use]
     pub fn changes(&self) -> &[String] {
         &self.changes
     }
 
-    #[must_use]
     pub fn is_folder(&self) -> bool {
         self.listing.is_folder()
     }
 
-    #[must_use]
     pub fn parts(&self) -> &[Part] {
         &self.parts
     }
 
     /// Returns a digest of everything that determines a part's rows, apart from the bytes and the path of its source.
-    #[must_use]
     pub fn fingerprint(&self) -> [u8; 32] {
         let schema = serde_json::json!(self.schema).to_string();
         crypto::sha256_parts(&[FINGERPRINT_CONTEXT, schema.as_bytes()])

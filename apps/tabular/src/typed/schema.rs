@@ -47,7 +47,6 @@ pub(super) enum Unit {
 
 impl Schema {
     /// Creates a schema for a table of which only the names and types are known.
-    #[must_use]
     pub fn from_columns(columns: impl IntoIterator<Item = (String, ValueType)>) -> Self {
         let columns = columns.into_iter().map(|(name, kind)| SchemaColumn {
             name,

@@ -123,7 +123,6 @@ impl ApprovalPage for AskPage<'_> {
 }
 
 /// Returns the URL of a question form's page, with the submitted parameter values in its query string.
-#[must_use]
 pub fn prefilled_question_url(form: &str, fields: &[(String, String)]) -> String {
     let page = form.strip_suffix("/ask").unwrap_or(form);
     let places = fields.iter().filter_map(|(name, value)| Some((name.strip_prefix(PARAMETER_PREFIX)?, value)));

@@ -34,7 +34,6 @@ pub struct ApprovalView {
 
 impl ApprovalView {
     /// Returns what submitting `fields` to the URL `form` signs, or `None` if the page does not offer that action.
-    #[must_use]
     pub fn intent(&self, form: &str, fields: &[(String, String)]) -> Option<&SigningIntent> {
         let action = self.actions.iter().find(|action| action.matches(form, fields))?;
         Some(&action.intent)
@@ -73,7 +72,6 @@ pub struct FormAction {
 impl FormAction {
     /// Creates the action for the form that is submitted to the URL `form`. `wants` describes the action as a phrase
     /// that follows "NAME wants to".
-    #[must_use]
     pub fn new(form: impl Into<String>, wants: &str) -> Self {
         Self {
             form: form.into(),

@@ -32,7 +32,6 @@ pub struct PendingApproval {
 
 impl PortalUser {
     /// Describes what the user's roles allow, phrased to follow "You may".
-    #[must_use]
     pub fn permissions_summary(&self) -> &'static str {
         let may = |act| self.acts.contains(&act);
         // Users who can sign can also ask questions, so the summary does not mention questions for them.
@@ -47,7 +46,6 @@ impl PortalUser {
     }
 
     /// Returns the pending approval, if any, for the form on `page`.
-    #[must_use]
     pub fn pending_approval_on(&self, page: &str) -> Option<&PendingApproval> {
         let mut errands = self.errands.iter();
         errands

@@ -77,7 +77,6 @@ pub struct Accuracy {
 
 impl Accuracy {
     /// Reads the response of the engine's command `accuracy`. Only the explanation depends on the parameter `values`.
-    #[must_use]
     pub fn new(
         tables: &[DescribedTable],
         analysis: &Analysis,
@@ -89,7 +88,6 @@ impl Accuracy {
     }
 
     /// Like [`Self::new`], with a function that finds a table's description by name.
-    #[must_use]
     pub fn with_lookup<'t>(
         find: impl Fn(&str) -> Option<&'t Table>,
         analysis: &Analysis,
@@ -143,7 +141,6 @@ impl Accuracy {
     }
 
     /// Returns the reason why the analysis must not be proposed, given the outcome of its run on synthetic data.
-    #[must_use]
     pub fn mistake<'a>(&'a self, preview: &'a DryRun) -> Option<&'a AnalysisMistake> {
         match preview {
             DryRun::Answer(_) => None,

@@ -48,20 +48,17 @@ pub struct Analysis {
 impl Analysis {
     /// Parses a document's data. Returns `None` if it is not an analysis for the query engine, or exceeds
     /// the size limits.
-    #[must_use]
     pub fn from_document(data: &Value) -> Option<Self> {
         let members = data.as_object().filter(|members| members.len() == 1)?;
         let analysis = Self::deserialize(members.get("analysis")?).ok()?;
         analysis.source().check_size().is_ok().then_some(analysis)
     }
 
-    #[must_use]
     pub fn to_document(&self) -> Value {
         json!({ "analysis": self })
     }
 
     /// Returns whether `stored` is this analysis. An older service stores it without its title.
-    #[must_use]
     pub fn is_stored_as(&self, stored: &Self) -> bool {
         stored == self || *stored == self.untitled()
     }
@@ -71,13 +68,11 @@ impl Analysis {
     }
 
     /// Returns the title, or the document's `name` if the analysis has no title.
-    #[must_use]
     pub fn title_or<'a>(&'a self, name: &'a str) -> &'a str {
         self.title.as_deref().unwrap_or(name)
     }
 
     /// Lists parameter values in the order of the parameters, such as `youngest = 60 and group = patients.ward`.
-    #[must_use]
     pub fn describe_values(&self, values: &Map<String, Value>) -> String {
         let mut parts = Vec::new();
         let mut length = 0;
@@ -95,13 +90,11 @@ impl Analysis {
     }
 
     /// Returns the analysis text together with its parameters.
-    #[must_use]
     pub fn source(&self) -> AnalysisText<'_> {
         AnalysisText::new(self.language, &self.text, &self.parameters)
     }
 
     /// Returns each parameter's name and allowed values.
-    #[must_use]
     pub fn choices(&self) -> Vec<(&str, ValueRange)> {
         let choices = self.parameters.iter();
         choices.filter_map(|(name, range)| Some((name.as_str(), ValueRange::deserialize(range).ok()?))).collect()
@@ -109,7 +102,6 @@ impl Analysis {
 
     /// Returns a default value for each parameter: the bounds that give the widest allowed range, or the first choice
     /// for a string.
-    #[must_use]
     pub fn default_values(&self) -> Map<String, Value> {
         let words = self.text.split(|c: char| c.is_whitespace() || matches!(c, '(' | ')' | ','));
         let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
@@ -124,13 +116,11 @@ impl Analysis {
 }
 
 /// Formats a JSON value as plain text, without quotes around strings.
-#[must_use]
 pub fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Collapses the whitespace in a title. Returns `None` if the service would refuse the title.
-#[must_use]
 pub fn clean_title(typed: &str) -> Option<String> {
     let title = typed.split_whitespace().collect::<Vec<_>>().join(" ");
     let has_valid_length = (1..=MAX_TITLE_CHARS).contains(&title.chars().count());

@@ -26,7 +26,6 @@ pub struct BudgetTotal {
 
 impl BudgetTotal {
     /// `privacy_budgets` are the names of the budgets that protect a table.
-    #[must_use]
     pub fn new(status: &BudgetStatus, privacy_budgets: &[&str]) -> Self {
         let unit = privacy::unit_of(status);
         Self {
@@ -44,7 +43,6 @@ impl BudgetTotal {
         Self { names_rho: false, ..self }
     }
 
-    #[must_use]
     pub fn with_unit(&self, amount: Amount) -> String {
         match &self.unit {
             None if self.is_privacy => amount_in_unit(amount, Language::People1),
@@ -54,7 +52,6 @@ impl BudgetTotal {
     }
 
     /// Like [`Self::with_unit`], but an amount of rho is followed by its epsilon.
-    #[must_use]
     pub fn describe(&self, amount: Amount) -> String {
         match privacy::describe(amount, self.unit.as_ref()).epsilon {
             Some(epsilon) => format!("{} ({epsilon})", self.with_unit(amount)),
@@ -64,14 +61,12 @@ impl BudgetTotal {
 }
 
 /// Returns what a document's analysis charges to each budget, whichever workload runs it.
-#[must_use]
 pub fn amounts_of(data: &Value) -> Option<BTreeMap<String, Amount>> {
     BTreeMap::deserialize(data.pointer("/analysis/amounts")?).ok()
 }
 
 /// Describes what one answer charges, such as `epsilon 0.5 of the privacy budget “people”, whose total is epsilon
 /// 8`.
-#[must_use]
 pub fn describe_charge(amounts: &BTreeMap<String, Amount>, budgets: &[BudgetTotal]) -> String {
     let amounts = amounts.iter().map(|(name, amount)| {
         let Some(budget) = budgets.iter().find(|budget| budget.name == *name) else {
@@ -85,7 +80,6 @@ pub fn describe_charge(amounts: &BTreeMap<String, Amount>, budgets: &[BudgetTota
 }
 
 /// Formats a charge in the unit that a language uses, such as `rho 0.02` or `epsilon 0.5`.
-#[must_use]
 pub fn amount_in_unit(amount: Amount, language: Language) -> String {
     match language {
         Language::People1 => format!("epsilon {}", format_amount(amount)),

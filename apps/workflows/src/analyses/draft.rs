@@ -30,7 +30,6 @@ pub struct Draft<'a> {
 }
 
 /// Returns the default charge per answer: epsilon for `people_1`, and rho for the later languages.
-#[must_use]
 pub fn default_amount(language: Language) -> &'static str {
     if language == Language::People1 { "0.500" } else { "0.020" }
 }

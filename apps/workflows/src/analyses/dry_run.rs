@@ -45,7 +45,6 @@ impl AnalysisMistake {
 
 impl DryRun {
     /// Reads the response of the engine's command `try`.
-    #[must_use]
     pub fn from_response(response: Result<&Value, &impl fmt::Display>) -> Self {
         match response.map(parse_response) {
             Ok(Some(Ok(answer))) => Self::Answer(Arc::new(answer)),

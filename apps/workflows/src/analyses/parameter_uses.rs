@@ -3,7 +3,6 @@
 use super::sql::is_sql;
 
 /// Returns the offset and the name of each `$name` in SQL or in the query language.
-#[must_use]
 pub fn in_query(text: &str) -> Vec<(usize, &str)> {
     if is_sql(text) { in_sql(text) } else { in_analysis(text) }
 }
@@ -20,7 +19,6 @@ fn in_sql(sql: &str) -> Vec<(usize, &str)> {
 
 /// Returns the offset and the name of each `$name` in the query language, where quotation marks and dollar signs have
 /// a meaning only at the start of a word.
-#[must_use]
 pub fn in_analysis(text: &str) -> Vec<(usize, &str)> {
     let separates = |c: char| c.is_whitespace() || c.is_control() || "()".contains(c);
     find_uses(text, |previous, rest| {

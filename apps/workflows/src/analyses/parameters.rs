@@ -41,7 +41,6 @@ impl ValueRange {
     }
 
     /// Returns the bounds of a date or integer range, or empty strings for a set of choices.
-    #[must_use]
     pub fn bounds(&self) -> (String, String) {
         match self {
             Self::Date { least, most } => (least.clone(), most.clone()),
@@ -69,7 +68,6 @@ impl ValueRange {
     }
 
     /// Describes the allowed values.
-    #[must_use]
     pub fn describe(&self) -> String {
         match self {
             Self::Date { least, most } => format!("{least} to {most}"),

@@ -45,7 +45,6 @@ impl NewAnalysis {
     }
 
     /// Returns whether an earlier attempt has already proposed the analysis.
-    #[must_use]
     pub fn was_proposed(&self) -> bool {
         self.state.is_some_and(|state| state != ContractState::Draft)
     }
@@ -89,7 +88,6 @@ impl NewAnalysis {
     }
 
     /// Returns whether a document holds exactly this analysis.
-    #[must_use]
     pub fn is_in(&self, document: &UserDocument) -> bool {
         let stored = Analysis::from_document(&document.data);
         document.contract_id == self.contract && stored.is_some_and(|stored| self.analysis.is_stored_as(&stored))

@@ -92,7 +92,6 @@ impl Translation {
 }
 
 /// Returns whether a query is written in SQL, rather than in the query language.
-#[must_use]
 pub fn is_sql(text: &str) -> bool {
     let text = text.trim_start_matches(|c: char| c.is_whitespace() || matches!(c, '(' | '\u{feff}'));
     // The query language has no comments.

@@ -72,13 +72,11 @@ impl From<&PublishedTable> for DescribedTable {
 }
 
 impl DescribedTable {
-    #[must_use]
     pub fn state(&self) -> TableState {
         TableState::new(self.is_allowed, self.has_key)
     }
 
     /// Returns the name and the description.
-    #[must_use]
     pub fn entry(&self) -> (&String, &Table) {
         (&self.name, &self.table)
     }
@@ -115,26 +113,22 @@ impl AvailableTables {
         })
     }
 
-    #[must_use]
     pub fn find(&self, name: &str) -> Option<&DescribedTable> {
         self.all.iter().find(|table| table.name == name)
     }
 
     /// Returns the query language that a table's privacy budget requires.
-    #[must_use]
     pub fn language(&self, table: &DescribedTable) -> Language {
         if self.rho_budgets.contains(&table.table.budget) { self.rho_language } else { Language::People1 }
     }
 
     /// Returns the language of an analysis whose first table is the first of `used`.
-    #[must_use]
     pub fn language_for(&self, used: &[&DescribedTable]) -> Language {
         let first = used.first().copied().or(self.all.first());
         first.map_or(Language::People1, |table| self.language(table))
     }
 
     /// Returns whether one analysis can read both tables.
-    #[must_use]
     pub fn can_join(&self, first: &DescribedTable, other: &DescribedTable) -> bool {
         self.language(first) == self.language(other) && first.table.person.key().joins(&other.table.person.key())
     }
@@ -172,7 +166,6 @@ pub async fn supports_people_3(service: &Service, contract: &str) -> client::Res
 
 /// Returns the tables as an analysis with these pins reads them. A table without a pin has its first description, and a
 /// table whose pin matches none of its descriptions is left out.
-#[must_use]
 pub fn as_pinned(mut tables: Vec<DescribedTable>, pins: &BTreeMap<String, String>) -> Vec<DescribedTable> {
     tables.retain_mut(|table| {
         let pin = pins.get(&table.name);

@@ -35,7 +35,6 @@ impl Report {
     }
 
     /// Names the measures that [`Self::for_recipient`] has left out.
-    #[must_use]
     pub fn folded_note(&self) -> Option<String> {
         let folded = self.columns.iter().filter(|column| column.is_folded && column.share_of.is_none());
         let titles: Vec<&str> = folded.map(|column| column.title.as_str()).collect();
@@ -43,7 +42,6 @@ impl Report {
     }
 
     /// Says how many groups the analysis has selected, and whether the noise could have changed its choice.
-    #[must_use]
     pub fn listing_note(&self) -> Option<String> {
         let listing = self.listing.as_ref()?;
         let shown = self.rows.iter().filter(|row| !row.is_hidden()).count();

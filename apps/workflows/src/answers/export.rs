@@ -55,7 +55,6 @@ impl ExportFormat {
         Ok(())
     }
 
-    #[must_use]
     pub fn extension(self) -> &'static str {
         match self {
             Self::Csv => "csv",
@@ -63,7 +62,6 @@ impl ExportFormat {
         }
     }
 
-    #[must_use]
     pub fn media_type(self) -> &'static str {
         match self {
             Self::Csv => "text/csv; charset=utf-8",

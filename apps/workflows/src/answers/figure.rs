@@ -20,7 +20,6 @@ impl Eq for Figure {}
 
 impl Figure {
     /// Returns the nearest floating-point number, for sorting and drawing.
-    #[must_use]
     pub fn to_f64(self) -> f64 {
         match self {
             Self::Whole(number) => number as f64,
@@ -29,7 +28,6 @@ impl Figure {
     }
 
     /// Writes the number with exactly `decimals` places and no separators, as programs read it.
-    #[must_use]
     pub fn plain(self, decimals: u8) -> String {
         let decimals = usize::from(decimals.min(MAX_DECIMALS));
         let text = match self {
@@ -87,7 +85,6 @@ impl fmt::Display for Figure {
 }
 
 /// Writes a share between 0 and 1 as a percentage.
-#[must_use]
 pub(super) fn percentage(share: Figure, decimals: u8) -> String {
     format!("{}%", Figure::Fraction(share.to_f64() * 100.0).plain(decimals))
 }

@@ -25,7 +25,6 @@ pub struct CrossTable<'a> {
 
 impl CrossTable<'_> {
     /// Says what the cells of the table for one column are.
-    #[must_use]
     pub fn caption(&self, column: &Column) -> String {
         let [down, across] = [self.down, self.across].map(Grouping::full_title);
         format!("{}, by {down} and {across}", column.full_title())
@@ -33,20 +32,17 @@ impl CrossTable<'_> {
 }
 
 impl Report {
-    #[must_use]
     pub fn is_funnel(&self) -> bool {
         self.groupings.iter().any(|grouping| grouping.kind == GroupingKind::Steps)
     }
 
     /// Returns whether the analysis selects or orders its groups.
-    #[must_use]
     pub fn has_listing(&self) -> bool {
         self.listing.is_some()
     }
 
     /// Returns the groups for a list. A summary must be accompanied by [`Self::hidden_note`] and
     /// [`Self::listing_note`].
-    #[must_use]
     pub fn listed_rows(&self, detail: Detail) -> Vec<&Row> {
         if let (Some(listing), Detail::Summary) = (&self.listing, detail) {
             return listing.groups.iter().filter_map(|group| self.rows.get(*group)).collect();
@@ -65,7 +61,6 @@ impl Report {
     }
 
     /// Returns a cross table, if the answer has two groupings and one of them fits into `max_columns`.
-    #[must_use]
     pub fn cross_table(&self, max_columns: usize) -> Option<CrossTable<'_>> {
         let [first, second] = self.groupings.as_slice() else {
             return None;
@@ -98,7 +93,6 @@ impl Report {
     }
 
     /// Says how many groups are too small to show, and under which labels all of them are.
-    #[must_use]
     pub fn hidden_note(&self) -> Option<String> {
         let hidden = self.rows.iter().filter(|row| row.is_hidden()).count();
         if hidden == 0 || self.groupings.is_empty() {

@@ -36,7 +36,6 @@ pub struct Caveat {
 
 impl Caveat {
     /// Returns what follows the column's title, such as `(at most 200 per person) [1, 2]`.
-    #[must_use]
     pub fn suffix(&self) -> String {
         let numbers: Vec<String> = self.footnotes.iter().map(usize::to_string).collect();
         let qualifier = self.qualifier.as_ref().map(|words| format!("({words})"));
@@ -45,7 +44,6 @@ impl Caveat {
     }
 
     /// Returns a title followed by the [`Self::suffix`].
-    #[must_use]
     pub fn heading(&self, title: &str) -> String {
         format!("{title} {}", self.suffix()).trim_end().to_owned()
     }

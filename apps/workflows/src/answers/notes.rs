@@ -58,7 +58,6 @@ impl RowLimits {
 
     /// Returns a warning that lists the row limits and says that the margin of error excludes their bias. Returns
     /// `None` if there are no limits.
-    #[must_use]
     pub fn warning(&self) -> Option<String> {
         let bounds = self.row_bounds.iter().map(|(column, SumBounds { least, most })| {
             format!("In each row, {column} is capped to the range {least} to {most}. ")
@@ -74,7 +73,6 @@ impl RowLimits {
 }
 
 /// Formats the margins of error computed by a clean room as a sentence.
-#[must_use]
 pub fn describe_margins(people_within: impl Display, sum_within: Option<Figure>) -> String {
     let people = if people_within.to_string() == "1" { "person" } else { "people" };
     let sums = sum_within.map_or_else(String::new, |within| format!(" and ±{within} for sums"));
@@ -83,7 +81,6 @@ pub fn describe_margins(people_within: impl Display, sum_within: Option<Figure>)
 
 /// Returns a warning that each person's value in a sum is clamped, and that the margin of error excludes the resulting
 /// bias.
-#[must_use]
 pub fn clamping_warning(bounds: Option<SumBounds>) -> String {
     let (least, most) = bounds.map_or_else(
         || ("the lower bound".to_owned(), "the upper bound".to_owned()),

@@ -171,14 +171,12 @@ impl Report {
     }
 
     /// Returns the index of the first of the [`Self::ordered_columns`] that has any figure.
-    #[must_use]
     pub fn leading_column(&self) -> usize {
         let mut indexes = self.ordered_columns().map(|(index, _)| index);
         let found = indexes.find(|index| self.rows.iter().any(|row| row.estimate(*index).is_some()));
         found.unwrap_or(0)
     }
 
-    #[must_use]
     pub fn total(&self, column: usize) -> Cell {
         self.totals.get(column).copied().flatten().into()
     }
@@ -196,7 +194,6 @@ impl Report {
     }
 
     /// Returns the name of the row of totals.
-    #[must_use]
     pub fn total_label(&self) -> &'static str {
         let shown = self.rows.iter().filter(|row| !row.is_hidden()).count();
         if self.listing.as_ref().is_some_and(|listing| listing.groups.len() < shown) {
@@ -209,14 +206,12 @@ impl Report {
     }
 
     /// Returns the number of consecutive rows that each entry of a [`Quantile`] summarises.
-    #[must_use]
     pub fn rows_per_quantile(&self) -> usize {
         self.groupings.last().map_or(1, |last| last.labels.len().max(1))
     }
 
     /// Returns the quantiles as a table of text, starting with its headings and without the lines that have no
     /// quantile. It is empty if no line is left.
-    #[must_use]
     pub fn quantile_table(&self) -> Vec<Vec<String>> {
         let others = self.groupings.len().saturating_sub(1);
         let groupings = self.groupings.iter().take(others).map(Grouping::full_title);
@@ -279,7 +274,6 @@ pub(super) fn shorten_label(text: &mut String) {
 
 impl Column {
     /// Returns the title with its qualifier and the numbers of its footnotes.
-    #[must_use]
     pub fn full_title(&self) -> String {
         self.caveat.heading(&self.title)
     }
@@ -287,12 +281,10 @@ impl Column {
 
 impl Grouping {
     /// Returns the title with its qualifier.
-    #[must_use]
     pub fn full_title(&self) -> String {
         self.caveat.heading(&self.title)
     }
     /// Returns the labels that form an axis of dates or numbers. Missing values and categories have no place on one.
-    #[must_use]
     pub fn axis(&self) -> &[String] {
         match (self.kind, self.labels.split_last()) {
             (GroupingKind::Steps | GroupingKind::Categories, _) => &[],
@@ -307,17 +299,14 @@ impl Grouping {
 }
 
 impl Row {
-    #[must_use]
     pub fn cell(&self, column: usize) -> Cell {
         self.cells.get(column).copied().unwrap_or(Cell::Empty)
     }
 
-    #[must_use]
     pub fn is_hidden(&self) -> bool {
         self.cells.is_empty()
     }
 
-    #[must_use]
     pub fn estimate(&self, column: usize) -> Option<Estimate> {
         match self.cells.get(column)? {
             Cell::Estimate(estimate) => Some(*estimate),
@@ -334,7 +323,6 @@ impl From<Option<Estimate>> for Cell {
 
 impl Estimate {
     /// Returns both ends of the 95% interval.
-    #[must_use]
     pub fn range(self) -> (f64, f64) {
         let value = self.value.to_f64();
         match self.uncertainty {

@@ -38,7 +38,6 @@ pub struct CellText {
 
 impl Column {
     /// Writes a cell of a group, or of the totals if there is no `row`.
-    #[must_use]
     pub fn text(&self, cell: Cell, row: Option<&Row>, detail: Detail) -> CellText {
         let without_figure = |reason: &str| CellText { uncertainty: reason.to_owned(), ..CellText::default() };
         let rounded = match cell {
@@ -61,7 +60,6 @@ impl Column {
     }
 
     /// Writes a figure with thousands separators. A share becomes a percentage, with two decimal places fewer.
-    #[must_use]
     pub fn readable(&self, figure: Figure, decimals: u8) -> String {
         if self.is_share { percentage(figure, decimals.saturating_sub(2)) } else { figure.grouped(decimals) }
     }

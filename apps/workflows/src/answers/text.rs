@@ -49,14 +49,12 @@ pub struct AnalysisText<'a> {
 
 impl<'a> AnalysisText<'a> {
     /// Wraps the `language`, `text` and `parameters` fields of an analysis.
-    #[must_use]
     pub fn new(language: Language, text: &'a str, parameters: &'a Map<String, Value>) -> Self {
         Self { language, text, parameters: Some(parameters) }
     }
 
     /// Extracts the analysis from a document's data. Returns `None` unless it is in a [`Language`] of the query
     /// engine.
-    #[must_use]
     pub fn from_document(data: &'a Value) -> Option<Self> {
         let analysis = data.get("analysis")?;
         let text = analysis.get("text")?.as_str()?;
@@ -95,13 +93,11 @@ impl<'a> AnalysisText<'a> {
     }
 
     /// Returns whether the analysis computes a sum for any choice of parameter values.
-    #[must_use]
     pub fn has_sum(self) -> bool {
         self.sum_lines().next().is_some()
     }
 
     /// Says what a funnel counts, if the analysis can be a funnel and its language leaves that unsaid.
-    #[must_use]
     pub fn funnel_note(self) -> Option<&'static str> {
         let is_funnel = self.lines_starting_with("then").next().is_some();
         (is_funnel && self.language == Language::People1).then_some(FUNNEL_NOTE)
@@ -109,7 +105,6 @@ impl<'a> AnalysisText<'a> {
 
     /// Splits the text into the part before a line, that line, and the part after it. Lines are numbered from 1, as in
     /// the clean room's refusals.
-    #[must_use]
     pub fn around_line(self, number: usize) -> [&'a str; 3] {
         let mut rest = self.text;
         for _ in 1..number.min(self.text.len() + 1) {
@@ -121,14 +116,12 @@ impl<'a> AnalysisText<'a> {
     }
 
     /// Returns every word that could be a table name, for any choice of parameter values.
-    #[must_use]
     pub fn possible_tables(self) -> BTreeSet<&'a str> {
         let words = self.possible_words(self.lines());
         words.into_iter().filter_map(|word| word.split('.').next()).collect()
     }
 
     /// Returns every word that could be a table name in a question with the given parameter values.
-    #[must_use]
     pub fn tables_of_question(self, values: &'a Map<String, Value>) -> BTreeSet<&'a str> {
         let chosen = values.values().filter_map(Value::as_str);
         let all = chosen.flat_map(|value| self.words(value));
@@ -137,7 +130,6 @@ impl<'a> AnalysisText<'a> {
     }
 
     /// Returns whether the analysis has a line that works on the noisy figures, which an older query engine refuses.
-    #[must_use]
     pub fn has_show_lines(self) -> bool {
         let mut lines = self.lines_starting_with("show");
         self.language == Language::People3 && lines.any(|line| self.words(line).nth(1) != Some("is"))

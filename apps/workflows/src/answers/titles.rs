@@ -19,7 +19,6 @@ const PHRASES: [(&str, &str); 5] = [
 
 impl Report {
     /// Pairs each title with the engine's name for what was computed, where the two differ.
-    #[must_use]
     pub fn definitions(&self, detail: Detail) -> Vec<(&str, &str)> {
         let is_full = detail == Detail::Full;
         let groupings = self.groupings.iter().filter(|grouping| is_full || grouping.kind != GroupingKind::Steps);
@@ -35,7 +34,6 @@ impl Report {
     }
 
     /// Returns the [`Self::definitions`] as a sentence, if there are any.
-    #[must_use]
     pub fn definition_note(&self) -> Option<String> {
         let pairs = self.definitions(Detail::Summary).into_iter();
         let pairs: Vec<String> = pairs.map(|(title, name)| format!("{} = {name}", quoted(title))).collect();

@@ -97,7 +97,6 @@ impl Default for CurrentState {
 }
 
 impl CurrentContract {
-    #[must_use]
     pub fn is_accepted(&self) -> bool {
         self.text.state == ContractState::Accepted
     }
@@ -188,7 +187,6 @@ impl CurrentState {
         }
     }
 
-    #[must_use]
     pub fn member(&self, id: &str) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
     }

@@ -37,7 +37,6 @@ const MEMBER_NAME: &str = "name";
 
 /// Compares what the members have agreed on with a consortium file. Formatting, file names and the order of lists are
 /// ignored.
-#[must_use]
 pub fn drift(agreed: &Consortium, file: &Consortium) -> Vec<Drift> {
     let [agreed, file] = [agreed, file].map(items);
     let mut found = Vec::new();

@@ -131,7 +131,6 @@ pub struct Mismatch {
 impl Mismatch {
     /// Returns the extra and the missing actions as two normalised JSON documents, so that a diff shows only meaningful
     /// differences.
-    #[must_use]
     pub fn documents(&self) -> [Value; 2] {
         [&self.extra, &self.missing].map(|actions| {
             let named = actions.iter().map(|action| json!({ &action.name: same::arguments(action) }));
@@ -218,7 +217,6 @@ impl Plan {
     }
 
     /// Compares a consortium file with service state that has already been fetched, without a dry run.
-    #[must_use]
     pub fn new(wanted: &Consortium, again: &[String], present: &CurrentState) -> Self {
         let mut entries: Vec<PlannedEntry> = wanted.members.iter().map(|member| plan_member(member, present)).collect();
         entries.extend(wanted.recovery_threshold.map(|number| plan_recovery_threshold(number, present)));
@@ -256,13 +254,11 @@ impl Plan {
     }
 
     /// Returns whether the service differs from the consortium file.
-    #[must_use]
     pub fn differs(&self) -> bool {
         self.entries.iter().any(|entry| entry.step != Step::Nothing)
     }
 
     /// Returns whether any entry is blocked until the consortium file changes or another proposal closes.
-    #[must_use]
     pub fn is_blocked(&self) -> bool {
         self.entries.iter().any(|entry| matches!(entry.step, Step::Blocked(_)))
     }
@@ -304,7 +300,6 @@ impl PlannedEntry {
     }
 
     /// Returns whether `action` is equivalent to one of this entry's actions.
-    #[must_use]
     pub fn has(&self, action: &Action) -> bool {
         self.actions.iter().any(|own| same::key(own) == same::key(action))
     }

@@ -8,7 +8,6 @@ use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
 use crate::join_request::RequestCode;
 
 /// Returns a member's roles in the consortium as a comma-separated list.
-#[must_use]
 pub fn duties(member: &Member) -> String {
     let named = [
         (member.is_counted(), "Voting member"),
@@ -21,14 +20,12 @@ pub fn duties(member: &Member) -> String {
 }
 
 /// Describes the recovery share of each member that `actions` admit.
-#[must_use]
 pub fn recovery_shares(actions: &[Action]) -> Vec<String> {
     admissions(actions).map(recovery_share).collect()
 }
 
 impl ProposalDescription {
     /// Describes each member that `actions` admit. `members` are the current members.
-    #[must_use]
     pub fn of_newcomers(actions: &[Action], members: &[Member]) -> Vec<Self> {
         let describe = |arguments| {
             let mut description = Self::default();

@@ -41,7 +41,6 @@ pub struct Baseline {
 
 impl Baseline {
     /// Describes the version, for use after "Changes since".
-    #[must_use]
     pub fn label(&self) -> String {
         let number = self.version.number;
         if self.is_signed_by_viewer {

@@ -132,7 +132,6 @@ impl ContractInputs {
     }
 
     /// Returns the refusal for a script whose inputs were neither given nor found.
-    #[must_use]
     pub fn no_input_found(&self) -> client::ClientError {
         invalid_job(&format!(
             "the script refers to no data set of the contract by name. Correct the names, or add --input. {}",

@@ -32,7 +32,6 @@ pub struct JobDefinition {
 }
 
 /// Returns whether a document's data is an analysis in a language of jobs, and therefore not a query.
-#[must_use]
 pub fn is_job(data: &Value) -> bool {
     let language = data.pointer("/analysis/language").and_then(Value::as_str);
     language.is_some_and(is_job_language)
@@ -40,7 +39,6 @@ pub fn is_job(data: &Value) -> bool {
 
 /// Returns what a failed run of a job shows. It is `None` for a job that has only raw inputs and makes no choice,
 /// because such a job shows whole messages without its owners being asked.
-#[must_use]
 pub fn error_output(job: &Job) -> Option<ErrorOutput> {
     job.errors.or(reads_imported_table(job).then_some(ErrorOutput::Summary))
 }
@@ -52,7 +50,6 @@ pub(super) fn reads_imported_table(job: &Job) -> bool {
 impl JobDefinition {
     /// Parses a document's data. Returns `None` unless it is a valid job. An unknown field makes it invalid, because an
     /// owner would sign that field without seeing it.
-    #[must_use]
     pub fn from_document(data: &Value) -> Option<Self> {
         let fields = data.as_object().filter(|fields| fields.len() == 1 && is_job(data))?;
         let mut analysis = fields.get("analysis")?.as_object()?.clone();
@@ -63,7 +60,6 @@ impl JobDefinition {
     }
 
     /// Returns the data of the job's document.
-    #[must_use]
     pub fn to_document(&self) -> Value {
         let mut analysis = Map::from_iter([("language".to_owned(), self.job.language().into())]);
         if let Value::Object(fields) = json!(self) {

@@ -38,22 +38,18 @@ impl Engine {
         }
     }
 
-    #[must_use]
     pub fn of(job: &Job) -> Self {
         job.workers.map_or(Self::DuckDb, |workers| Self::Spark { workers })
     }
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         if self.is_spark() { "spark" } else { "duckdb" }
     }
 
-    #[must_use]
     pub fn is_spark(self) -> bool {
         self != Self::DuckDb
     }
 
-    #[must_use]
     pub fn workers(self) -> Option<u32> {
         match self {
             Self::DuckDb => None,
@@ -61,7 +57,6 @@ impl Engine {
         }
     }
 
-    #[must_use]
     pub fn default_limits(self) -> JobLimits {
         if self.is_spark() { JobLimits::spark() } else { JobLimits::default() }
     }

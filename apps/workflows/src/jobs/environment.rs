@@ -50,7 +50,6 @@ impl Lock {
     pub const DEFAULT_NAMES: [&str; 2] = ["sql", "standard"];
 
     /// Returns the shipped environment with one of the [`Self::SHIPPED_NAMES`].
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let found = SHIPPED.iter().find(|(shipped, _)| *shipped == name);
         found.map(|(_, lock)| lock.clone())
@@ -104,18 +103,15 @@ impl Lock {
         Ok(Self { text, environment })
     }
 
-    #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    #[must_use]
     pub fn environment(&self) -> &JobEnvironment {
         &self.environment
     }
 
     /// Returns the names of the packages that both locks pin to the same version and hashes.
-    #[must_use]
     pub fn common_packages(&self, other: &Self) -> Vec<String> {
         let [ours, theirs] = [self, other].map(|lock| entries(&lock.text).unwrap_or_default());
         let is_common = |words: &&Vec<&str>| theirs.iter().any(|(_, other)| other == *words);
@@ -126,14 +122,12 @@ impl Lock {
 
 /// Returns the name of the shipped environment with this digest and these packages. An author chooses both fields, so
 /// neither is enough alone.
-#[must_use]
 pub fn environment_name(environment: &JobEnvironment) -> Option<&'static str> {
     let found = SHIPPED.iter().find(|(_, lock)| lock.environment == *environment);
     found.map(|(name, _)| *name)
 }
 
 /// Returns a shipped environment's name, or else `custom` with the start of the digest.
-#[must_use]
 pub fn environment_label(environment: &JobEnvironment) -> String {
     environment_name(environment).map_or_else(|| format!("custom ({:.32})", environment.digest), str::to_owned)
 }

@@ -77,7 +77,6 @@ impl Fact {
 }
 
 /// Returns the facts that only `old` has, and the facts that only `new` has.
-#[must_use]
 pub fn changed_facts(old: &JobDefinition, new: &JobDefinition, names: &Names) -> (Vec<Fact>, Vec<Fact>) {
     let only_in = |this: &JobDefinition, other: &JobDefinition| -> Vec<Fact> {
         let others = facts_of(other, names);
@@ -223,7 +222,6 @@ fn input_fact(identifier: &str, input: &JobInput, names: &Names) -> Fact {
 }
 
 /// Describes the format of a granted data set, such as `csv` or `imported table`.
-#[must_use]
 pub fn format_label(format: &str) -> &str {
     match format {
         FILE_FORMAT => "imported table",
@@ -287,13 +285,11 @@ pub(super) fn input_name(input: &JobInput, names: &Names) -> String {
 }
 
 /// Lists members by name, such as `ada, birch and cedar`.
-#[must_use]
 pub fn list_members(ids: &[impl AsRef<str>], names: &Names) -> String {
     join(ids.iter().map(|id| names.of(id.as_ref()).to_owned()).collect())
 }
 
 /// Replaces each `m[ID]` in a message from the service with the member's name.
-#[must_use]
 pub fn name_members(message: &str, names: &Names) -> String {
     let mut parts = message.split("m[");
     let start = parts.next().unwrap_or_default().to_owned();

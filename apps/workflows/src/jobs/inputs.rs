@@ -98,7 +98,6 @@ pub(super) fn to_identifier(name: &str) -> String {
 }
 
 /// Returns a file's extension without the leading dot, such as `csv` or `csv.gz`. It is empty if the file has none.
-#[must_use]
 pub fn format_of(file_name: &str) -> String {
     let name = file_name.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
     let is_extension = |part: &&str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric());

@@ -85,13 +85,11 @@ pub async fn visible_grants(service: &Service, contract: &str) -> client::Result
 
 impl JobVersion {
     /// Returns whether the version is approved or awaits approval, and has runs left.
-    #[must_use]
     pub fn has_runs_ahead(&self) -> bool {
         self.state != VersionState::Draft && self.runs_left() > 0
     }
 
     /// Says why a version with runs ahead cannot use them, and what to do. Returns `None` if it can read its inputs.
-    #[must_use]
     pub fn outdated_note(&self, granted: &[GrantedInput], names: &Names) -> Option<String> {
         self.has_runs_ahead().then(|| outdated_note(&self.definition.job, granted, names))?
     }

@@ -102,7 +102,6 @@ enum ArchiveFields {
 }
 
 /// Returns whether a result is the output of a run. Only a result with its description can be recognised.
-#[must_use]
 pub fn is_run(result: &CleanRoomResult) -> bool {
     let description = result.description.as_ref();
     description.is_some_and(|description| description.manifest.is_some())
@@ -189,7 +188,6 @@ impl RunAnswer {
     }
 
     /// Returns the encrypted file that the caller must supply, or `None` if the answer contains the archive.
-    #[must_use]
     pub fn stored_archive(&self) -> Option<&StoredArchive> {
         match &self.archive {
             Archive::Inline(_) => None,
@@ -198,7 +196,6 @@ impl RunAnswer {
     }
 
     /// Returns the runner's notes, followed by notes on what a reader could not tell from the logs and files.
-    #[must_use]
     pub fn notes(&self, output: &RunOutput) -> Vec<String> {
         let mut notes = output.record.notes.clone();
         notes.extend(repetition_note(&self.question));

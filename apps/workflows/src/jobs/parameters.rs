@@ -63,7 +63,6 @@ impl Parameter {
     }
 
     /// Returns the range in the form that [`Self::parse`] reads.
-    #[must_use]
     pub fn to_text(&self) -> String {
         match self {
             Self::Integer { least, most } => format!("{least}..{most}"),
@@ -73,7 +72,6 @@ impl Parameter {
     }
 
     /// Converts typed text to this parameter's type. Text of another type stays text, which the range does not admit.
-    #[must_use]
     pub fn value_from_text(&self, text: &str) -> Value {
         match self {
             Self::Integer { .. } => parse_integer(text.trim()).map_or_else(|| text.into(), Value::from),
@@ -95,7 +93,6 @@ impl Parameter {
     }
 
     /// Returns the first value that the range admits.
-    #[must_use]
     pub fn example(&self) -> Value {
         match self {
             Self::Integer { least, .. } => (*least).into(),
@@ -105,7 +102,6 @@ impl Parameter {
     }
 
     /// Returns the value of a range that admits only one.
-    #[must_use]
     pub fn only_value(&self) -> Option<Value> {
         match self {
             Self::Integer { least, most } => (least == most).then(|| (*least).into()),
@@ -159,7 +155,6 @@ pub fn parse_parameters(assignments: &[String]) -> Result<BTreeMap<String, Param
 
 /// Converts typed text to a value when no range gives its type. Text such as `007` stays text, because a number would
 /// lose the zeros.
-#[must_use]
 pub fn guess_value(text: &str) -> Value {
     let number = parse_integer(text).filter(|number| number.to_string() == text);
     number.map_or_else(|| text.into(), Value::from)

@@ -43,7 +43,6 @@ struct Scope<'a> {
 impl Script {
     /// Returns the tables that SQL reads without defining them, or the literal names that Python passes to
     /// `cgs_job.table` and `cgs_job.inputs`. They are in lower case.
-    #[must_use]
     pub fn input_references(&self) -> BTreeSet<String> {
         if !self.kind.is_sql() {
             let modules = self.files.iter().filter(|(path, _)| path.ends_with(".py"));

@@ -68,7 +68,6 @@ pub struct Run {
 }
 
 impl RunStage {
-    #[must_use]
     pub fn label(self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
@@ -83,13 +82,11 @@ impl RunStage {
     }
 
     /// Returns whether the run is waiting for the runner to start or finish it.
-    #[must_use]
     pub fn is_executing(self) -> bool {
         matches!(self, Self::Waiting | Self::Running)
     }
 
     /// Returns whether the stage can no longer change.
-    #[must_use]
     pub fn is_final(self) -> bool {
         !self.is_executing() && self != Self::InReview
     }
@@ -97,13 +94,11 @@ impl RunStage {
 
 /// Returns whether a question refers to a document with the ID of a job. This needs no request, so it suits filtering a
 /// list. [`Run::read`] also checks the document.
-#[must_use]
 pub fn is_run(contract: &str, question: &Question) -> bool {
     parse_document_id(contract, &question.analysis).is_some()
 }
 
 /// Explains why the runner could not start a run, and who can fix the problem. `code` is [`Question::failure`].
-#[must_use]
 pub fn explain_start_failure(code: &str) -> String {
     let why = match code {
         "DataMissing" => "The runner could not find the file of an input. Its owner must provide the file again.",
@@ -128,7 +123,6 @@ pub fn explain_start_failure(code: &str) -> String {
 }
 
 /// Tells reviewers that a run's script was executed more than once. A host can cause this by stopping the runner.
-#[must_use]
 pub fn repetition_note(question: &Question) -> Option<String> {
     let count = question.executions.filter(|count| *count > 1)?;
     Some(format!("The script was started {count} times, because the run was interrupted. The run counts once."))
@@ -220,7 +214,6 @@ impl Run {
     }
 
     /// Returns whether the run is open, and `member` has requested it or owns one of its inputs.
-    #[must_use]
     pub fn can_cancel(&self, member: &str) -> bool {
         self.question.is_open() && (self.question.by == member || self.owners.iter().any(|owner| owner == member))
     }
@@ -318,19 +311,16 @@ impl Run {
     }
 
     /// Returns the run's state for a list.
-    #[must_use]
     pub fn label(&self) -> &'static str {
         if self.blocked.is_some() { "blocked" } else { self.stage.label() }
     }
 
     /// See [`repetition_note`].
-    #[must_use]
     pub fn repetition_note(&self) -> Option<String> {
         repetition_note(&self.question)
     }
 
     /// Says what the run is waiting for, or how it ended.
-    #[must_use]
     pub fn describe(&self, names: &Names) -> String {
         if let Some(blocker) = &self.blocked {
             return format!("The run is blocked. {}", blocker.describe(names));
@@ -378,7 +368,6 @@ impl Run {
     }
 
     /// Returns the run as the command line and the agent report it.
-    #[must_use]
     pub fn to_json(&self, names: &Names) -> Value {
         let blocked = self.blocked.as_ref();
         let blocked = blocked.map(|why| json!({ "code": why.code, "by": why.by, "message": why.describe(names) }));

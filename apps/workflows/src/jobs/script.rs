@@ -62,7 +62,6 @@ impl Script {
 
     /// Returns whether this is a single script that opens tar archives itself. Unless its author uses an option of
     /// `job_2`, such a script stays in `job_1`, where an archive arrives as a file (D101).
-    #[must_use]
     pub fn opens_archives(&self) -> bool {
         let mut words = self.text.split(|c: char| !c.is_alphanumeric() && c != '_');
         self.kind == ScriptKind::Python
@@ -71,7 +70,6 @@ impl Script {
     }
 
     /// Returns the code of an existing job.
-    #[must_use]
     pub fn of_definition(definition: &JobDefinition) -> Self {
         Self {
             kind: definition.job.kind,
@@ -117,7 +115,6 @@ impl Script {
     }
 
     /// Returns a sentence that lists the paths that are not part of the job, if there are any.
-    #[must_use]
     pub fn left_out_note(&self) -> Option<String> {
         let mut paths: Vec<String> = self.left_out.iter().take(MAX_PATHS_SHOWN).cloned().collect();
         let more = self.left_out.len() - paths.len();
@@ -160,7 +157,6 @@ fn kind_and_name(path: &Path) -> Result<(ScriptKind, String), String> {
 
 /// Returns the script with each hidden character written as an escape, such as `\u{202e}`. Unlike prose, code gets no
 /// exception for characters that are part of a language's spelling, because they can make two names look the same.
-#[must_use]
 pub fn visible_script(script: &str) -> String {
     let mut shown = String::with_capacity(script.len());
     for character in script.replace("\r\n", "\n").chars() {

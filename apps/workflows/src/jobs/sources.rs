@@ -46,7 +46,6 @@ pub enum FileChangeKind {
 
 impl JobDefinition {
     /// Returns the script, followed by the other files in the order of their paths.
-    #[must_use]
     pub fn source_files(&self) -> Vec<SourceFile> {
         let main = self.main_path();
         let describe = |(path, text): (&str, &str)| SourceFile {
@@ -61,7 +60,6 @@ impl JobDefinition {
 
     /// Returns all of the code as one text, so that a program that checks or displays only a job's `script` misses no
     /// file. In a project, each line has a margin, so that code cannot imitate a file's heading.
-    #[must_use]
     pub fn whole_code(&self) -> String {
         if self.job.files.is_empty() {
             return self.script.clone();
@@ -91,7 +89,6 @@ impl JobDefinition {
 }
 
 /// Compares the files with the same path. A script without a name is compared with the other version's script.
-#[must_use]
 pub fn changed_files(old: &JobDefinition, new: &JobDefinition) -> Vec<FileChange> {
     let unnamed = old.job.main.is_none() || new.job.main.is_none();
     let old_main = match unnamed && !old.job.files.contains_key(new.main_path()) {

@@ -25,7 +25,6 @@ const UNLOCKED_NOTE: &str = "No runner has announced its libraries, so the job u
      To lock them, choose an environment.";
 
 /// Tells an author that an input in this format is unpacked, because scripts for `job_1` open the archive themselves.
-#[must_use]
 pub fn unpacking_note(identifier: &str, format: &str) -> Option<String> {
     (format == "tar").then(|| {
         format!(

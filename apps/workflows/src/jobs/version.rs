@@ -44,7 +44,6 @@ pub struct JobVersion {
 }
 
 impl VersionState {
-    #[must_use]
     pub fn label(self) -> &'static str {
         match self {
             Self::Draft => "rejected, withdrawn or not yet proposed",
@@ -152,7 +151,6 @@ impl JobVersion {
     }
 
     /// Describes the state, for use after "is".
-    #[must_use]
     pub fn state_label(&self, names: &Names) -> String {
         match &self.rejection {
             Some(rejection) => format!("rejected by {}", names.of(&rejection.by)),
@@ -160,13 +158,11 @@ impl JobVersion {
         }
     }
 
-    #[must_use]
     pub fn runs_left(&self) -> u64 {
         self.definition.job.runs.saturating_sub(self.runs_used)
     }
 
     /// Returns whether the version's open proposal still needs a vote from `member`.
-    #[must_use]
     pub fn awaits(&self, member: &str) -> bool {
         self.awaited.iter().any(|owner| owner == member)
     }
@@ -177,7 +173,6 @@ impl JobVersion {
     }
 
     /// Returns the version as the command line and the agent report it, without the script.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         json!({
             "contractId": self.contract, "name": self.name, "version": self.number, "documentId": self.document.id,

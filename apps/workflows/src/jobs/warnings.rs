@@ -140,7 +140,6 @@ pub(super) struct Surroundings {
 
 impl WarningKind {
     /// Returns whether the warning says that somebody can obtain rows without a review.
-    #[must_use]
     pub fn is_prominent(self) -> bool {
         matches!(
             self,
@@ -153,7 +152,6 @@ impl WarningKind {
     }
 
     /// Returns whether every job has this warning.
-    #[must_use]
     pub fn is_general(self) -> bool {
         GENERAL_WARNINGS.iter().any(|(kind, _)| *kind == self)
     }
@@ -165,7 +163,6 @@ impl ApprovalFacts {
         its timing, even if you reject the output. Its code and parameters are public for ever.";
 
     /// Returns the facts without those that only repeat a default, the contract's terms or a warning.
-    #[must_use]
     pub fn essentials(&self, definition: &JobDefinition) -> Vec<Fact> {
         let job = &definition.job;
         let warns = |kind| self.warnings.iter().any(|warning| warning.kind == kind);

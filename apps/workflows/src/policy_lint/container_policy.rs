@@ -100,7 +100,6 @@ fn multiple_policies_message(policies: impl IntoIterator<Item = ContainerPolicy>
 /// This removes the line breaks after each policy, converts to Unix line endings, and puts the container list back on
 /// one line, which `--outraw-pretty-print` spreads over many. Returns an empty list if the text did not come from
 /// `az confcom` or is already in its exact form.
-#[must_use]
 pub fn restore_printed_policies(text: &str) -> Vec<String> {
     let lines = text.replace("\r\n", "\n");
     let (start, end) = GENERATED;
@@ -188,7 +187,6 @@ fn is_policy(text: &str) -> bool {
 }
 
 /// Decodes a base64-encoded policy, ignoring line breaks and surrounding quotation marks.
-#[must_use]
 pub fn decode_base64_policy(text: &str) -> Option<Vec<u8>> {
     let digits: String = text.trim().trim_matches(['"', '\'']).split_ascii_whitespace().collect();
     let policy = BASE64.decode(digits).ok()?;

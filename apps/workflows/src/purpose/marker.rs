@@ -15,7 +15,6 @@ const TEXT_FIELD: &str = "cgs-text";
 const LINE_START: &str = "\n# cgs-purpose: ";
 
 /// Returns the data that stores `text` with its purpose. Without a purpose, the data is the text.
-#[must_use]
 pub fn join(text: &Value, purpose: Option<Purpose>) -> Value {
     let Some(purpose) = purpose else { return text.clone() };
     match text {
@@ -32,7 +31,6 @@ pub fn join(text: &Value, purpose: Option<Purpose>) -> Value {
 
 /// Separates a contract's data into its text and its purpose. A purpose that this version does not know stays in the
 /// text, where voters see it.
-#[must_use]
 pub fn split(data: &Value) -> (Value, Option<Purpose>) {
     let found = match data {
         Value::String(text) => split_json_string(text).or_else(|| split_lines(text)),

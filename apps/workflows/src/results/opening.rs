@@ -74,12 +74,10 @@ impl UnlockedResult {
         })
     }
 
-    #[must_use]
     pub fn result(&self) -> &CleanRoomResult {
         &self.result
     }
 
-    #[must_use]
     pub fn description(&self) -> &ResultDescription {
         &self.description
     }
@@ -97,7 +95,6 @@ impl UnlockedResult {
     }
 
     /// Starts decrypting content that arrives in chunks. Pass the decryption to [`Self::finish`] after the last chunk.
-    #[must_use]
     pub fn start(&self) -> Decryption {
         Decryption::new(&self.key)
     }

@@ -250,7 +250,6 @@ impl CarryOver {
     }
 
     /// Returns whether there is nothing to sign.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.tables.is_empty() && self.analyses.is_empty()
     }

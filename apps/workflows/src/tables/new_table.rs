@@ -35,7 +35,6 @@ pub enum Progress {
 
 impl Progress {
     /// Returns the ID of the description's document, or `None` if the name is taken.
-    #[must_use]
     pub fn document(&self) -> Option<&str> {
         match self {
             Self::New { document } | Self::Signed { document } => Some(document),
@@ -48,7 +47,6 @@ impl Progress {
 impl NewTable {
     /// Prepares a table description. `name` identifies the table in analyses and also names its data key. `owner` is
     /// the caller's member ID.
-    #[must_use]
     pub fn new(contract: &str, name: &str, owner: &str, table: &Table) -> Self {
         Self {
             contract: contract.to_owned(),

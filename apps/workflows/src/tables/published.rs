@@ -101,7 +101,6 @@ impl PublishedTable {
 
     /// Returns whether the table describes the data set that the member `owner` granted under the name `data`. Clean
     /// rooms use a description only if the owner of its data signed it.
-    #[must_use]
     pub fn describes(&self, owner: &str, data: &str) -> bool {
         let described = self.first.table.data.rsplit_once('/');
         self.is_signed_by(owner) && described.is_some_and(|(_, name)| name == data)
@@ -145,7 +144,6 @@ impl PublishedTable {
     }
 
     /// Returns the version that describes the current file, and that new analyses use.
-    #[must_use]
     pub fn newest(&self) -> &TableVersion {
         self.wider.last().unwrap_or(&self.first)
     }
@@ -171,7 +169,6 @@ impl PublishedTable {
 
 /// Returns the digest of a description, which is the `table` field of its document: the SHA-256 of its JSON with sorted
 /// keys and no spaces, in hex. Clean rooms compute the same digest (`agreed.py`).
-#[must_use]
 pub fn digest(description: &Value) -> String {
     let mut sorted = description.clone();
     sorted.sort_all_objects();

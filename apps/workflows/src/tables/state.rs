@@ -44,13 +44,11 @@ impl TableState {
         matches!(self, Self::Available | Self::KeyMissing)
     }
 
-    #[must_use]
     pub fn has_key(self) -> bool {
         matches!(self, Self::Available | Self::Paused)
     }
 
     /// Returns the words that mark the table in a list, unless the table is available.
-    #[must_use]
     pub fn label(self) -> Option<&'static str> {
         match self {
             Self::Available => None,
@@ -61,7 +59,6 @@ impl TableState {
     }
 
     /// Returns a sentence about what clean rooms can do with the table.
-    #[must_use]
     pub fn effect(self) -> &'static str {
         match self {
             Self::Available => "It can be used in queries.",

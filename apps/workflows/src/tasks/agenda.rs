@@ -104,7 +104,6 @@ impl Agenda {
     }
 
     /// Returns the agenda of one contract, however old it is.
-    #[must_use]
     pub fn from_checklist(checklist: Checklist, service: &Service) -> Self {
         let mut agenda = Self { me: caller(service).unwrap_or_default().to_owned(), ..Self::default() };
         agenda.add(checklist);
@@ -138,7 +137,6 @@ impl Agenda {
 
     /// Returns what the caller can approve or reject now, each with its contract. Results come first, because a
     /// replacement would end their review, and then tables, on which queries depend. Otherwise, the oldest comes first.
-    #[must_use]
     pub fn decisions(&self, inbox: &Inbox) -> Vec<(Option<String>, Subject)> {
         let listed = inbox.items.iter().rev();
         let listed = listed.filter_map(|item| Some((item.contract.clone(), Subject::of_item(item)?)));
@@ -176,7 +174,6 @@ impl Agenda {
     }
 
     /// Returns whether it is certain that nobody needs to act.
-    #[must_use]
     pub fn is_settled(&self, inbox: &Inbox) -> bool {
         let is_idle = self.tasks.is_empty() && self.blocked_runs.is_empty() && self.stalled.is_empty();
         self.is_complete && is_idle && inbox.items.iter().all(is_notice)
@@ -184,7 +181,6 @@ impl Agenda {
 }
 
 /// Returns whether an inbox item only informs the caller, and so is no task.
-#[must_use]
 pub fn is_notice(item: &InboxItem) -> bool {
     matches!(item.kind, InboxKind::Result | InboxKind::JobRejection | InboxKind::Software | InboxKind::StrictProfile)
 }

@@ -41,7 +41,6 @@ pub enum StepKind {
 }
 
 impl StepKind {
-    #[must_use]
     pub fn label(self) -> &'static str {
         match self {
             Self::Members => "Members",

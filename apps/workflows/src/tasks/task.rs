@@ -129,14 +129,12 @@ impl Task {
         Self { action, members: parties.to_vec(), who: "any party".into() }
     }
 
-    #[must_use]
     pub fn is_for(&self, member: &str) -> bool {
         self.members.iter().any(|id| id == member)
     }
 
     /// Returns whether the collaboration waits for this member to do the task. It does not wait for anybody to watch a
     /// run, and a member that has withdrawn its consent is not urged to return.
-    #[must_use]
     pub fn awaits(&self, member: &str) -> bool {
         let is_optional = matches!(
             self.action,
@@ -151,7 +149,6 @@ impl Task {
 
 impl TaskAction {
     /// Returns an imperative phrase, in lower case. It can contain names that members chose.
-    #[must_use]
     pub fn instruction(&self) -> String {
         let fixed = match self {
             Self::Join { .. } => "join with an invitation",
@@ -189,7 +186,6 @@ impl TaskAction {
     }
 
     /// Returns what the actor must approve or reject, if the task is a decision.
-    #[must_use]
     pub fn subject(&self) -> Option<Subject> {
         Some(match self {
             Self::Vote { proposal, is_stalled: false } => Subject::Proposal(proposal.clone()),

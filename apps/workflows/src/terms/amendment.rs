@@ -8,7 +8,6 @@ use crate::policy_change::PolicyChange;
 
 /// Returns the terms that replace those of `contract`. The expiry date, limits and budgets in `changes` take the place of
 /// their counterparts. A changed budget keeps whatever the change does not specify.
-#[must_use]
 pub fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
     let mut terms = Terms {
         replaces: Some(contract.to_owned()),
@@ -38,7 +37,6 @@ pub fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
 
 /// Returns whether `changes` introduce an expiry date or a kind of limit, which an extension cannot do. Another limit of a
 /// known kind is more likely a mistyped increase.
-#[must_use]
 pub fn adds_restriction(in_force: &Terms, changes: &Terms) -> bool {
     let mut limits = changes.limits.iter();
     (changes.valid_until.is_some() && in_force.valid_until.is_none())
@@ -46,7 +44,6 @@ pub fn adds_restriction(in_force: &Terms, changes: &Terms) -> bool {
 }
 
 /// Returns the ID that follows a contract's: `study-2` after `study`, and `study-3` after that.
-#[must_use]
 pub fn next_id(contract: &str) -> String {
     // A longer number is more likely a year than a version.
     let version = |(stem, digits): (&str, &str)| {
@@ -62,7 +59,6 @@ pub fn admits_only_trusted_hosts(policy: &Map<String, Value>) -> bool {
 }
 
 /// Returns the changes that give a new contract this policy.
-#[must_use]
 pub fn copy_policy(policy: &Map<String, Value>) -> Vec<PolicyChange> {
     let hosts = TrustedOperator::listed_in(policy);
     let mut changes: Vec<PolicyChange> = hosts.iter().map(PolicyChange::for_trusted_host).collect();

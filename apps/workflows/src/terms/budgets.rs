@@ -11,7 +11,6 @@ use crate::{Phrase, amount, privacy};
 
 /// Describes a budget and, if known, how much of it remains, such as `privacy of vitals-2025: 8, 1.5 left; protects
 /// ada`. A budget in rho is also shown as epsilon, with the risk that it permits.
-#[must_use]
 pub fn budget(budget: &Budget, status: Option<&BudgetStatus>, names: &Names) -> Phrase {
     let description = privacy::describe(budget.total(), budget.unit.as_ref());
     let epsilon = description.epsilon.map(|epsilon| format!(" ({epsilon})"));
@@ -25,7 +24,6 @@ pub fn budget(budget: &Budget, status: Option<&BudgetStatus>, names: &Names) -> 
 }
 
 /// Formats a budget in the syntax that the CLI accepts, such as `privacy of vitals-2025: rho 1; protects ada`.
-#[must_use]
 pub fn budget_option(budget: &Budget, names: &Names) -> String {
     with_conditions(name_and_total(budget), budget, false, names).to_string()
 }
@@ -115,7 +113,6 @@ fn renewed_budgets(terms: &Terms, previous: &[PreviousSpending]) -> Vec<Phrase> 
 
 /// Describes a clean room's budget charge, such as `0.5 of privacy of vitals-2025 (1.5 left), by the analysis monthly`.
 /// `budgets` supplies the units.
-#[must_use]
 pub fn charge(charge: &Charge, budgets: &[BudgetStatus]) -> Phrase {
     let mut phrase = Phrase::default();
     for (at, (name, charged)) in charge.amounts.iter().enumerate() {

@@ -62,7 +62,6 @@ impl Replacement {
 }
 
 /// Like [`facts`], but starts with the parties, the end date and the review of results, even if the terms omit them.
-#[must_use]
 pub fn overview(terms: &TermsDocument, status: Option<&TermsStatus>, names: &Names) -> Vec<TermDescription> {
     let mut facts = facts(terms, status, names);
     if !facts.iter().any(|fact| fact.label == RESULTS) {

@@ -11,7 +11,6 @@ pub const TOTAL: &str = "1";
 
 /// Returns the budget that table descriptions name by default, or `None` unless `total` is a number above 0. Its unit
 /// is rho unless [`is_in_epsilon`] says otherwise.
-#[must_use]
 pub fn with_total(total: &str, is_epsilon: bool) -> Option<Budget> {
     let total = Amount::parse(total).filter(|total| !total.is_zero())?;
     Some(Budget { unit: (!is_epsilon).then_some(BudgetUnit::Rho), ..Budget::new(DEFAULT_BUDGET, total) })

@@ -29,7 +29,6 @@ pub struct ContractExtension<'a> {
 }
 
 impl ContractExtension<'_> {
-    #[must_use]
     pub fn to_action(&self) -> Action {
         Action::new("extend_contract", json!(self))
     }

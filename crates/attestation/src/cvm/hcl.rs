@@ -141,19 +141,16 @@ impl RuntimeClaims {
     }
 
     /// Returns the claims as JSON.
-    #[must_use]
     pub fn json(&self) -> &Value {
         &self.json
     }
 
     /// Returns the hex-encoded data that the guest chose to bind (`user-data`).
-    #[must_use]
     pub fn user_data(&self) -> Option<&str> {
         self.json.get("user-data")?.as_str()
     }
 
     /// Returns the key with which the virtual TPM signs quotes.
-    #[must_use]
     pub fn attestation_key(&self) -> &PeerPublicKey {
         &self.attestation_key
     }

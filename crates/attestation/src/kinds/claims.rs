@@ -40,25 +40,21 @@ impl EvidenceKind {
     }
 
     /// Returns the claims that a policy must contain to admit evidence of this kind.
-    #[must_use]
     pub fn required_claims(&self) -> &'static [&'static str] {
         self.required
     }
 
     /// Returns the evidence kind that a claim belongs to.
-    #[must_use]
     pub fn of_claim(claim: &str) -> Option<&'static Self> {
         Self::all().find(|kind| kind.has(claim))
     }
 
     /// Returns whether a policy for this kind can contain the claim.
-    #[must_use]
     pub fn has(&self, claim: &str) -> bool {
         self.form(claim).is_some()
     }
 
     /// Returns the format of a claim's values, or `None` if policies for this kind cannot contain the claim.
-    #[must_use]
     pub fn form(&self, claim: &str) -> Option<ClaimForm> {
         let form = self.all_claims().find(|(_, names)| names.contains(&claim));
         form.map(|(form, _)| *form)
@@ -72,7 +68,6 @@ impl EvidenceKind {
 
     /// Returns the verified claims, adding the nonce claim if `is_fresh` indicates that the evidence binds a nonce from
     /// this service.
-    #[must_use]
     pub fn claims(&self, proven: &Claims, is_fresh: bool) -> Claims {
         if is_fresh { self.with_nonce(proven) } else { proven.clone() }
     }
@@ -87,7 +82,6 @@ impl EvidenceKind {
 
     /// Returns the claims as evaluated at `time` (Unix time in seconds). If the evidence has a date claim, the
     /// corresponding age claim is added.
-    #[must_use]
     pub fn claims_at(&self, claims: &Claims, time: i64) -> Claims {
         let mut claims = claims.clone();
         if let Some((age, date)) = self.age() {
@@ -101,7 +95,6 @@ impl EvidenceKind {
 
     /// Returns the name of the claim that limits the evidence's age, and the name of the date claim from which the age
     /// is computed. Only policies that contain the age claim depend on the current time.
-    #[must_use]
     pub fn age(&self) -> Option<(&'static str, &'static str)> {
         self.all_claims().find_map(|(form, names)| match (form, names) {
             (ClaimForm::Age(date), [age]) => Some((*age, *date)),
@@ -110,7 +103,6 @@ impl EvidenceKind {
     }
 
     /// Returns the claims in a policy that apply to this evidence kind. The result is empty if there are none.
-    #[must_use]
     pub fn part(&self, policy: &Map<String, Value>) -> Map<String, Value> {
         policy.iter().filter(|(name, _)| self.has(name)).map(|(name, values)| (name.clone(), values.clone())).collect()
     }
@@ -118,7 +110,6 @@ impl EvidenceKind {
 
 impl ClaimForm {
     /// Returns the format of a claim's values, or `None` if no evidence kind has the claim.
-    #[must_use]
     pub fn of(claim: &str) -> Option<Self> {
         EvidenceKind::all().find_map(|kind| kind.form(claim))
     }

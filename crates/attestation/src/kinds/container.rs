@@ -207,7 +207,6 @@ impl ParsedEvidence for Caci {
 }
 
 /// Returns a container's claims, taken from its SEV-SNP report and from its utility VM endorsement, if any.
-#[must_use]
 pub fn of_snp(verified: &snp::Verified, endorsement: Option<&uvm::Endorsement>) -> Claims {
     let report = &verified.report;
     let (r, s) = report.signature().unwrap_or(([0; 48], [0; 48]));
@@ -267,7 +266,6 @@ pub(super) fn with_default_endorser(mut policy: Map<String, Value>) -> Map<Strin
 }
 
 /// Returns the utility VM endorsement from a request's `attestation` field, if there is one.
-#[must_use]
 pub fn endorsement_in(attestation: &Value) -> Option<Vec<u8>> {
     let text = attestation.get("uvm_endorsements")?.as_str()?;
     decode("uvm_endorsements", text).ok().filter(|bytes| !bytes.is_empty())

@@ -224,7 +224,6 @@ impl ParsedEvidence for Cvm {
 }
 
 /// Returns a confidential VM's claims: its base64-encoded PCRs, and the paravisor and CPU claims.
-#[must_use]
 pub fn of_cvm(verified: &cvm::Verified) -> Claims {
     let registers = verified.pcrs.iter().map(|(number, value)| (format!("pcr{number}"), base64(value)));
     let report = &verified.snp.report;

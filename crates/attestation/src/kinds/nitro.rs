@@ -101,7 +101,6 @@ fn parse(json: Value) -> Result<Nitro> {
 
 impl Nitro {
     /// Creates evidence from an attestation document.
-    #[must_use]
     pub fn new(document: Vec<u8>) -> Self {
         Self { document }
     }

@@ -97,7 +97,6 @@ impl ParsedEvidence for Virtual {
 
 /// Returns the claims of a process without a TEE. Policies cannot use these claims, since no evidence kind lists them
 /// as supported.
-#[must_use]
 pub fn of_virtual(evidence: &Virtual) -> Claims {
     Claims::from([
         ("virtual-measurement".to_owned(), evidence.measurement.as_str().into()),

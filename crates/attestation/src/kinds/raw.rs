@@ -63,7 +63,6 @@ impl EvidenceKind {
 
     /// Describes the accompanying document, such as "Intel's collateral, JSON", if the bytes are raw evidence that
     /// cannot be verified on its own.
-    #[must_use]
     pub fn needed_beside(bytes: &[u8]) -> Option<&'static str> {
         match detect(bytes)? {
             DetectedEvidence::Bytes(_, raw, _) => (!raw.beside.is_empty()).then_some(raw.beside),
@@ -72,7 +71,6 @@ impl EvidenceKind {
     }
 
     /// Returns the Intel TDX quote from raw evidence that needs separate collateral.
-    #[must_use]
     pub fn raw_quote(bytes: &[u8]) -> Option<Vec<u8>> {
         match detect(bytes)? {
             DetectedEvidence::Bytes(kind, _, quote) => (*kind == tdx::KIND).then_some(quote),
@@ -81,7 +79,6 @@ impl EvidenceKind {
     }
 
     /// Returns whether the bytes are a bare report that [`Self::parse_report`] accepts.
-    #[must_use]
     pub fn is_report(bytes: &[u8]) -> bool {
         detect(bytes).is_none() && is_bare_report(&unwrap_encoding(bytes))
     }

@@ -58,7 +58,6 @@ impl EvidenceKind {
     /// Returns the digest that identifies the software in evidence with these claims, or `None` if there is none. If a
     /// single claim identifies the software, such as a container's host data, the digest is that claim's value.
     /// Otherwise it is the SHA-256 hash of all the identifying claims, in order.
-    #[must_use]
     pub fn software_digest(&self, claims: &Claims) -> Option<Vec<u8>> {
         let lists = self.software.as_ref()?.of;
         let digest = |name: &&str| {
@@ -78,7 +77,6 @@ impl EvidenceKind {
 
     /// Returns the claims from which [`Self::software_digest`] is normally computed, although some evidence uses
     /// alternative claims. The list is empty if this kind does not support signed software versions.
-    #[must_use]
     pub fn software_claims(&self) -> &'static [&'static str] {
         let first = self.software.as_ref().and_then(|software| software.of.first().copied());
         first.unwrap_or_default()
@@ -93,7 +91,6 @@ impl EvidenceKind {
 
     /// Returns the full name of a claim about a signed software version, or `None` if this evidence kind has no such
     /// claim. `part` is `issuer`, `feed`, `svn` or `ledgers`.
-    #[must_use]
     pub fn release_claim(&self, part: &str) -> Option<String> {
         let software = self.software.as_ref()?;
         Some(format!("{}software-{part}", software.prefix)).filter(|name| self.has(name))

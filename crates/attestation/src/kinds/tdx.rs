@@ -115,7 +115,6 @@ fn parse(json: Value) -> Result<Tdx> {
 
 impl Tdx {
     /// Creates evidence from a quote and its collateral.
-    #[must_use]
     pub fn new(quote: Vec<u8>, collateral: Collateral) -> Self {
         Self { quote, collateral }
     }

@@ -57,26 +57,22 @@ impl TrustedOperator {
     pub const CLAIM: &str = "trusted-host-operator";
 
     /// Describes the operator that holds the private key for `key`.
-    #[must_use]
     pub fn new(key: &PublicKey, name: &str) -> Self {
         Self { key: key.id(), name: name.to_owned() }
     }
 
     /// Returns the value of [`Self::CLAIM`] that admits this operator.
-    #[must_use]
     pub fn to_policy_value(&self) -> Value {
         format!("{} {}", self.key, self.name).into()
     }
 
     /// Parses a value of [`Self::CLAIM`]. Returns `None` for a malformed value, which admits no evidence.
-    #[must_use]
     pub fn from_policy_value(value: &Value) -> Option<Self> {
         let (key, name) = value.as_str()?.split_once(' ')?;
         (crypto::is_sha256(key) && !name.is_empty()).then(|| Self { key: key.to_owned(), name: name.to_owned() })
     }
 
     /// Returns the operators that a policy admits.
-    #[must_use]
     pub fn listed_in(policy: &Map<String, Value>) -> Vec<Self> {
         let values = policy.get(Self::CLAIM);
         let values = values.map(|values| values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice));
@@ -85,7 +81,6 @@ impl TrustedOperator {
     }
 
     /// Returns the policy's operator who signed the evidence with these verified claims.
-    #[must_use]
     pub fn signer_of(policy: &Map<String, Value>, claims: &Claims) -> Option<Self> {
         let key = claims.get(Self::CLAIM)?;
         Self::listed_in(policy).into_iter().find(|listed| *key == *listed.key)

@@ -172,7 +172,6 @@ fn parse(json: Value) -> Result<VerifierToken> {
 
 impl VerifierToken {
     /// Creates evidence from a token and its verifier's keys.
-    #[must_use]
     pub fn new(token: String, keys: Option<Value>) -> Self {
         Self { token, keys }
     }

@@ -25,7 +25,6 @@ pub fn weakens(before: &Map<String, Value>, after: &Map<String, Value>) -> bool 
 }
 
 /// Returns the claims of `after` for each evidence kind of which it may admit more than `before`.
-#[must_use]
 pub fn widened_part(before: &Map<String, Value>, after: &Map<String, Value>) -> Map<String, Value> {
     let before = by_kind(before);
     let mut parts = by_kind(after);

@@ -54,7 +54,6 @@ impl Gpu {
     }
 
     /// Returns the simulated root certificate that replaces NVIDIA's root.
-    #[must_use]
     pub fn root(&self) -> &Certificate {
         &self.root.certificate
     }

@@ -34,7 +34,6 @@ impl NitroMachine {
     }
 
     /// Returns the simulated root certificate that replaces the AWS root.
-    #[must_use]
     pub fn root(&self) -> &Certificate {
         &self.root.certificate
     }

@@ -99,7 +99,6 @@ impl TdxMachine {
     }
 
     /// Returns the simulated root certificate that replaces Intel's root.
-    #[must_use]
     pub fn root(&self) -> &Certificate {
         &self.root.certificate
     }

@@ -50,7 +50,6 @@ impl Publisher {
     }
 
     /// Returns the publisher's `did:x509` identifier.
-    #[must_use]
     pub fn issuer(&self) -> String {
         let fingerprint = BASE64_URL_SAFE_NO_PAD.encode(sha256(self.root.certificate.der()));
         format!("did:x509:0:sha256:{fingerprint}::subject:CN:{PUBLISHER}")
@@ -135,13 +134,11 @@ impl Ledger {
     }
 
     /// Returns the issuer name that the ledger puts in its receipts.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
     /// Returns the public key.
-    #[must_use]
     pub fn key(&self) -> LedgerKey {
         LedgerKey::of(self.key.public().clone())
     }

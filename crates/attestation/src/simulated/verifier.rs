@@ -30,7 +30,6 @@ impl TokenIssuer {
     }
 
     /// Returns the key as a JWK set (RFC 7517).
-    #[must_use]
     pub fn keys(&self) -> Value {
         let mut key = self.0.public().to_jwk();
         key.insert("kid".to_owned(), "a".into());

@@ -69,31 +69,26 @@ impl Chain {
     }
 
     /// Returns the CPU family that the root certificate belongs to.
-    #[must_use]
     pub fn family(&self) -> Family {
         self.family
     }
 
     /// Returns whether the chip key is a VCEK or a VLEK.
-    #[must_use]
     pub fn key(&self) -> ChipKey {
         self.key
     }
 
     /// Returns the chip key's certificate.
-    #[must_use]
     pub fn chip(&self) -> &Certificate {
         &self.chip
     }
 
     /// Returns the product name in the chip certificate, such as `Milan-B0` or `Genoa`.
-    #[must_use]
     pub fn product(&self) -> &str {
         &self.extensions.product
     }
 
     /// Returns the cloud provider to which AMD issued the key, if the key is a VLEK.
-    #[must_use]
     pub fn provider(&self) -> Option<&str> {
         self.extensions.provider.as_deref()
     }

@@ -20,7 +20,6 @@ impl Family {
     pub const ALL: [Self; 3] = [Self::Milan, Self::Genoa, Self::Turin];
 
     /// Returns the family name as it appears in AMD's certificates.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Milan => "Milan",
@@ -30,7 +29,6 @@ impl Family {
     }
 
     /// Returns SHA-256 of the SubjectPublicKeyInfo of the family's root key (ARK), published by AMD.
-    #[must_use]
     pub fn root(self) -> &'static str {
         match self {
             Self::Milan => "9f056bee44377e29308cb5ffa895bdfb62d18881fa6bed8d6f075b0204089cb9",
@@ -41,7 +39,6 @@ impl Family {
 
     /// Returns the family for a CPUID family and model, both including their extended parts. Reports contain these
     /// values from version 3 onwards.
-    #[must_use]
     pub fn of_cpuid(family: u8, model: u8) -> Option<Self> {
         match (family, model) {
             (0x19, 0x00..=0x0f) => Some(Self::Milan),
@@ -52,7 +49,6 @@ impl Family {
     }
 
     /// Returns whether a product name in a certificate (`Milan-B0`, `Genoa`) belongs to this family.
-    #[must_use]
     pub fn makes(self, product: &str) -> bool {
         let name = product.split('-').next().unwrap_or_default();
         // Bergamo and Siena share Genoa's root.
@@ -61,7 +57,6 @@ impl Family {
     }
 
     /// Returns the number of significant bytes in the chip ID. The remaining bytes are zero.
-    #[must_use]
     pub fn chip_id_bytes(self) -> usize {
         match self {
             Self::Milan | Self::Genoa => 64,
@@ -87,7 +82,6 @@ pub enum ChipKey {
 
 impl ChipKey {
     /// Returns AMD's abbreviation for the key type.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Vcek => "VCEK",

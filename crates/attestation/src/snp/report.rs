@@ -59,51 +59,43 @@ impl Report {
 
     /// Returns the report format version. Version 3 adds the CPU model, version 5 the mitigation vectors, and version 6
     /// the extended firmware versions.
-    #[must_use]
     pub fn version(&self) -> u32 {
         u32_at(&*self.bytes, 0)
     }
 
     /// Returns whether this code knows every field in the report's format version.
-    #[must_use]
     pub fn has_known_version(&self) -> bool {
         self.version() <= MAX_KNOWN_VERSION
     }
 
     /// Returns the security version that the guest's owner assigned.
-    #[must_use]
     pub fn guest_svn(&self) -> u32 {
         u32_at(&*self.bytes, 0x04)
     }
 
     /// Returns the guest policy.
-    #[must_use]
     pub fn policy(&self) -> GuestPolicy {
         GuestPolicy(u64_at(&*self.bytes, 0x08))
     }
 
     /// Returns the privilege level (VMPL) from which the report was requested. A value above 3 means that the host
     /// requested it.
-    #[must_use]
     pub fn vmpl(&self) -> u32 {
         u32_at(&*self.bytes, 0x30)
     }
 
     /// Returns the signature algorithm; 1 is ECDSA on P-384 with SHA-384.
-    #[must_use]
     pub fn signature_algorithm(&self) -> u32 {
         u32_at(&*self.bytes, 0x34)
     }
 
     /// Returns the platform flags, such as multithreading and memory encryption.
-    #[must_use]
     pub fn platform_info(&self) -> u64 {
         u64_at(&*self.bytes, 0x40)
     }
 
     /// Returns the signing key type: 0 for a VCEK, 1 for a VLEK, 2 for the VCEK derived from a chip secret, and 7 for
     /// none.
-    #[must_use]
     pub fn signing_key(&self) -> u32 {
         u32_at(&*self.bytes, 0x48) >> 2 & 7
     }
@@ -132,7 +124,6 @@ impl Report {
     }
 
     /// Returns the CPUID family and model, including their extended parts. Available from report version 3.
-    #[must_use]
     pub fn cpuid(&self) -> Option<(u8, u8)> {
         let [family, model] = array(&*self.bytes, 0x188);
         (self.version() >= 3).then_some((family, model))
@@ -140,7 +131,6 @@ impl Report {
 
     /// Returns `EAX` of CPUID `Fn0000_0001`, which contains the stepping, model and family with their extended parts.
     /// Available from report version 3.
-    #[must_use]
     pub fn cpuid_eax(&self) -> Option<u32> {
         let [family, model, stepping] = array(&*self.bytes, 0x188).map(u32::from);
         // CPUID stores the family as a four-bit base family plus an extended family, which holds any amount above 15.
@@ -151,58 +141,49 @@ impl Report {
     }
 
     /// Returns the CPU family, if the report specifies a supported family.
-    #[must_use]
     pub fn family(&self) -> Option<Family> {
         self.cpuid().and_then(|(family, model)| Family::of_cpuid(family, model))
     }
 
     /// Returns the firmware versions from which the signing key was derived.
-    #[must_use]
     pub fn reported_tcb(&self, family: Family) -> Tcb {
         Tcb::new(family, array(&*self.bytes, 0x180))
     }
 
     /// Returns the running firmware versions.
-    #[must_use]
     pub fn current_tcb(&self, family: Family) -> Tcb {
         Tcb::new(family, array(&*self.bytes, 0x38))
     }
 
     /// Returns the committed firmware versions, below which the firmware cannot be rolled back.
-    #[must_use]
     pub fn committed_tcb(&self, family: Family) -> Tcb {
         Tcb::new(family, array(&*self.bytes, 0x1e0))
     }
 
     /// Returns the firmware versions at the time the guest was launched.
-    #[must_use]
     pub fn launch_tcb(&self, family: Family) -> Tcb {
         Tcb::new(family, array(&*self.bytes, 0x1f0))
     }
 
     /// Returns the mitigations that the firmware had verified when the guest was launched (`LAUNCH_MIT_VECTOR`).
     /// Available from report version 5.
-    #[must_use]
     pub fn launch_mitigations(&self) -> Option<u64> {
         (self.version() >= 5).then(|| u64_at(&*self.bytes, 0x1f8))
     }
 
     /// Returns the running extended firmware versions (`CURRENT_ETCB`) as raw bytes. Available from report version 6.
     /// The layout depends on the CPU, and the bytes are all zero for the CPUs in [`Family`].
-    #[must_use]
     pub fn current_extended_tcb(&self) -> Option<[u8; 32]> {
         self.extended_tcb(0x220)
     }
 
     /// Returns the extended firmware versions at the time the guest was launched (`LAUNCH_ETCB`). Available from report
     /// version 6.
-    #[must_use]
     pub fn launch_extended_tcb(&self) -> Option<[u8; 32]> {
         self.extended_tcb(0x240)
     }
 
     /// Returns the committed extended firmware versions (`COMMITTED_ETCB`). Available from report version 6.
-    #[must_use]
     pub fn committed_extended_tcb(&self) -> Option<[u8; 32]> {
         self.extended_tcb(0x260)
     }
@@ -212,7 +193,6 @@ impl Report {
     }
 
     /// Returns r and s of the signature, big-endian, if both fit in 48 bytes.
-    #[must_use]
     pub fn signature(&self) -> Option<([u8; 48], [u8; 48])> {
         Some((self.signature_component(SIGNED_LEN)?, self.signature_component(SIGNED_LEN + 72)?))
     }
@@ -225,7 +205,6 @@ impl Report {
     }
 
     /// Returns the SHA-256 digest of the signed part of the report.
-    #[must_use]
     pub fn statement(&self) -> Digest {
         sha256(self.signed_bytes())
     }
@@ -284,32 +263,27 @@ const RESERVED_ONE: u32 = 17;
 
 impl GuestPolicy {
     /// Returns the minimum version of the firmware ABI, as major and minor.
-    #[must_use]
     pub fn abi(self) -> (u8, u8) {
         let [minor, major, ..] = self.0.to_le_bytes();
         (major, minor)
     }
 
     /// Returns whether simultaneous multithreading is allowed.
-    #[must_use]
     pub fn smt(self) -> bool {
         self.bit(16)
     }
 
     /// Returns whether a migration agent may be associated with the guest.
-    #[must_use]
     pub fn migration_agent(self) -> bool {
         self.bit(18)
     }
 
     /// Returns whether the host may read and change the guest's memory.
-    #[must_use]
     pub fn debug(self) -> bool {
         self.bit(19)
     }
 
     /// Returns whether the guest is restricted to one socket.
-    #[must_use]
     pub fn single_socket(self) -> bool {
         self.bit(20)
     }
@@ -333,14 +307,12 @@ pub struct Tcb {
 
 impl Tcb {
     /// Creates a TCB version from the eight bytes in a report.
-    #[must_use]
     pub fn new(family: Family, bytes: [u8; 8]) -> Self {
         Self { family, bytes }
     }
 
     /// Parses 16 hexadecimal digits, most significant byte first, as written by AMD's key distribution service and
     /// Azure.
-    #[must_use]
     pub fn from_hex(family: Family, text: &str) -> Option<Self> {
         let mut bytes = [0; 8];
         hex::decode_to_slice(text, &mut bytes).ok()?;
@@ -349,7 +321,6 @@ impl Tcb {
     }
 
     /// Formats the versions as 16 hexadecimal digits, as accepted by [`Self::from_hex`].
-    #[must_use]
     pub fn to_hex(self) -> String {
         let mut bytes = self.bytes;
         bytes.reverse();
@@ -357,13 +328,11 @@ impl Tcb {
     }
 
     /// Returns the versions as the 64-bit value that the firmware expects (AMD 56860, "TCB_VERSION").
-    #[must_use]
     pub fn to_bits(self) -> u64 {
         u64::from_le_bytes(self.bytes)
     }
 
     /// Returns the version of the FMC firmware, which loads the other components. Available from Turin onwards.
-    #[must_use]
     pub fn fmc(self) -> Option<u8> {
         match (self.family, self.bytes) {
             (Family::Turin, [fmc, ..]) => Some(fmc),
@@ -372,7 +341,6 @@ impl Tcb {
     }
 
     /// Returns the version of the security processor's boot loader.
-    #[must_use]
     pub fn boot_loader(self) -> u8 {
         match (self.family, self.bytes) {
             (Family::Turin, [_, loader, ..]) | (_, [loader, ..]) => loader,
@@ -380,7 +348,6 @@ impl Tcb {
     }
 
     /// Returns the version of the security processor's operating system.
-    #[must_use]
     pub fn tee(self) -> u8 {
         match (self.family, self.bytes) {
             (Family::Turin, [_, _, tee, ..]) | (_, [_, tee, ..]) => tee,
@@ -388,7 +355,6 @@ impl Tcb {
     }
 
     /// Returns the version of the SEV-SNP firmware.
-    #[must_use]
     pub fn snp(self) -> u8 {
         match (self.family, self.bytes) {
             (Family::Turin, [_, _, _, snp, ..]) | (_, [.., snp, _]) => snp,
@@ -396,7 +362,6 @@ impl Tcb {
     }
 
     /// Returns the lowest microcode patch level of all cores.
-    #[must_use]
     pub fn microcode(self) -> u8 {
         let [.., microcode] = self.bytes;
         microcode
@@ -410,7 +375,6 @@ impl Tcb {
     }
 
     /// Returns the components with their names, in a fixed order.
-    #[must_use]
     pub fn components(self) -> [(&'static str, u8); 5] {
         [
             ("fmc", self.fmc().unwrap_or_default()),

@@ -28,7 +28,6 @@ pub struct Verified {
 
 impl Verified {
     /// Returns the platform firmware versions stated in the report.
-    #[must_use]
     pub fn tcb(&self) -> Tcb {
         self.report.reported_tcb(self.chain.family())
     }
@@ -137,7 +136,6 @@ pub struct ChainCache(FifoCache<Chain>);
 
 impl ChainCache {
     /// Creates a cache that holds at most `capacity` chains of about 3 KiB each. A capacity of 0 disables caching.
-    #[must_use]
     pub fn new(capacity: usize) -> Self {
         Self(FifoCache::new(capacity))
     }
@@ -153,13 +151,11 @@ impl ChainCache {
     }
 
     /// Returns the number of cached chains.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Returns whether the cache is empty.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.len() == 0
     }

@@ -66,25 +66,21 @@ impl LedgerKey {
     }
 
     /// Creates a ledger key whose ID is derived from the public key, as in CCF ledgers.
-    #[must_use]
     pub fn of(key: PublicKey) -> Self {
         Self { id: key.id(), key }
     }
 
     /// Returns the ID under which the ledger publishes the key.
-    #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
     /// Returns the public key.
-    #[must_use]
     pub fn key(&self) -> &PublicKey {
         &self.key
     }
 
     /// Returns the key as a JSON Web Key (RFC 7517).
-    #[must_use]
     pub fn to_jwk(&self) -> Value {
         let id = ("kid".to_owned(), Value::from(self.id.as_str()));
         std::iter::once(id).chain(self.key.to_jwk()).collect()

@@ -62,7 +62,6 @@ impl Collateral {
     }
 
     /// Serialises the collateral to the JSON format that [`Self::from_json`] parses.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         serde_json::to_value(&self.0).unwrap_or_default()
     }

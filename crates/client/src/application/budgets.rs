@@ -118,7 +118,6 @@ struct Budgets {
 
 impl Budget {
     /// Creates a budget of `most` thousandths, owned by all members that vote on the contract.
-    #[must_use]
     pub fn new(name: impl Into<String>, most: u64) -> Self {
         Self {
             name: name.into(),
@@ -134,7 +133,6 @@ impl Budget {
 
 impl BudgetStatus {
     /// Returns whether spending has reached the threshold at which the budget's owners are warned.
-    #[must_use]
     pub fn is_low(&self) -> bool {
         let most = Amount::from_record(self.most, self.exact_most.as_deref());
         let spent = self.spent();

@@ -35,13 +35,11 @@ impl DryRunStep {
     }
 
     /// Returns a step in which an open proposal is accepted.
-    #[must_use]
     pub fn accept(proposal: &str) -> Self {
         Self(json!({ "accept": proposal }))
     }
 
     /// Returns a step in which a member becomes active.
-    #[must_use]
     pub fn activate(member: &str) -> Self {
         Self(json!({ "activate": member }))
     }

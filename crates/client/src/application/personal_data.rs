@@ -148,7 +148,6 @@ impl PrivateActions {
     }
 
     /// Returns the actions to be signed, which contain digests instead of personal values.
-    #[must_use]
     pub fn actions(&self) -> &[Action] {
         &self.actions
     }

@@ -89,7 +89,6 @@ pub struct Question {
 
 impl Question {
     /// Returns whether the question may still be answered.
-    #[must_use]
     pub fn is_open(&self) -> bool {
         matches!(self.state, QuestionState::Asked | QuestionState::Begun)
     }

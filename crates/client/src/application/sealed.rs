@@ -61,7 +61,6 @@ impl SealedText {
 }
 
 /// Extracts the commitment from a contract's `data`, or returns `None` if the text is not sealed.
-#[must_use]
 pub fn sealed_commitment(data: &Value) -> Option<&str> {
     let object = data.as_object().filter(|object| object.len() == 1)?;
     object.get("sealed")?.as_str().filter(|text| crypto::is_sha256(text))

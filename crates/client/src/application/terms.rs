@@ -89,21 +89,18 @@ pub struct TermsStatus {
 
 impl Terms {
     /// Returns the contract's expiry as Unix time in seconds, or `None` if it has no expiry.
-    #[must_use]
     pub fn end(&self) -> Option<i64> {
         let end = time::OffsetDateTime::parse(self.valid_until.as_deref()?, &Rfc3339).ok()?;
         Some(end.unix_timestamp())
     }
 
     /// Returns whether the contract text is readable only by the parties and their clean rooms.
-    #[must_use]
     pub fn is_sealed(&self) -> bool {
         self.other.get("sealed").and_then(Value::as_bool).unwrap_or_default()
     }
 
     /// Returns the reviewers and recipients of results. Returns `None` if the terms do not specify them, or use a
     /// format that this version does not recognise.
-    #[must_use]
     pub fn results(&self) -> Option<ResultTerms> {
         ResultTerms::deserialize(self.other.get("results")?).ok()
     }
@@ -117,7 +114,6 @@ impl From<&Terms> for TermsDocument {
 
 impl Limit {
     /// Creates a limit of `most` key releases of the given kind.
-    #[must_use]
     pub fn new(kind: impl Into<String>, most: u64) -> Self {
         Self { kind: kind.into(), item: None, most, per_seconds: None }
     }

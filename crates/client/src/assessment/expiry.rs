@@ -3,7 +3,6 @@ use crypto::Certificate;
 const DAY_SECONDS: i64 = 86_400;
 
 /// Returns a warning if a certificate has expired or will expire soon (D38). `now` is Unix time in seconds.
-#[must_use]
 pub fn expiry(certificate: &Certificate, now: i64) -> Option<String> {
     let left = certificate.not_after() - now;
     if left <= 0 {

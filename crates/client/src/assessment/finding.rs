@@ -115,7 +115,6 @@ impl Finding {
 
     /// Returns the factual part of the message without the advice: when a certificate expires, which issuers' tokens
     /// are accepted, where private keys were found, or a risk without the name that `--accept` takes.
-    #[must_use]
     pub fn subject(&self) -> &str {
         let subject = match self.what {
             PRIVATE_KEYS => self.text.split_once(": ").map(|(_, places)| places),

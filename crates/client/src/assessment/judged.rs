@@ -77,7 +77,6 @@ impl Judged {
 
     /// Describes how `later` differs from `self`. If the list is empty, a member that assessed `self` can acknowledge
     /// `later`.
-    #[must_use]
     pub fn changes(&self, later: &Self) -> Vec<String> {
         let mut changes = Vec::new();
         let mut compare = |what: &str, was: &str, is: &str| {

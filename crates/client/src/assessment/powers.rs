@@ -71,7 +71,6 @@ const SHARE: &str = "decrypt all secrets from a copy of the ledger, because one 
 
 /// Returns the actions that each party can take unilaterally under the bundled constitution. Under any other
 /// constitution, the powers are reported as unknown. Parties with identical powers are merged into one entry.
-#[must_use]
 pub fn powers(members: &[Member], recovery_threshold: u64, shipped: bool, is_virtual: bool) -> Vec<Power> {
     let mut powers = vec![if is_virtual {
         let all = format!("read all secrets, and modify or roll back anything{VIRTUAL_PLATFORM_SUFFIX}");

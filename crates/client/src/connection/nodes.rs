@@ -85,7 +85,6 @@ impl LearnedEndpoints {
 
 impl Connection {
     /// Returns the current node's URL, without a trailing slash.
-    #[must_use]
     pub fn url(&self) -> &str {
         self.endpoint(self.current_index()).url()
     }
@@ -97,7 +96,6 @@ impl Connection {
     }
 
     /// Returns the node URLs that the service most recently published, or an empty list if they are unknown.
-    #[must_use]
     pub fn published(&self) -> Vec<String> {
         self.published.lock().present.clone()
     }

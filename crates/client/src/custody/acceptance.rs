@@ -24,13 +24,11 @@ pub struct Acceptance {
 
 impl Acceptance {
     /// Accepts whatever is currently found under these risks.
-    #[must_use]
     pub fn from_risks(risks: &[Risk]) -> Self {
         Self { risks: risks.iter().copied().collect(), ..Self::default() }
     }
 
     /// Accepts only these [causes](RiskFinding::causes), for example those that a form has displayed.
-    #[must_use]
     pub fn from_causes(causes: impl IntoIterator<Item = String>) -> Self {
         Self { causes: causes.into_iter().collect(), ..Self::default() }
     }

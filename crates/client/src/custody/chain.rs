@@ -34,7 +34,6 @@ impl Custody {
     }
 
     /// Returns the chain's head, or `None` if the service keeps no chain.
-    #[must_use]
     pub fn head(&self) -> Option<CustodyHead> {
         Some(self.chain.head()).filter(|head| head.length > 0)
     }

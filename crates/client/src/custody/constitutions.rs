@@ -28,7 +28,6 @@ static CURRENT: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// Returns whether a hex-encoded SHA-256 digest identifies the default constitution of this or a previous cgs release.
-#[must_use]
 pub fn is_released_constitution(digest: &str) -> bool {
     release_number(digest).is_some()
 }

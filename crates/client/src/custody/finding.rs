@@ -67,7 +67,6 @@ pub enum Concern {
 
 impl Concern {
     /// Returns the risk under which an owner can accept the finding.
-    #[must_use]
     pub fn risk(self) -> Option<Risk> {
         match self {
             Self::VirtualPlatform => Some(Risk::VirtualPlatform),
@@ -155,7 +154,6 @@ impl RiskFinding {
     }
 
     /// Returns whether the finding stops a strict profile's deposit.
-    #[must_use]
     pub fn is_blocking(&self) -> bool {
         let is_advice = matches!(
             self.concern,
@@ -196,7 +194,6 @@ impl Refusal {
 
     /// Returns 32 hexadecimal digits that identify the causes of all the findings, or `None` if a finding cannot be
     /// accepted.
-    #[must_use]
     pub fn digest(&self) -> Option<String> {
         let is_acceptable = self.findings.iter().all(|finding| finding.risk.is_some());
         let causes: BTreeSet<&String> = self.findings.iter().flat_map(|finding| &finding.causes).collect();

@@ -51,25 +51,21 @@ pub struct Clearance {
 impl Clearance {
     /// Returns the custody chain that was checked, which the deposit must name. It is always present for a strict
     /// profile, and absent if the service keeps no chain or the check failed.
-    #[must_use]
     pub fn head(&self) -> Option<CustodyHead> {
         self.head
     }
 
     /// Returns whether the profile is strict, so that the deposit must be tied to its policy.
-    #[must_use]
     pub fn is_strict(&self) -> bool {
         self.is_strict
     }
 
     /// Returns the terms and policy that were checked, unless the check failed or the node cannot tie deposits to them.
-    #[must_use]
     pub fn release_policy(&self) -> Option<&ReleasePolicy> {
         self.policy.as_ref()
     }
 
     /// Returns the findings that the owner has not accepted.
-    #[must_use]
     pub fn warnings(&self) -> &[RiskFinding] {
         &self.findings
     }

@@ -97,13 +97,11 @@ impl KeyHistory {
     }
 
     /// Returns the custody of the least protected key.
-    #[must_use]
     pub fn custody(&self) -> KeyCustody {
         self.0.iter().map(|key| key.custody).max().unwrap_or_default()
     }
 
     /// Returns the keys, oldest first. Consecutive transferable keys are listed once.
-    #[must_use]
     pub fn keys(&self) -> &[KeyRecord] {
         &self.0
     }
@@ -167,7 +165,6 @@ impl KeyHistory {
     }
 
     /// Returns whether any of the keys could reach Milan processors, whose evidence can be forged (D114).
-    #[must_use]
     pub fn has_admitted_milan(&self) -> bool {
         self.0.iter().any(KeyRecord::admits_milan)
     }

@@ -90,7 +90,6 @@ impl RecoveryKey {
 impl Profile {
     /// Returns the file `NAME_enc_privk.pem` that `cgs member keygen` writes next to the signing key, if it exists. If
     /// the signing key is in a hardware token or vault, the file is next to the certificate.
-    #[must_use]
     pub fn recovery_key_file(&self) -> Option<PathBuf> {
         let key = self.member_key_file.as_ref()?;
         let (near, suffix) = match &self.member_certificate_file {

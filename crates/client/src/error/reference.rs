@@ -84,7 +84,6 @@ const CAUSE_PATTERNS: [(&str, &str, Cause); 18] = [
 impl RefusalCause {
     /// Returns the cause of an error response with the given code and message, or `None` if the code needs no
     /// disambiguation.
-    #[must_use]
     pub fn of(code: &str, message: &str) -> Option<Self> {
         CAUSE_PATTERNS
             .iter()
@@ -95,7 +94,6 @@ impl RefusalCause {
 
 impl ClientError {
     /// Returns the specific cause of a [`Self::Refused`] error whose error code is ambiguous.
-    #[must_use]
     pub fn cause(&self) -> Option<RefusalCause> {
         match self {
             Self::Refused { code, message, .. } => RefusalCause::of(code, message),
@@ -110,14 +108,12 @@ impl ClientError {
 const STACK_FRAME_PREFIX: &str = "    at ";
 
 /// Returns a constitution's error message if it contains a stack trace, which is useful to constitution authors.
-#[must_use]
 pub fn script_trace(text: &str) -> Option<&str> {
     text.lines().skip(1).any(|line| line.starts_with(STACK_FRAME_PREFIX)).then_some(text)
 }
 
 /// Extracts the reason from a constitution's error message. Removes the stack trace, which only constitution authors
 /// need, and the service's boilerplate. Other messages are returned unchanged.
-#[must_use]
 pub fn plain_reason(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for line in text.lines().filter(|line| !line.starts_with(STACK_FRAME_PREFIX)) {

@@ -25,13 +25,11 @@ pub struct Names {
 impl Names {
     /// Uses the given display names, keyed by member ID, for programs that can show more than printable ASCII. The
     /// names are shown unchanged, so the caller must ensure that readers can tell them apart.
-    #[must_use]
     pub fn chosen(names: BTreeMap<String, String>) -> Self {
         Self { names }
     }
 
     /// Derives display names for `members`.
-    #[must_use]
     pub fn new(members: &[Member]) -> Self {
         let bearers = |name: &str| members.iter().filter(|member| member.name() == Some(name)).count();
         let name = |member: &Member| match member.name() {
@@ -43,13 +41,11 @@ impl Names {
     }
 
     /// Returns a member's display name, or the abbreviated ID if the member is unknown.
-    #[must_use]
     pub fn of<'a>(&'a self, id: &'a str) -> &'a str {
         self.get(id).unwrap_or_else(|| abbreviate_id(id))
     }
 
     /// Returns a member's display name, or `None` if the member is unknown.
-    #[must_use]
     pub fn get(&self, id: &str) -> Option<&str> {
         self.names.get(id).map(String::as_str)
     }

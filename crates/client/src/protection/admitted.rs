@@ -27,7 +27,6 @@ pub struct AdmittedNodes {
 
 impl AdmittedNodes {
     /// Reads the response to `GET /gov/service/join-policy`.
-    #[must_use]
     pub fn from_join_policy(policy: &Value) -> Self {
         let list = |pointer: &str| policy.pointer(pointer).and_then(Value::as_array).into_iter().flatten();
         let map = |pointer: &str| policy.pointer(pointer).and_then(Value::as_object).into_iter().flatten();
@@ -61,7 +60,6 @@ impl AdmittedNodes {
     }
 
     /// Returns the limits that the join policy places on the service's level.
-    #[must_use]
     pub fn limits(&self, trusted: &TrustedPrograms) -> Vec<ProtectionLimit> {
         self.describe_limits("the join policy admits", trusted)
     }

@@ -11,7 +11,6 @@ const TDX_FIRMWARE: &str = "tdx_mrtd";
 const DSTACK_WITHOUT_AMD: [&str; 4] = ["dstack-tdx", "dstack-gcp-tdx", "dstack-nitro-enclave", "dstack-aws-nitro-tpm"];
 
 /// Returns a warning for each part of an attestation policy that lets an external verifier admit Milan processors.
-#[must_use]
 pub fn external_verifier_warnings(policy: &Map<String, Value>) -> Vec<String> {
     let dstack = ["dstack-app-tee-variant", "dstack-kms-tee-variant"].map(|claim| dstack_warning(policy, claim));
     let warnings = std::iter::once(token_warning(policy)).chain(dstack);

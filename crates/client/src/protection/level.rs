@@ -20,7 +20,6 @@ pub enum Protection {
 
 impl Protection {
     /// Returns the level's name, as shown to people.
-    #[must_use]
     pub fn label(self) -> &'static str {
         match self {
             Self::None => "no protection",
@@ -49,7 +48,6 @@ pub struct ProtectionLimit {
 
 impl ProtectionLimit {
     /// Creates a limit.
-    #[must_use]
     pub fn new(level: Protection, reason: impl Into<String>) -> Self {
         Self { level, reason: reason.into() }
     }

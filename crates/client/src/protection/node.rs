@@ -52,13 +52,11 @@ impl NodeProtection {
     }
 
     /// Like [`Self::evaluate`], for the evidence in a node's governance record.
-    #[must_use]
     pub fn from_record(node: &NodeRecord, trusted: &TrustedPrograms) -> Self {
         Self::from_quote_info(&node.id, &node.quote_info, trusted)
     }
 
     /// Like [`Self::evaluate`], for a node record's `quote_info` from the ledger or `quoteInfo` from the API.
-    #[must_use]
     pub fn from_quote_info(node_id: &str, info: &Value, trusted: &TrustedPrograms) -> Self {
         let text = |name: &str| info.get(name).and_then(Value::as_str).map(str::to_owned);
         let endorsement = text("uvm_endorsements").or_else(|| text("uvmEndorsements"));
@@ -74,7 +72,6 @@ impl NodeProtection {
     }
 
     /// Returns a node without protection.
-    #[must_use]
     pub fn unprotected(node_id: &str, reason: impl Into<String>) -> Self {
         Self::new(node_id, Protection::None, reason)
     }

@@ -47,14 +47,12 @@ pub struct TrustedImage {
 
 impl TrustedPrograms {
     /// Returns whether the caller supplied no program.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.images.is_empty() && self.host_data.is_empty()
     }
 
     /// Returns the image that has this hex-encoded launch measurement. If the caller supplied no program, the released
     /// images are searched instead.
-    #[must_use]
     pub fn image(&self, measurement: &str) -> Option<&TrustedImage> {
         let images = if self.is_empty() { &*RELEASED_IMAGES } else { &self.images };
         images.iter().find(|image| image.measurement == measurement)
@@ -71,7 +69,6 @@ impl TrustedPrograms {
 
     /// Returns the policy that requires one of the images, if there are any, and one of the host data values, if there
     /// are any. Returns `None` if no program is trusted.
-    #[must_use]
     pub fn node_policy(&self) -> Option<NodePolicy> {
         NodePolicy::promised_any(
             self.images.iter().map(|image| image.measurement.as_str()),
@@ -82,7 +79,6 @@ impl TrustedPrograms {
 
 impl TrustedImage {
     /// Explains that the measurement depends on the manifest, which is not signed.
-    #[must_use]
     pub fn source_caveat(&self) -> String {
         format!(
             "the manifest of cgs {} has the SHA-256 digest {}. A manifest is only as trustworthy as its source, so \
@@ -92,7 +88,6 @@ impl TrustedImage {
     }
 
     /// Explains how far the image is exposed to the ACPI tables, which are not measured.
-    #[must_use]
     pub fn acpi_caveat(&self) -> &'static str {
         if self.runs_aml {
             "the host supplies ACPI tables, which are not measured, and this image's kernel runs the AML code in \

@@ -85,7 +85,6 @@ impl Content {
     }
 
     /// Returns the writes and members as JSON.
-    #[must_use]
     pub fn value(&self) -> Value {
         json!({ "writes": self.writes, "members": self.members })
     }
@@ -104,7 +103,6 @@ impl Content {
     }
 
     /// Describes the writes and the votes.
-    #[must_use]
     pub fn facts(&self) -> Vec<Fact> {
         let mut facts = Vec::new();
         let is_machinery = |name: &String| INTERNAL_TABLE_PREFIXES.iter().any(|prefix| name.starts_with(prefix));

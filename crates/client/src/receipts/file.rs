@@ -40,14 +40,12 @@ pub struct Proof {
 
 impl Proof {
     /// Returns the transaction's public writes, or `None` if the ledger entry is unavailable.
-    #[must_use]
     pub fn content(&self) -> Option<Content> {
         let components = self.receipt.components().ok().flatten()?;
         Some(Content::new(&components.read_entry(self.entry.as_ref()?).ok()?, &self.members))
     }
 
     /// Returns the receipt in CCF's JSON format, extended with the `writes`, `members` and `entry` fields.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         let receipt = json!(self.receipt);
         let mut file = Map::new();

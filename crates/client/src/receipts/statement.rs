@@ -34,7 +34,6 @@ pub struct ProvenStatement {
 
 impl ProvenStatement {
     /// Returns the statement as JSON. A payload that is not JSON is hex-encoded.
-    #[must_use]
     pub fn value(&self) -> Value {
         let payload = strict_input::json::from_unique_json(&self.payload);
         json!({
@@ -49,7 +48,6 @@ impl ProvenStatement {
     }
 
     /// Describes the statement in human-readable form.
-    #[must_use]
     pub fn facts(&self) -> Vec<Fact> {
         let mut facts =
             vec![Fact::new("subject", one_line(&self.subject)), Fact::new("issuer", one_line(&self.issuer))];

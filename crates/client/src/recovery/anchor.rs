@@ -40,13 +40,11 @@ pub struct AnchoredSuccessor {
 
 impl AnchoredSuccessor {
     /// Returns whether the signers have approved a recovery since the known key, which may have lost transactions.
-    #[must_use]
     pub fn was_recovered(&self) -> bool {
         !self.recovered.is_empty()
     }
 
     /// Returns whether a receipt was issued before such a recovery, so that the service need not have it any more.
-    #[must_use]
     pub fn supersedes(&self, pin: &Pin) -> bool {
         self.recovered.iter().any(|earlier| receipt::verify(&pin.receipt, earlier).is_ok())
     }

@@ -8,7 +8,6 @@ const ABSENT_MEMBERS_TABLE: &str = "members.unconfirmed_recovery";
 
 /// Returns how many members must vote to open a recovered service, unless an operator opens it alone. Under older or
 /// unrecognised constitutions, all voting members are required.
-#[must_use]
 pub fn votes_to_reopen(members: &[Member], recovery_threshold: u64, constitution: &str) -> usize {
     let voters = members.iter().filter(|member| member.decides());
     let voters = voters.count();

@@ -146,14 +146,12 @@ impl Recovering {
     }
 
     /// Returns the service under its new identity, for governance API requests.
-    #[must_use]
     pub fn service(&self) -> &Service {
         &self.service
     }
 
     /// Returns the service certificate stored in the profile. This is the pre-recovery certificate unless the profile
     /// has already switched.
-    #[must_use]
     pub fn earlier(&self) -> &Certificate {
         &self.earlier
     }

@@ -50,37 +50,31 @@ impl Upgrade {
     }
 
     /// Returns the successor's node ID.
-    #[must_use]
     pub fn id(&self) -> &str {
         &self.successor.offer.key.origin.node
     }
 
     /// Returns the new program, unless the successor has no TEE.
-    #[must_use]
     pub fn program(&self) -> Option<&Program> {
         binding(&self.successor.offer).map(|binding| &binding.program)
     }
 
     /// Returns whether an approval also updates the join policy, admits other nodes and can retire the anchors.
-    #[must_use]
     pub fn takes_terms(&self) -> bool {
         self.status.is_some()
     }
 
     /// Returns whether a member has asked to retire the anchors.
-    #[must_use]
     pub fn retires_anchors(&self) -> bool {
         self.status.is_some_and(|status| status.retires_anchors)
     }
 
     /// Returns whether the member has yet to approve.
-    #[must_use]
     pub fn awaits(&self, member: &str) -> bool {
         self.successor.awaited.iter().any(|awaited| awaited == member)
     }
 
     /// Returns whether the new program is one of `programs`.
-    #[must_use]
     pub fn runs(&self, programs: &TrustedPrograms) -> bool {
         self.program().is_some_and(|program| is_trusted(program, programs))
     }

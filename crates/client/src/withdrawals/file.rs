@@ -32,20 +32,17 @@ pub struct AccessWithdrawal {
 
 impl AccessWithdrawal {
     /// Withdraws consent to execute a contract.
-    #[must_use]
     pub fn contract(contract: &str) -> Self {
         Self::new(contract, ConsentItem::Execution)
     }
 
     /// Withdraws consent to a user document's runtime option: `execution` or `telemetry`.
-    #[must_use]
     pub fn document(contract: &str, document: &str, option: &str) -> Self {
         let (document_id, option) = (document.to_owned(), option.to_owned());
         Self::new(contract, ConsentItem::Document { document_id, option })
     }
 
     /// Deletes one of the caller's secrets.
-    #[must_use]
     pub fn secret(contract: &str, name: &str) -> Self {
         Self::new(contract, ConsentItem::Secret { name: name.to_owned() })
     }

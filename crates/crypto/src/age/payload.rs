@@ -20,7 +20,6 @@ const FILE_ID_LEN: usize = 16;
 const SINGLE_HEADER_LEN: usize = 168;
 
 /// Returns the length of the file that [`Encryptor::new`] writes for one recipient and `content` bytes.
-#[must_use]
 pub fn encrypted_length(content: u64) -> u64 {
     let tags = content.div_ceil(CHUNK_LEN as u64).max(1) * TAG_LEN as u64;
     content.saturating_add(tags + (SINGLE_HEADER_LEN + NONCE_LEN) as u64)
@@ -162,7 +161,6 @@ impl<R: Read> Decryptor<R> {
 
     /// Returns the plaintext length for an encrypted file of `file` bytes, or `None` if that is not a valid length for
     /// a complete file.
-    #[must_use]
     pub fn content_length(&self, file: u64) -> Option<u64> {
         content_length(self.start, file)
     }
@@ -178,14 +176,12 @@ impl<R: Read> Decryptor<R> {
     }
 
     /// Returns the label that was attached during encryption, if any.
-    #[must_use]
     pub fn label(&self) -> Option<&[u8]> {
         self.label.as_deref()
     }
 
     /// Returns a handle for random access to this file, whose encrypted length is `file` bytes. Returns `None` if that
     /// is not a valid length for a complete file.
-    #[must_use]
     pub fn parts(&self, file: u64) -> Option<Parts> {
         Some(Parts {
             id: self.id,
@@ -237,19 +233,16 @@ pub struct Parts {
 
 impl Parts {
     /// Returns the plaintext length, in bytes.
-    #[must_use]
     pub fn content_length(&self) -> u64 {
         self.content
     }
 
     /// Returns an ID that is unique to this file and reveals nothing about its content or key.
-    #[must_use]
     pub fn id(&self) -> [u8; FILE_ID_LEN] {
         self.id
     }
 
     /// Returns the offset up to which the encrypted file must be read to decrypt the plaintext before offset `end`.
-    #[must_use]
     pub fn end_in_file(&self, end: u64) -> u64 {
         let chunks = end.div_ceil(CHUNK_LEN as u64);
         (self.start + chunks * (CHUNK_LEN + TAG_LEN) as u64).min(self.file)

@@ -27,7 +27,6 @@ impl Sign1 {
     ///
     /// The chain must be in the protected header, unless the protected header contains the leaf's thumbprint. In that
     /// case, the chain can be in the unprotected header (RFC 9943).
-    #[must_use]
     pub fn x5chain(&self) -> Option<Vec<&[u8]>> {
         if let Some(chain) = self.protected_header(X5CHAIN) {
             return certificates(chain);
@@ -51,7 +50,6 @@ impl Sign1 {
     }
 
     /// Returns the content type of the payload from the protected header (RFC 9052, `content type`), if it is text.
-    #[must_use]
     pub fn content_type(&self) -> Option<&str> {
         match self.inner.protected.header.content_type.as_ref()? {
             coset::RegisteredLabel::Text(text) => Some(text),
@@ -60,49 +58,41 @@ impl Sign1 {
     }
 
     /// Returns the hash algorithm of a COSE Hash Envelope, if the protected header specifies it.
-    #[must_use]
     pub fn preimage_hash(&self) -> Option<i64> {
         self.protected_header(PREIMAGE_HASH)?.as_integer()?.try_into().ok()
     }
 
     /// Returns the content type of the data hashed in a COSE Hash Envelope, if the type is a string.
-    #[must_use]
     pub fn preimage_content_type(&self) -> Option<&str> {
         self.protected_header(PREIMAGE_CONTENT_TYPE)?.as_text()
     }
 
     /// Returns whether the protected header contains CWT claims (RFC 9597).
-    #[must_use]
     pub fn has_cwt_claims(&self) -> bool {
         self.protected_header(CWT_CLAIMS).is_some()
     }
 
     /// Returns the issuer in the CWT claims (RFC 8392, `iss`).
-    #[must_use]
     pub fn claimed_issuer(&self) -> Option<&str> {
         self.claim(&Value::from(ISS))?.as_text()
     }
 
     /// Returns the subject in the CWT claims (RFC 8392, `sub`).
-    #[must_use]
     pub fn claimed_subject(&self) -> Option<&str> {
         self.claim(&Value::from(SUB))?.as_text()
     }
 
     /// Returns the CWT claim `name` as an unsigned integer.
-    #[must_use]
     pub fn claimed_number(&self, name: &str) -> Option<u64> {
         self.claim(&Value::from(name))?.as_integer()?.try_into().ok()
     }
 
     /// Returns the CWT claim `name` as a string.
-    #[must_use]
     pub fn claimed_text(&self, name: &str) -> Option<&str> {
         self.claim(&Value::from(name))?.as_text()
     }
 
     /// Returns whether the CWT claim `name` appears at least once.
-    #[must_use]
     pub fn has_claim(&self, name: &str) -> bool {
         let claims = self.protected_header(CWT_CLAIMS).and_then(Value::as_map);
         claims.into_iter().flatten().any(|(label, _)| label.as_text() == Some(name))

@@ -18,13 +18,11 @@ const SHA256: i64 = -16;
 const DIGESTS: [(i64, usize); 3] = [(SHA256, 32), (-43, 48), (-44, 64)];
 
 /// Returns the COSE ID of the hash algorithm whose digests are `length` bytes long.
-#[must_use]
 pub fn digest_algorithm(length: usize) -> Option<i64> {
     DIGESTS.iter().find(|(_, one)| *one == length).map(|(algorithm, _)| *algorithm)
 }
 
 /// Returns the digest length in bytes for a COSE hash algorithm ID.
-#[must_use]
 pub fn digest_length(algorithm: i64) -> Option<usize> {
     DIGESTS.iter().find(|(one, _)| *one == algorithm).map(|(_, length)| *length)
 }

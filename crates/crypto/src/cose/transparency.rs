@@ -38,7 +38,6 @@ pub struct InclusionProof {
 impl Sign1 {
     /// Returns the statement's receipts, each an encoded COSE message. An entry that is not a byte string is returned
     /// as an empty slice.
-    #[must_use]
     pub fn receipts(&self) -> Vec<&[u8]> {
         let lists = [RECEIPTS, PROOFS].map(|label| self.unprotected(label).and_then(Value::as_array));
         let entries = lists.into_iter().flatten().flatten();
@@ -67,13 +66,11 @@ impl Sign1 {
     }
 
     /// Returns whether this receipt declares a CCF ledger as its verifiable data structure.
-    #[must_use]
     pub fn is_of_ccf_ledger(&self) -> bool {
         self.protected_header(VDS.0) == Some(&Value::from(VDS.1))
     }
 
     /// Returns the inclusion proofs in a CCF receipt, or `None` if there are no proofs or any proof is malformed.
-    #[must_use]
     pub fn inclusion_proofs(&self) -> Option<Vec<InclusionProof>> {
         let proofs = field(self.unprotected(PROOFS)?.as_map()?, INCLUSION)?.as_array()?;
         if proofs.is_empty() || proofs.len() > MAX_PROOFS {
@@ -90,7 +87,6 @@ impl Sign1 {
 
 impl InclusionProof {
     /// Computes the Merkle root from the leaf and the path.
-    #[must_use]
     pub fn root(&self) -> Digest {
         let evidence = sha256(self.commit_evidence.as_bytes());
         let leaf = sha256_parts(&[&self.write_set_digest, &evidence, &self.claims_digest]);
@@ -100,7 +96,6 @@ impl InclusionProof {
     }
 
     /// Parses a CBOR-encoded proof, returning `None` if it is malformed.
-    #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let mut rest = bytes;
         let proof: Value = cbor::de::from_reader(&mut rest).ok()?;

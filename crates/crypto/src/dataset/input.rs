@@ -24,14 +24,12 @@ pub struct InputVersion {
 
 impl InputVersion {
     /// Returns the hex-encoded root digest, by which jobs refer to the file.
-    #[must_use]
     pub fn root(&self) -> String {
         hex::encode(self.version.root())
     }
 
     /// Describes the file for a grant that covers `files`. The service reads `root`, `length` and `format`, so that it
     /// need not know how versions are computed.
-    #[must_use]
     pub fn to_json(&self, files: &GrantedFiles) -> Value {
         let mut value = match files {
             // Such a grant lists the chunk digests already, and a secret has no room for a second copy.
@@ -47,7 +45,6 @@ impl InputVersion {
 
     /// Parses the result of [`Self::to_json`]. Returns `None` if the stated root does not belong to the chunk digests,
     /// because the parties would then have approved another file than the one that is read.
-    #[must_use]
     pub fn from_json(value: &Value, files: &GrantedFiles) -> Option<Self> {
         let version = match files {
             GrantedFiles::Only(version) | GrantedFiles::Parts(version) => version.clone(),
@@ -61,7 +58,6 @@ impl InputVersion {
 
 /// Returns a file name's extension in lower case and without the leading dot, such as `csv` for `visits.2025.CSV` and
 /// `csv.gz` for `visits.csv.gz`. It is empty if the name has none.
-#[must_use]
 pub fn format_of(name: &str) -> String {
     let name = name.to_ascii_lowercase();
     let Some((stem, last)) = split_extension(&name) else {

@@ -81,26 +81,22 @@ impl DataVersion {
     }
 
     /// Returns whether a file of `length` bytes is small enough to have a version.
-    #[must_use]
     pub fn supports(length: u64) -> bool {
         length <= MAX_CHUNKS * MAX_CHUNK_SIZE
     }
 
     /// Returns the file's length in bytes.
-    #[must_use]
     pub fn length(&self) -> u64 {
         self.length
     }
 
     /// Returns the offset up to which the file must be read to verify its bytes before `end`.
-    #[must_use]
     pub fn end_of_chunk(&self, end: u64) -> u64 {
         end.next_multiple_of(self.piece).min(self.length)
     }
 
     /// Returns a single digest that identifies this version of the file. It covers the file length, the chunk size and
     /// every chunk digest.
-    #[must_use]
     pub fn root(&self) -> Digest {
         let mut hasher = Hasher::default();
         hasher.update(ROOT_PREFIX);

@@ -36,7 +36,6 @@ pub struct Leaf {
 }
 
 /// Derives a positive, full-length serial number from random bytes.
-#[must_use]
 pub fn serial_from(random: &[u8; 32]) -> [u8; SERIAL_LEN] {
     let mut serial = [0; SERIAL_LEN];
     serial.iter_mut().zip(random).for_each(|(byte, from)| *byte = *from);

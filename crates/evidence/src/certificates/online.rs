@@ -56,7 +56,6 @@ impl Online {
 
     /// Returns the services that a guest asks for its own certificates if none are configured. Azure's cache is not
     /// rate-limited, but knows only the chips in Azure.
-    #[must_use]
     pub fn defaults(is_azure_container: bool) -> Vec<Self> {
         let azure = is_azure_container.then(|| Self::Azure(Self::AZURE.into()));
         azure.into_iter().chain([Self::Amd(Self::AMD.into())]).collect()
@@ -64,7 +63,6 @@ impl Online {
 
     /// Returns the service for a type name from CCF's configuration (`AMD`, `Azure` or `THIM`), or `None` for any other
     /// name. `address` is `HOST:PORT` with an optional scheme, and defaults to the service's standard URL.
-    #[must_use]
     pub fn of_type(name: &str, address: Option<&str>) -> Option<Self> {
         let (make, known): (fn(String) -> Self, _) = match name {
             "AMD" => (Self::Amd, Self::AMD),
@@ -83,7 +81,6 @@ impl Online {
 
 impl Server {
     /// Returns a server for each service, with the default retry limit for its position in the list.
-    #[must_use]
     pub fn with_default_retries(services: Vec<Online>) -> Vec<Self> {
         let count = services.len();
         let server = |(at, online)| Self { online, retries: if at + 1 == count { LAST_RETRIES } else { RETRIES } };

@@ -79,20 +79,17 @@ impl<R: Read + Seek> ChunkReader<R> {
     }
 
     /// Returns the name with which the chunk was opened.
-    #[must_use]
     pub fn name(&self) -> ChunkName {
         self.name
     }
 
     /// Returns whether the chunk has a position table, which means that no more entries will be appended.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.positions.is_some()
     }
 
     /// Returns the offset of the next entry. After the last entry, this is the offset at which an open chunk would
     /// continue.
-    #[must_use]
     pub fn offset(&self) -> u64 {
         self.at
     }
@@ -213,7 +210,6 @@ fn check_positions(name: ChunkName, positions: Option<&[u32]>) -> Result {
 /// An open chunk file whose transactions are also in a committed chunk is a stray, because it was restored from an
 /// older copy. A malformed name whose seqno no chunk covers (`ledger_62.commited`) is not a stray. Such a file may be a
 /// renamed part of the ledger, and [`sequence`](super::sequence) reports it.
-#[must_use]
 pub fn strays<'a>(names: &[&'a str]) -> Vec<&'a str> {
     let chunks: Vec<ChunkName> = names.iter().filter_map(|name| name.parse().ok()).collect();
     let is_stray = |name: &str| match name.parse::<ChunkName>() {

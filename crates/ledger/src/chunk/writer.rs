@@ -78,32 +78,27 @@ impl ChunkWriter {
     }
 
     /// Returns the chunk's current file name.
-    #[must_use]
     pub fn name(&self) -> ChunkName {
         self.name
     }
 
     /// Returns the seqno of the first entry.
-    #[must_use]
     pub fn start(&self) -> u64 {
         self.name.start
     }
 
     /// Returns the seqno of the next entry.
-    #[must_use]
     pub fn next_seqno(&self) -> u64 {
         self.name.start + self.positions.len() as u64
     }
 
     /// Returns the number of bytes written, including the header. Once this reaches the configured chunk size, the
     /// chunk ends at the next signature transaction.
-    #[must_use]
     pub fn len(&self) -> u64 {
         self.len
     }
 
     /// Returns whether the chunk has no entries yet.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.positions.is_empty()
     }

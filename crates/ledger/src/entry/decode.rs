@@ -80,13 +80,11 @@ pub fn visit<'a>(bytes: &'a [u8], visitor: Visitor<'_, 'a>) -> Result<Entry<'a>>
 
 impl<'a> Entry<'a> {
     /// Returns the serialised entry.
-    #[must_use]
     pub fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
     /// Returns the entry's SHA-256 digest.
-    #[must_use]
     pub fn write_set_digest(&self) -> Digest {
         sha256(self.bytes)
     }
@@ -94,7 +92,6 @@ impl<'a> Entry<'a> {
     /// Returns the transaction's Merkle leaf, which is computed from the entry's digest followed by its commit evidence
     /// and claims digests, where present. For entry type 2 (claims but no commit evidence), this follows CCF's nodes,
     /// because CCF's Python package cannot read ledgers of that type.
-    #[must_use]
     pub fn leaf(&self) -> Digest {
         self.leaf_from(&self.write_set_digest())
     }

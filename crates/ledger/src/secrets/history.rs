@@ -87,7 +87,6 @@ impl HistoricalSecret {
     }
 
     /// Returns whether this record is a rekey, whose new secret takes effect at the next transaction.
-    #[must_use]
     pub fn is_rekey(&self) -> bool {
         self.next_version.is_none() && self.previous_ledger_secret.is_some()
     }
@@ -98,14 +97,12 @@ impl HistoricalSecret {
     }
 
     /// Returns whether decrypting this record with `next` yields the secret `previous`.
-    #[must_use]
     pub fn links(&self, previous: &Secret, next: &AesKey) -> bool {
         let sealed = self.previous_ledger_secret.as_ref().filter(|sealed| sealed.version == previous.version());
         sealed.is_some_and(|sealed| sealed.open(next).is_ok_and(|key| key == *previous.key()))
     }
 
     /// Returns the seqno at which this record's new secret takes effect, given that the record was written at `seqno`.
-    #[must_use]
     pub fn introduces(&self, seqno: u64) -> u64 {
         self.next_version.unwrap_or_else(|| seqno.saturating_add(1))
     }

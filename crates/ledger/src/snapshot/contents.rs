@@ -108,7 +108,6 @@ impl fmt::Debug for Sealed<'_> {
 
 impl Sealed<'_> {
     /// Returns the size of the snapshot entry in bytes, which is the file size without the receipt.
-    #[must_use]
     pub fn size(&self) -> u64 {
         self.size + HEADER_LEN as u64
     }

@@ -54,7 +54,6 @@ pub struct Validator<'a> {
 
 impl<'a> Validator<'a> {
     /// Creates a validator that expects transaction 1.
-    #[must_use]
     pub fn new(options: Options<'a>) -> Self {
         Self {
             options,
@@ -106,7 +105,6 @@ impl<'a> Validator<'a> {
     }
 
     /// Returns the Merkle tree of all transactions so far.
-    #[must_use]
     pub fn tree(&self) -> &Tree {
         &self.tree
     }

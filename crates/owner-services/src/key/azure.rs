@@ -52,7 +52,6 @@ impl ReleasableKey {
     }
 
     /// Returns whether the key is in a Managed HSM, which has its own roles.
-    #[must_use]
     pub fn is_managed_hsm(&self) -> bool {
         KeyAddress::parse(&self.key).is_ok_and(|key| key.vault.is_managed_hsm())
     }

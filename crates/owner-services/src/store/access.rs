@@ -95,7 +95,6 @@ impl StoreAccess {
 }
 
 /// Returns a file's total length in bytes from the `Content-Range` header of a response.
-#[must_use]
 pub fn whole_length(headers: &HeaderMap) -> Option<u64> {
     let (_, length) = headers.get(CONTENT_RANGE)?.to_str().ok()?.rsplit_once('/')?;
     length.parse().ok()

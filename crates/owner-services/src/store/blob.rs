@@ -20,19 +20,16 @@ pub struct BlobStore {
 
 impl BlobStore {
     /// Returns the storage account's name.
-    #[must_use]
     pub fn account(&self) -> &str {
         self.parts().next().unwrap_or_default()
     }
 
     /// Returns the container's name.
-    #[must_use]
     pub fn container(&self) -> &str {
         self.parts().nth(1).unwrap_or_default()
     }
 
     /// Returns the folder within the container, without a slash at either end. It can be empty.
-    #[must_use]
     pub fn prefix(&self) -> String {
         let encoded = self.parts().skip(2).collect::<Vec<_>>().join("/");
         percent_decode_str(&encoded).decode_utf8_lossy().into_owned()

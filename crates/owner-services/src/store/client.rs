@@ -70,7 +70,6 @@ impl Store {
 
 impl StoreClient {
     /// Returns the store that this client reads.
-    #[must_use]
     pub fn store(&self) -> &Store {
         &self.0.access.store
     }

@@ -32,7 +32,6 @@ pub struct S3Store {
 
 impl S3Store {
     /// Returns the key of the file `name`.
-    #[must_use]
     pub fn key(&self, name: &str) -> String {
         match self.prefix.as_str() {
             "" => name.to_owned(),
@@ -41,19 +40,16 @@ impl S3Store {
     }
 
     /// Returns the ARN of the KMS key with which the server encrypts the objects, if the owner has specified one.
-    #[must_use]
     pub fn kms_key(&self) -> Option<&str> {
         self.encryption.as_deref().filter(|value| value.starts_with("arn:") && value.split(':').nth(2) == Some("kms"))
     }
 
     /// Returns whether the server is MinIO.
-    #[must_use]
     pub fn is_minio(&self) -> bool {
         self.role.starts_with("arn:minio:")
     }
 
     /// Returns whether clean rooms sign in at AWS, and not at a compatible server.
-    #[must_use]
     pub fn uses_aws_sts(&self) -> bool {
         self.sts_server().is_ok_and(|server| self.is_aws(&server))
     }

@@ -59,7 +59,6 @@ impl ConsentMessage {
 
 /// Returns the hex-encoded SHA-256 of the public key (DER `SubjectPublicKeyInfo`) in a service certificate. A renewal
 /// of the certificate does not change this value, but a recovery does.
-#[must_use]
 pub fn service_key_digest(service: &Certificate) -> String {
     hex::encode(crypto::sha256(service.spki_der()))
 }

@@ -55,7 +55,6 @@ pub struct DelegatedClaims {
 impl ReleasePolicy {
     /// Returns the hex-encoded SHA-256 that identifies this policy. It does not depend on the order of keys, delegates,
     /// withdrawals or a claim's values.
-    #[must_use]
     pub fn digest(&self) -> String {
         // Destructure, so that a new field cannot be left out of the digest.
         let Self {
@@ -83,20 +82,17 @@ impl ReleasePolicy {
     }
 
     /// Returns the digest of the contract's ID, its acceptance and its terms.
-    #[must_use]
     pub fn terms_digest(&self) -> String {
         labelled_digest("cgs terms", &json!([self.contract_id, self.accepted, self.terms]))
     }
 
     /// Returns the parties that the terms list, or `None` if all voting members decide.
-    #[must_use]
     pub fn parties(&self) -> Parties {
         self.terms.as_ref().and_then(parties_in)
     }
 }
 
 /// Returns the digest of an attestation policy. A single value counts as a list with that value.
-#[must_use]
 pub fn claims_digest(claims: &Map<String, Value>) -> String {
     let values = |values: &Value| unordered(values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice));
     let claims: BTreeMap<_, _> = claims.iter().map(|(name, given)| (name, values(given))).collect();

@@ -17,7 +17,6 @@ pub struct PolicyEdit {
 
 impl PolicyEdit {
     /// Collects those of a proposal's actions that change the policy of `contract`.
-    #[must_use]
     pub fn new<'a>(contract: &str, actions: impl IntoIterator<Item = impl Into<ActionView<'a>>>) -> Self {
         let mut edit = Self::default();
         for action in actions {
@@ -34,30 +33,25 @@ impl PolicyEdit {
         edit
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.changes.is_empty()
     }
 
     /// Returns whether the edit discards the previous policy, now or on a date.
-    #[must_use]
     pub fn replaces(&self) -> bool {
         self.changes.iter().any(|(change, _)| change == "replace")
     }
 
-    #[must_use]
     pub fn is_scheduled(&self) -> bool {
         self.is_scheduled
     }
 
     /// Returns whether a scheduled replacement comes with other changes. They apply to the old policy or to the new one,
     /// depending on the date of the last vote.
-    #[must_use]
     pub fn is_ambiguous(&self) -> bool {
         self.is_scheduled && self.changes.len() > 1
     }
 
-    #[must_use]
     pub fn removes(&self) -> bool {
         self.changes.iter().any(|(change, _)| change == "remove")
     }
@@ -78,7 +72,6 @@ impl PolicyEdit {
     }
 
     /// Returns whether the constitution would refuse to apply the edit, because it removes values that are absent.
-    #[must_use]
     pub fn fails_on(&self, policy: &Claims) -> bool {
         let mut policy = policy.clone();
         self.changes.iter().any(|(change, claims)| {

@@ -105,7 +105,6 @@ pub struct Readers<'a> {
 
 impl<'a> Readers<'a> {
     /// Returns the IDs of the members that can decrypt the record alone, with their own share or as the only voter.
-    #[must_use]
     pub fn sole_readers(&self) -> BTreeSet<&'a str> {
         let holders = self.epochs.iter().flat_map(|epoch| epoch.sole_readers());
         let alone = self.epochs.iter().filter(|epoch| epoch.voters.len() == 1);
@@ -114,7 +113,6 @@ impl<'a> Readers<'a> {
     }
 
     /// Like [`Self::sole_readers`], but assumes that any member holds the keys that have never been confirmed.
-    #[must_use]
     pub fn possible_sole_readers(&self, is_confirmed_now: impl Fn(&Holder) -> bool) -> BTreeSet<&'a str> {
         let is_confirmed = |holder: &Holder| {
             let confirms = |epoch: &&Epoch| epoch.holders.contains(holder) && !epoch.unconfirmed.contains(&holder.key);
@@ -146,13 +144,11 @@ impl CustodyChain {
     }
 
     /// Returns the entries, oldest first.
-    #[must_use]
     pub fn entries(&self) -> &[ChainEntry] {
         &self.entries
     }
 
     /// Returns the chain's length and last hash.
-    #[must_use]
     pub fn head(&self) -> CustodyHead {
         self.entries.last().map(|entry| entry.head).unwrap_or_default()
     }
@@ -167,7 +163,6 @@ impl CustodyChain {
     }
 
     /// Returns whether the service was created as a strict service, or has become one in a handover.
-    #[must_use]
     pub fn is_strict(&self) -> bool {
         matches!(self.first_event(), Some(CustodyEvent::Start { strict: true, .. })) || self.origins().next().is_some()
     }
@@ -182,13 +177,11 @@ impl CustodyChain {
     }
 
     /// Returns the unverified baseline that is recorded with the origin in the entry `number`.
-    #[must_use]
     pub fn baseline_at(&self, number: u64) -> Option<&AttestedBaseline> {
         self.baselines.get(&number)
     }
 
     /// Returns whether the chain covers the service's whole history.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         matches!(self.first_event(), Some(CustodyEvent::Start { upgraded: false, .. }))
     }
@@ -211,13 +204,11 @@ impl CustodyChain {
     }
 
     /// Returns the current epoch, or `None` if the service has not opened at format level 3.
-    #[must_use]
     pub fn current_epoch(&self) -> Option<&Epoch> {
         self.epochs().next_back().map(|(_, epoch)| epoch)
     }
 
     /// Returns who can decrypt a private record that the transaction `seqno` wrote.
-    #[must_use]
     pub fn readers(&self, seqno: u64) -> Readers<'_> {
         let started = self.epochs().filter(|(start, _)| *start < seqno).count();
         let epochs = self.epochs().skip(started.saturating_sub(1));
@@ -226,7 +217,6 @@ impl CustodyChain {
 
     /// Returns whether a key that the transaction `seqno` wrote is stale: some group of recovery keys that could read it
     /// is no longer a quorum. No key is stale before the first epoch, because a replacement would be no safer.
-    #[must_use]
     pub fn is_stale(&self, seqno: u64) -> bool {
         let Some((first, _)) = self.epochs().next() else {
             return false;

@@ -48,7 +48,6 @@ pub struct MemberConfirmation {
 
 impl Holder {
     /// Returns whether this holder's key is the one that its member last confirmed.
-    #[must_use]
     pub fn is_confirmed(&self, confirmations: &BTreeMap<String, MemberConfirmation>) -> bool {
         let confirmation = confirmations.get(&self.member);
         confirmation.is_some_and(|confirmation| confirmation.recovery_key.as_ref() == Some(&self.key))
@@ -92,7 +91,6 @@ impl Risk {
     ];
 
     /// Returns the name that `--accept` takes.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::VirtualPlatform => "virtual-platform",
@@ -107,7 +105,6 @@ impl Risk {
     }
 
     /// Returns the risk with this [name](Self::name).
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|risk| risk.name() == name)
     }

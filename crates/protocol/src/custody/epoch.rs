@@ -33,7 +33,6 @@ pub struct Holder {
 }
 
 /// Returns the hex-encoded SHA-256 of a PEM public key's DER encoding, or `None` if `pem` is not a public key.
-#[must_use]
 pub fn recovery_key_digest(pem: &str) -> Option<String> {
     let key = PeerPublicKey::from_pem(pem).ok()?;
     Some(hex::encode(crypto::sha256(key.spki_der())))
@@ -62,7 +61,6 @@ impl Epoch {
     }
 
     /// Returns whether `other` has the same holders, threshold and voters. Confirming a key does not change who can read.
-    #[must_use]
     pub fn has_same_members(&self, other: &Self) -> bool {
         self.threshold == other.threshold && self.holders == other.holders && self.voters == other.voters
     }

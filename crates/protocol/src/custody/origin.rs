@@ -64,7 +64,6 @@ pub struct AttestedBaseline {
 
 impl AttestedBaseline {
     /// Returns the bytes whose SHA-256 is the first half of the report data.
-    #[must_use]
     pub fn attested_bytes(origin: &Origin, date: &str) -> Vec<u8> {
         format!("cgs baseline\0{} {date}", origin.service_key).into_bytes()
     }
@@ -81,14 +80,12 @@ pub struct SnpEvidence {
 
 impl Origin {
     /// Returns the bytes whose SHA-256 is the first half of the evidence's report data.
-    #[must_use]
     pub fn attested_bytes(&self) -> Vec<u8> {
         // Serialisation cannot fail, because all map keys are strings.
         format!("{ORIGIN_LABEL}{}", serde_json::to_string(self).unwrap_or_default()).into_bytes()
     }
 
     /// Returns whether the key was generated for a handover.
-    #[must_use]
     pub fn is_handover(&self) -> bool {
         self.previous_key.is_some() && self.previous_root.is_none()
     }
@@ -137,7 +134,6 @@ impl Program {
     }
 
     /// Returns the launch measurement, unless the program is a container, which any endorsed utility VM can run.
-    #[must_use]
     pub fn measurement(&self) -> Option<&str> {
         match self {
             Self::Image { measurement, .. } => Some(measurement),
@@ -145,7 +141,6 @@ impl Program {
         }
     }
 
-    #[must_use]
     pub fn host_data(&self) -> &str {
         let (Self::Image { host_data, .. } | Self::Container { host_data, .. }) = self;
         host_data

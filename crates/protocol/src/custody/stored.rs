@@ -30,7 +30,6 @@ pub struct CustodyTip {
 impl CustodyTip {
     /// Returns whether the latest epoch describes the ledger secret in use. At format level 3, this is false only until
     /// the service opens, and for a moment while a rekey is due.
-    #[must_use]
     pub fn is_settled(&self) -> bool {
         self.epoch.is_some() && !self.rekey_due
     }

@@ -54,13 +54,11 @@ impl PrivateOutput {
     }
 
     /// Returns the length of the plaintext in bytes: the description, and the padded content.
-    #[must_use]
     pub fn padded_bytes(&self) -> u64 {
         self.size_kib.saturating_mul(1024).saturating_add(PRIVATE_HEADER_BYTES as u64)
     }
 
     /// Returns how much of the job's output limit this file takes. age adds 16 bytes to every 64 KiB.
-    #[must_use]
     pub fn archive_kib(&self) -> u64 {
         self.size_kib.saturating_add(self.size_kib / 4096 + 4)
     }

@@ -45,7 +45,6 @@ pub struct RunnerGroup {
 
 impl Job {
     /// Returns the number of runners that a Spark job needs: its workers, and a leader that runs only the driver.
-    #[must_use]
     pub fn group_size(&self) -> Option<u32> {
         self.workers.map(|workers| workers.saturating_add(1))
     }
@@ -77,7 +76,6 @@ impl Job {
 
 impl JobLimits {
     /// Returns the default limits of a Spark job, which apply to each runner.
-    #[must_use]
     pub fn spark() -> Self {
         Self { seconds: 1800, processes: 1024, scratch_mib: 1024, ..Self::default() }
     }

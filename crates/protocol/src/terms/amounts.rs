@@ -4,7 +4,6 @@ use strict_input::amount::Amount;
 
 /// Formats an amount exactly, such as `8` or `0.02`. Many countries write eight thousand as `8.000`, so trailing zeros
 /// are dropped, and an amount such as `1.234` is written as `1.2340`.
-#[must_use]
 pub fn format_amount(amount: Amount) -> String {
     let text = amount.to_string();
     let (whole, decimals) = text.split_once('.').unwrap_or((&text, ""));

@@ -21,7 +21,6 @@ pub struct TermsDocument {
 impl TermsDocument {
     /// Returns `None` if `json` is not an object, or if the parties, expiry, limits, budgets or replaced contract have
     /// the wrong type. The caller should then display the whole JSON.
-    #[must_use]
     pub fn read(json: &Value) -> Option<Self> {
         let document = Self::from_json_lossy(json.clone());
         let is_complete = |name: &str, entries_read: usize| {
@@ -37,7 +36,6 @@ impl TermsDocument {
     }
 
     /// Like [`Self::read`], for JSON whose types have already been checked.
-    #[must_use]
     pub fn from_json_lossy(source: Value) -> Self {
         let known = Terms {
             // Parse the results term strictly, and treat it as unknown if that fails. An unknown field in it could
@@ -49,13 +47,11 @@ impl TermsDocument {
     }
 
     /// Returns whether the JSON has an entry for a term, even if this version does not understand its value.
-    #[must_use]
     pub fn contains(&self, name: &str) -> bool {
         self.source.get(name).is_some()
     }
 
     /// Returns the expiry time as it was written, even if this version cannot parse it.
-    #[must_use]
     pub fn expiry_text(&self) -> Option<&str> {
         self.source.get(key::VALID_UNTIL)?.as_str()
     }
@@ -74,7 +70,6 @@ impl TermsDocument {
 
     /// Returns JSON for comparisons. Parties, expiry, limits, budgets and the replaced contract come first and omit
     /// unset values. The remaining terms follow as they were written.
-    #[must_use]
     pub fn normalize(&self) -> Map<String, Value> {
         let mut json = self.known.to_json();
         json.retain(|name, _| BASIC_TERMS.contains(&name.as_str()));

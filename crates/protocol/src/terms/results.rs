@@ -55,7 +55,6 @@ impl ResultTerms {
     }
 
     /// Returns the term as JSON, without the fields that are not set.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         let Self { reviewers, needs, recipients, first_reviewers } = self;
         let mut json = Map::new();
@@ -67,12 +66,10 @@ impl ResultTerms {
     }
 
     /// Returns the required number of approvals as a `usize`, for comparison with an approval count.
-    #[must_use]
     pub fn needed(&self) -> usize {
         usize::try_from(self.needs).unwrap_or(usize::MAX)
     }
 
-    #[must_use]
     pub fn is_reviewer(&self, principal: &Principal) -> bool {
         principal.kind == PrincipalKind::Member && self.reviewers.contains(&principal.id)
     }
@@ -80,7 +77,6 @@ impl ResultTerms {
     /// Returns whether a reviewer can view a result before others have approved it. This applies to reviewers that are
     /// not recipients, and to those listed in `first_reviewers`. Other reviewers must wait, because as recipients they
     /// could otherwise keep the result without ever approving it.
-    #[must_use]
     pub fn looks_early(&self, principal: &Principal) -> bool {
         let is_first = self.first_reviewers.iter().flatten().any(|id| *id == principal.id);
         self.is_reviewer(principal) && (is_first || !self.recipients.contains(principal))
@@ -89,7 +85,6 @@ impl ResultTerms {
     /// Returns whether a result can ever collect enough approvals. A reviewer that is also a recipient can view a
     /// result only when its own approval is the last one missing, so all other approvals must come from reviewers with
     /// early access.
-    #[must_use]
     pub fn is_reviewable(&self) -> bool {
         let reviewers = self.reviewers.iter().map(Principal::member);
         let early = reviewers.filter(|reviewer| self.looks_early(reviewer)).count();

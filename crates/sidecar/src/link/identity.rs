@@ -106,7 +106,6 @@ impl Link {
     }
 
     /// Returns the service-signed member list to pass on to the next clean room, or `None` if it is not known.
-    #[must_use]
     pub fn witnesses(&self) -> Option<SignedWitnesses> {
         self.source().state.lock().identity.signed.clone()
     }

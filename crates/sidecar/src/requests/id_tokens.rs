@@ -23,7 +23,6 @@ pub enum TokenAlgorithm {
 
 impl TokenAlgorithm {
     /// Returns `PS256` or `RS256`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Ps256 => "PS256",

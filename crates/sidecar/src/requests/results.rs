@@ -113,7 +113,6 @@ impl CleanRoom {
 
 impl Announced {
     /// Returns the key in base64.
-    #[must_use]
     pub fn key_in_base64(&self) -> Zeroizing<String> {
         Zeroizing::new(STANDARD.encode(*self.key))
     }

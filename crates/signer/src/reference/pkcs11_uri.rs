@@ -38,7 +38,6 @@ impl fmt::Display for TokenReference {
 
 impl TokenReference {
     /// Returns the path of the PIN file (`pin-source`), if any.
-    #[must_use]
     pub fn pin_file(&self) -> Option<&std::path::Path> {
         self.pin_file.as_deref()
     }

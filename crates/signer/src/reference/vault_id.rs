@@ -126,7 +126,6 @@ fn is_name(text: &str) -> bool {
 
 /// Returns the access token scope for an Azure Key Vault or Managed HSM host name in lower case, or `None` for any other
 /// host.
-#[must_use]
 pub fn vault_scope(host: &str) -> Option<&'static str> {
     let (_, scope) = CLOUDS.iter().find(|(domain, _)| host.strip_suffix(domain).is_some_and(is_name))?;
     Some(scope)

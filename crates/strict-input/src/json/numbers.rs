@@ -43,7 +43,6 @@ impl fmt::Display for ChangedNumber {
 /// keep their values, but `9007199254740993` and `1e400` do not.
 ///
 /// The result is unspecified for invalid JSON.
-#[must_use]
 pub fn changed_number(json: &[u8]) -> Option<ChangedNumber> {
     let mut place = Vec::new();
     let mut rest = json;

@@ -10,7 +10,6 @@ const MAX_REPEATED_BYTES: usize = 4 << 20;
 
 /// Quotes a CSV field (RFC 4180). A value that a spreadsheet would interpret as a formula is prefixed with an
 /// apostrophe.
-#[must_use]
 pub fn csv_field(text: &str) -> String {
     let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r', '\n']);
     let mark = if is_formula { "'" } else { "" };

@@ -16,7 +16,6 @@ pub struct EquivalentProposals<'p> {
 }
 
 impl<'p> EquivalentProposals<'p> {
-    #[must_use]
     pub fn new(plan: &'p Plan) -> Self {
         Self { plan, actions: BTreeMap::new() }
     }

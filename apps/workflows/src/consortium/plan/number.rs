@@ -16,7 +16,6 @@ const DIGEST_DIGITS: usize = 32;
 impl Plan {
     /// Returns the number that identifies the plan. It is the same for every member, and does not change while members
     /// propose or vote for the plan's entries.
-    #[must_use]
     pub fn number(&self) -> String {
         let replaced: BTreeSet<String> = self.entries.iter().filter_map(replacement).collect();
         if replaced.is_empty() {

@@ -85,19 +85,16 @@ pub struct Entry {
 
 impl Entry {
     /// Returns the path without `outputs/`.
-    #[must_use]
     pub fn name(&self) -> &str {
         self.path.strip_prefix(OUTPUTS_PREFIX).unwrap_or(&self.path)
     }
 
     /// Returns whether the preview omits some of the content.
-    #[must_use]
     pub fn is_cut(&self) -> bool {
         (self.preview.len() as u64) < self.size
     }
 
     /// Returns the preview as text, or `None` if it is binary.
-    #[must_use]
     pub fn text(&self) -> Option<&str> {
         let text = match std::str::from_utf8(&self.preview) {
             Ok(text) => text,

@@ -16,7 +16,6 @@ pub struct ReaderGroup {
 }
 
 impl ReaderGroup {
-    #[must_use]
     pub fn sentence(&self) -> String {
         format!("{} {}", crate::jobs::facts::join(self.names.clone()), self.predicate)
     }
@@ -24,7 +23,6 @@ impl ReaderGroup {
 
 /// Says when each recipient can read a pending result if `reviewer` approves it, earliest first. A recipient that
 /// reviews last can read one approval before the release. `run` is the run that produced the result, if any did.
-#[must_use]
 pub fn readers_after_approval(
     terms: &ResultTerms,
     result: &CleanRoomResult,
@@ -67,7 +65,6 @@ pub fn readers_after_approval(
 }
 
 /// Says who can read the reason for a rejection. The service hides it from recipients that review last.
-#[must_use]
 pub fn describe_reason_readers(terms: &ResultTerms, names: &Names) -> String {
     let mut readers = terms.reviewers.clone();
     readers.retain(|id| terms.looks_early(&Principal::member(id)));

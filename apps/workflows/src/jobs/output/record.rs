@@ -128,7 +128,6 @@ impl Manifest {
 
 impl RunRecord {
     /// Returns a sentence that says how the script ended.
-    #[must_use]
     pub fn describe(&self, limits: &JobLimits) -> String {
         let after = format!("after {:.1} seconds", self.seconds);
         // A script can choose these values even when it exceeds a limit, and the recipients get them in `run.json`.
@@ -202,7 +201,6 @@ impl RunRecord {
 impl FileRecord {
     /// Returns the value by which the manifest commits to this file without revealing it, or `None` if the salt or the
     /// digest is malformed.
-    #[must_use]
     pub fn leaf(&self) -> Option<String> {
         let Self { name, size, sha256, .. } = self;
         let salt = hex::decode(&self.salt).ok().filter(|salt| salt.len() == 32)?;

@@ -44,7 +44,6 @@ pub struct Blocker {
 
 impl Blocker {
     /// Says what the obstacle is and who can remove it. The text can come from a clean room, so escape it.
-    #[must_use]
     pub fn describe(&self, names: &Names) -> String {
         name_members(&self.message, names)
     }

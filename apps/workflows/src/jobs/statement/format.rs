@@ -63,7 +63,6 @@ pub(super) struct StatementFile {
 }
 
 /// Returns whether a file claims to be a statement about a job's output, as opposed to a receipt.
-#[must_use]
 pub fn is_statement(file: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Header {

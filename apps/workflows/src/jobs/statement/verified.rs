@@ -98,7 +98,6 @@ pub struct StatedOutput {
 impl VerifiedStatement {
     /// Describes the statement as labelled texts. A text can have several lines, but line breaks and terminal escapes
     /// that a member or the script chose are escaped.
-    #[must_use]
     pub fn facts(&self) -> Vec<(&'static str, String)> {
         let job = &self.job;
         let output = &self.output;

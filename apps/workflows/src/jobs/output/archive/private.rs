@@ -49,7 +49,6 @@ pub(in crate::jobs::output) struct ReaderKeys {
 
 impl PrivateFile {
     /// Returns the file as the command line and the agent report it, without its content.
-    #[must_use]
     pub fn to_json(&self) -> Value {
         let (state, file) = match &self.content {
             PrivateContent::Withheld => ("withheld", None),
