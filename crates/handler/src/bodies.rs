@@ -92,12 +92,10 @@ pub struct UncheckedField<T = Value> {
 
 impl<T> UncheckedField<T> {
     /// Returns the value, or `None` if the field is missing or would be falsy in JavaScript.
-    #[must_use]
     pub fn truthy(&self) -> Option<&Value> {
         Some(&self.value).filter(|value| is_truthy(value))
     }
 
-    #[must_use]
     pub fn into_value(self) -> Value {
         self.value
     }

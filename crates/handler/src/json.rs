@@ -16,7 +16,6 @@ const MAX_INDEX: u32 = u32::MAX - 1;
 /// Serialises JSON like JavaScript's `JSON.stringify`, so that the output is the same whether or not the value passed
 /// through a script. The output is compact, numbers are formatted as doubles, and keys that are array indices come
 /// first.
-#[must_use]
 pub fn to_js_text(value: &Value) -> String {
     // Serialisation cannot fail: the writer is in memory, all keys are strings, and the output is UTF-8.
     let mut text = write(to_js_key_order(value).as_ref(), estimate_length(value)).unwrap_or_else(|_| value.to_string());

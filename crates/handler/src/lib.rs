@@ -77,26 +77,22 @@ impl Token {
 }
 
 impl Caller {
-    #[must_use]
     pub fn anonymous() -> Self {
         Self::identified(CallerPolicy::NoAuth, "")
     }
 
     /// Creates a caller with the given policy and ID, and no token.
-    #[must_use]
     pub fn identified(policy: CallerPolicy, id: impl Into<String>) -> Self {
         Self { policy, id: id.into(), token: None, refused: None }
     }
 
     /// Returns the member or user behind the request. The result is meaningful only for an authorised caller.
-    #[must_use]
     pub fn principal(&self) -> Principal {
         let kind = if self.policy == CallerPolicy::MemberCert { PrincipalKind::Member } else { PrincipalKind::User };
         Principal { id: self.id.clone(), kind }
     }
 
     /// Creates a caller from a token, taking its ID from the `oid` or `sub` claim.
-    #[must_use]
     pub fn with_token(token: Token) -> Self {
         let id = if token.has_object_ids() { "oid" } else { "sub" };
         let id = token.payload.get(id).and_then(Value::as_str).unwrap_or_default().to_owned();
@@ -105,7 +101,6 @@ impl Caller {
 
     /// Returns the namespace in which a token user's ID is unique. For an `oid`, this is the `tid` claim. For a `sub`,
     /// it is the issuer under which the signing key is registered, not the `iss` claim.
-    #[must_use]
     pub fn tenant(&self) -> Option<Value> {
         let token = self.token.as_ref()?;
         if token.has_object_ids() {
@@ -115,7 +110,6 @@ impl Caller {
     }
 
     /// Returns a claim from the caller's token.
-    #[must_use]
     pub fn claim(&self, name: &str) -> Option<&Value> {
         self.token.as_ref()?.payload.get(name)
     }
@@ -132,7 +126,6 @@ pub struct Query {
 
 impl Query {
     /// Parses the raw query string (without the `?`).
-    #[must_use]
     pub fn parse(raw: &str) -> Self {
         let text = percent_decode(raw, |byte| if byte == b'+' { b' ' } else { byte });
         let pairs = text.split('&').filter(|part| !part.is_empty()).map(|part| {
@@ -145,7 +138,6 @@ impl Query {
 
     /// Returns a parameter's value, or `None` if the parameter is missing or has no `=`. If a parameter is repeated,
     /// the last occurrence wins.
-    #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.pairs.iter().rev().find(|(key, _)| key == name).and_then(|(_, value)| value.as_deref())
     }
@@ -182,7 +174,6 @@ pub struct Input {
 
 impl Input {
     /// Returns a path parameter, or an empty string if the route template has no such parameter.
-    #[must_use]
     pub fn param(&self, name: &str) -> &str {
         self.params.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
     }
@@ -238,25 +229,21 @@ pub struct Output<T = UntypedBody> {
 }
 
 impl Output {
-    #[must_use]
     pub fn new(status: u16, body: Body) -> Self {
         Self { status, body, headers: Vec::new(), claims_digest: [0; 32], described_as: PhantomData }
     }
 
     /// Creates a 200 response with JSON formatted as in JavaScript.
-    #[must_use]
     pub fn json(value: &Value) -> Self {
         Self::new(200, Body::Json(to_js_text(value)))
     }
 
     /// Creates a 200 response without a body.
-    #[must_use]
     pub fn empty() -> Self {
         Self::new(200, Body::Empty)
     }
 
     /// Creates a 204 response.
-    #[must_use]
     pub fn no_content() -> Self {
         Self::new(204, Body::Empty)
     }
@@ -276,7 +263,6 @@ impl<T> Output<T> {
     }
 
     /// Creates a 200 response from a `T` that is already serialised as JSON.
-    #[must_use]
     pub fn with_json(text: String) -> Self {
         Self {
             status: 200,
@@ -368,7 +354,6 @@ impl ApiError {
 
     /// Returns the response body, `{"error":{"code":…,"message":…}}`. Any `details` come before `message`, as in Azure
     /// CGS.
-    #[must_use]
     pub fn body(&self) -> String {
         let mut error = serde_json::Map::new();
         error.insert("code".into(), self.code.into());

@@ -22,7 +22,6 @@ const MAX_IDS: usize = 100;
 const RANK_BYTES: usize = 8;
 
 /// Builds the index key that places the record `id` at `rank` in the ordered list `list`.
-#[must_use]
 pub fn ordered_key(list: &[u8], rank: u64, id: &[u8]) -> Vec<u8> {
     [list, &rank.to_be_bytes(), id].concat()
 }
@@ -69,7 +68,6 @@ pub struct Position {
 
 impl Position {
     /// Returns the position of a record in a list that is ordered by ID.
-    #[must_use]
     pub fn of_id(id: &[u8]) -> Self {
         Self { id: String::from_utf8_lossy(id).into_owned(), cursor: id.to_vec() }
     }
@@ -141,13 +139,11 @@ impl Paging {
     }
 
     /// Returns whether the request asks for the whole list in the order of the IDs.
-    #[must_use]
     pub fn is_whole_list(&self) -> bool {
         !self.is_bounded() && self.after.is_none() && self.order == ListOrder::Id
     }
 
     /// Returns whether the request selects a part of the list whose size does not grow with the list.
-    #[must_use]
     pub fn is_bounded(&self) -> bool {
         self.limit.is_some() || self.ids.is_some() || self.only_open
     }
@@ -165,7 +161,6 @@ impl Paging {
     }
 
     /// Iterates over an ordered list (see [`ordered_key`]) in the requested direction, starting after the cursor.
-    #[must_use]
     pub fn positions<'a>(&self, keys: &'a IndexKeys, list: &[u8]) -> Box<dyn Iterator<Item = Position> + 'a> {
         let position = |(cursor, _): (&[u8], usize)| Position::in_ordered_list(cursor);
         if self.order == ListOrder::Newest {
@@ -187,7 +182,6 @@ impl Paging {
 
     /// Builds the paging fields of a response. `last` ends the page if more records follow, and `filters` holds the
     /// list's other query parameters, each preceded by `&`.
-    #[must_use]
     pub fn fields(&self, total: Option<usize>, last: Option<&Position>, path: &str, filters: &str) -> PageFields {
         let order = match self.order {
             ListOrder::Id => "",
@@ -201,7 +195,6 @@ impl Paging {
     }
 
     /// Returns whether the request limits the size of the page.
-    #[must_use]
     pub fn has_limit(&self) -> bool {
         self.limit.is_some()
     }

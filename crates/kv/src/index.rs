@@ -48,7 +48,6 @@ pub struct IndexKeys {
 
 impl IndexKeys {
     /// Returns the number of entries that produce `key`.
-    #[must_use]
     pub fn count(&self, key: &[u8]) -> usize {
         self.counts.get(key).copied().unwrap_or_default()
     }

@@ -46,7 +46,6 @@ pub enum Keys<'a> {
 }
 
 /// Returns whether a map is stored unencrypted in the ledger.
-#[must_use]
 pub fn is_public(map: &str) -> bool {
     map.starts_with("public:")
 }

@@ -34,7 +34,6 @@ impl Map {
     }
 
     /// Returns the last transaction that wrote or removed a key in this map.
-    #[must_use]
     pub fn changed(&self) -> TxId {
         self.changed
     }
@@ -45,13 +44,11 @@ impl Map {
     }
 
     /// Returns the number of entries.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
     /// Returns whether the map has no entries.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -68,13 +65,11 @@ pub struct State {
 
 impl State {
     /// Returns the last transaction applied to this state.
-    #[must_use]
     pub fn tx_id(&self) -> TxId {
         self.tx_id
     }
 
     /// Returns the value of `key` with its version.
-    #[must_use]
     pub fn get(&self, map: &str, key: &[u8]) -> Option<&Versioned> {
         self.maps.get(map)?.entries.get(key)
     }
@@ -95,19 +90,16 @@ impl State {
     }
 
     /// Returns the number of entries in a map.
-    #[must_use]
     pub fn len(&self, map: &str) -> usize {
         self.maps.get(map).map_or(0, |map| map.entries.len())
     }
 
     /// Returns whether a map has no entries.
-    #[must_use]
     pub fn is_empty(&self, map: &str) -> bool {
         self.len(map) == 0
     }
 
     /// Returns the last transaction that changed a map, or `0.0` if the map has never been written.
-    #[must_use]
     pub fn changed(&self, map: &str) -> TxId {
         self.maps.get(map).map_or_else(TxId::default, |map| map.changed)
     }
@@ -223,7 +215,6 @@ pub struct StateBuilder {
 
 impl StateBuilder {
     /// Starts building a state whose last transaction is `tx_id`.
-    #[must_use]
     pub fn new(tx_id: TxId) -> Self {
         Self { state: State { tx_id, ..State::default() }, open: None }
     }
@@ -268,7 +259,6 @@ impl StateBuilder {
     }
 
     /// Returns the complete state.
-    #[must_use]
     pub fn finish(mut self) -> State {
         self.close();
         self.state

@@ -19,13 +19,11 @@ pub struct Tx {
 
 impl Tx {
     /// Starts a transaction on `base`.
-    #[must_use]
     pub fn new(base: State) -> Self {
         Self { base, reads: ReadSet::default(), writes: WriteSet::default(), entries_read: 0 }
     }
 
     /// Returns the base state.
-    #[must_use]
     pub fn base(&self) -> &State {
         &self.base
     }
@@ -129,7 +127,6 @@ impl Tx {
     }
 
     /// Returns how many entries this transaction has looked up or scanned, which measures its work without a clock.
-    #[must_use]
     pub fn entries_read(&self) -> usize {
         self.entries_read
     }
@@ -176,13 +173,11 @@ impl Tx {
     }
 
     /// Returns whether the transaction has no writes.
-    #[must_use]
     pub fn is_read_only(&self) -> bool {
         self.writes.is_empty()
     }
 
     /// Returns the writes made so far.
-    #[must_use]
     pub fn writes(&self) -> &WriteSet {
         &self.writes
     }
@@ -194,7 +189,6 @@ impl Tx {
     }
 
     /// Consumes the transaction and returns its read set and write set.
-    #[must_use]
     pub fn into_parts(self) -> (ReadSet, WriteSet) {
         (self.reads, self.writes)
     }
@@ -315,7 +309,6 @@ impl ReadSet {
     }
 
     /// Returns whether the transaction must directly follow its base state.
-    #[must_use]
     pub fn is_exact(&self) -> bool {
         self.exact.is_some()
     }
@@ -347,7 +340,6 @@ impl ReadSet {
     }
 
     /// Returns the names of all maps that were read.
-    #[must_use]
     pub fn map_names(&self) -> BTreeSet<&str> {
         let of_keys = self.keys.iter().map(|(map, _, _)| map);
         of_keys.chain(self.maps.keys().map(String::as_str)).collect()

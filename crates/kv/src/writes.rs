@@ -17,7 +17,6 @@ pub struct TxId {
 
 impl TxId {
     /// Creates the ID `view.seqno`.
-    #[must_use]
     pub const fn new(view: u64, seqno: u64) -> Self {
         Self { view, seqno }
     }
@@ -81,13 +80,11 @@ impl WriteSet {
 
     /// Returns the change to `key`: `None` if it is unchanged, `Some(None)` for a removal, or `Some(Some(value))` for a
     /// write.
-    #[must_use]
     pub fn get(&self, map: &str, key: &[u8]) -> Option<Option<&Bytes>> {
         self.maps.get(map)?.get(key).map(Option::as_ref)
     }
 
     /// Returns the writes to one map.
-    #[must_use]
     pub fn map(&self, map: &str) -> Option<&MapWrites> {
         self.maps.get(map)
     }
@@ -103,7 +100,6 @@ impl WriteSet {
     }
 
     /// Returns whether there are no writes.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.maps.is_empty()
     }

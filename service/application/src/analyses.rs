@@ -532,9 +532,6 @@ pub(crate) struct AnalysisAvailability {
 
 impl AnalysisAvailability {
     /// Reads the fields without checking consent, so that a paused analysis does not fail a list of questions.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub(crate) fn read(tx: &mut Tx, document: &str) -> Result<Self> {
         let accepted = USER_DOCUMENT.accepted.get_or_default(tx, document)?;
         let language = accepted.pointer("/data/analysis/language").and_then(Value::as_str);

@@ -119,7 +119,6 @@ pub enum HandlerError {
 impl AttestedContext {
     /// Creates a request context from the node's clock (milliseconds since the Unix epoch), a random 32-byte seed and
     /// the node's caches.
-    #[must_use]
     pub fn new(now: u64, seed: [u8; 32], caches: Arc<Caches>) -> Self {
         Self {
             now,
@@ -161,7 +160,6 @@ impl AttestedContext {
     }
 
     /// Returns the node's clock, in milliseconds since the Unix epoch. The host controls this clock.
-    #[must_use]
     pub fn now(&self) -> u64 {
         self.now
     }
@@ -199,7 +197,6 @@ impl AttestedContext {
     }
 
     /// Derives random bytes for `purpose`. Every run of the same request gets the same bytes.
-    #[must_use]
     pub fn random(&self, purpose: &str) -> Zeroizing<[u8; 32]> {
         Zeroizing::new(hmac_sha256(&*self.seed, purpose.as_bytes()))
     }

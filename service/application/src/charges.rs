@@ -427,7 +427,6 @@ fn requires_result_review(tx: &mut Tx, contract: &str) -> Result<bool> {
 }
 
 /// Returns the exact amounts in a charge record, keyed by budget name, or `None` if they cannot be read.
-#[must_use]
 pub fn exact_amounts(record: &Value) -> Option<BTreeMap<String, Amount>> {
     let are_objects = record.get("amounts")?.is_object() && record.get("exactAmounts").is_none_or(Value::is_object);
     serde_json::from_value(amounts_in(record, ["amounts", "exactAmounts"])).ok().filter(|_| are_objects)
@@ -497,9 +496,6 @@ pub fn list_charges(
 
 /// Returns each of a contract's budgets with its total spending, including spending under the contracts that it
 /// replaced.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub fn budget_totals(tx: &mut Tx, contract: &str) -> Result<Vec<(RemainingBudget, Amount)>> {
     let lineage = Lineage::read(tx, contract)?;
     let budgets = spending::status(tx, &lineage)?;
@@ -511,9 +507,6 @@ pub fn budget_totals(tx: &mut Tx, contract: &str) -> Result<Vec<(RemainingBudget
 /// must have been approved with the recorded parameters and amounts, and the totals must be correct. Returns a
 /// description of the first inconsistency. The budget totals ([`crate::terms::BUDGETS`]) that the service should have
 /// stored are written to `tx`.
-///
-/// # Errors
-/// 500 if a stored record is invalid.
 pub fn inconsistency(tx: &mut Tx, contract: &str, record: &Value) -> Result<Option<String>> {
     let (time, clock) = terms::recorded_time(record);
     if time != Some(terms::time(tx, contract, clock)?) {

@@ -108,9 +108,6 @@ pub fn post_checkpoint(tx: &mut Tx, caller: &Caller, request: Request<'_, Checkp
 
 /// Appends a withdrawal to the chain if the caller countersigns, so that no copy without the withdrawal can use a later
 /// checkpoint. Returns the new link's position.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn note_withdrawal(tx: &mut Tx, caller: &Caller, contract: &str) -> Result<Option<Position>> {
     let Some(mut chain) = Chain::read(tx, contract)? else {
         return Ok(None);

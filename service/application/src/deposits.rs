@@ -32,9 +32,6 @@ pub fn list_deposits(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
 
 /// Returns an owner's deposits, sorted by contract, name and state. `clock` is the node's clock, in milliseconds since
 /// the Unix epoch.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn stored_by(tx: &mut Tx, owner: &str, clock: u64) -> Result<Vec<Deposit>> {
     let mut deposits = Vec::new();
     for ((contract, id), mut values) in history::stored_by(tx, owner)? {

@@ -253,9 +253,6 @@ impl<C: Serialize> VotedKind<C> {
     }
 
     /// Returns the accepted resource, or `None` if it has not been accepted.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub(crate) fn accepted(&self, tx: &mut Tx, id: &str) -> Result<Option<AcceptedResource<C>>> {
         let Some(record) = tx.get(self.kind.accepted.name, id) else {
             return Ok(None);

@@ -85,9 +85,6 @@ pub fn authorise_key_service(tx: &mut Tx, _: &Caller, input: &Input, context: &m
 /// `GET /` and `GET /app/contracts/{contractId}/dstack`: returns the metadata that a dstack key management service
 /// displays, including the gateway specified in the contract's policy. The blockchain fields are empty, because there
 /// is no blockchain.
-///
-/// # Errors
-/// 500 if the policy is invalid.
 pub fn get_metadata(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output> {
     let policy = BootTarget::Application.policy(tx, input.param("contractId"), input.now)?;
     let gateway = first_allowed_value(&policy, GATEWAY_CLAIM).and_then(Value::as_str).unwrap_or_default();

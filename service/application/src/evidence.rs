@@ -84,9 +84,6 @@ struct QueueSummary {
 
 /// Stores the evidence of a clean room that receives something under a contract, unless it is already stored. `digest`
 /// is the evidence digest in the public record.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn keep(tx: &mut Tx, contract: &str, queue: EvidenceQueue, digest: &Digest, caches: &Caches) -> Result {
     let table = queue.table(contract);
     if tx.has(&EvidenceQueue::Releases.table(contract), digest) || tx.has(&table, digest) {

@@ -92,22 +92,13 @@ pub trait LedgerHistory {
 
     /// Reads the transactions at `seqnos`, in the given order. Returns at least one, but may return fewer than
     /// requested if they are large.
-    ///
-    /// # Errors
-    /// If the transactions cannot be read.
     fn transactions(&self, seqnos: &[u64]) -> Result<Vec<Transaction>, HistoryError>;
 
     /// Reads a transaction's writes to private tables.
-    ///
-    /// # Errors
-    /// If the transaction cannot be read.
     fn private_writes(&self, seqno: u64) -> Result<WriteSet, HistoryError>;
 
     /// Returns the matching transactions, newest first, and the sequence number of the next match. Returns at least one
     /// transaction if any match, but may return fewer than `at_most` if they are large.
-    ///
-    /// # Errors
-    /// If the transactions cannot be read.
     fn search(&self, search: &Search<'_>) -> Result<(Vec<Transaction>, Option<u64>), HistoryError>;
 }
 
@@ -136,21 +127,12 @@ pub enum HistoryError {
 /// Read access to the committed writes to one key.
 pub trait WriteHistory {
     /// Returns the sequence number of the last write to the key in `..=to`.
-    ///
-    /// # Errors
-    /// If the lookup fails.
     fn last(&self, to: u64) -> Result<Option<u64>, HistoryError>;
 
     /// Returns the sequence number of the first write in `from..=to`.
-    ///
-    /// # Errors
-    /// If the lookup fails.
     fn first(&self, from: u64, to: u64) -> Result<Option<u64>, HistoryError>;
 
     /// Returns up to `at_most` writes in `from..=to`, or fewer if they are large.
-    ///
-    /// # Errors
-    /// If the writes cannot be read.
     fn page(&self, from: u64, to: u64, at_most: usize) -> Result<Page, HistoryError>;
 }
 

@@ -63,9 +63,6 @@ impl Effect {
 
 /// Returns the transaction in which the same request took effect, if that was within the retry window. `request` is the
 /// digest that identifies the request.
-///
-/// # Errors
-/// 500 if the record is invalid.
 pub(crate) fn find_earlier(
     tx: &mut Tx,
     effect: Effect,

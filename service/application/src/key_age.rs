@@ -38,9 +38,6 @@ pub(crate) fn from_entry(tx: &mut Tx, table: &str, key: &[u8]) -> Written {
 }
 
 /// Returns the age of the key in `record`, which is stored under `key`.
-///
-/// # Errors
-/// 500 if the record is invalid.
 pub(crate) fn from_record(tx: &mut Tx, table: &str, key: &[u8], record: &Value) -> Result<Written> {
     let Some(seqno) = record.get(FIELD) else {
         return Ok(from_entry(tx, table, key));
@@ -57,9 +54,6 @@ pub(crate) fn preserve(record: &mut Value, written: Written) {
 }
 
 /// Returns whether a group that is no longer a recovery quorum could read the key.
-///
-/// # Errors
-/// 500 if the custody chain is invalid.
 pub(crate) fn is_stale(tx: &mut Tx, written: Written) -> Result<bool> {
     let Some(seqno) = written else {
         return Ok(false);
@@ -68,9 +62,6 @@ pub(crate) fn is_stale(tx: &mut Tx, written: Written) -> Result<bool> {
 }
 
 /// Returns whether a token, signing or event key must no longer be used, because it is stale and the service is strict.
-///
-/// # Errors
-/// 500 if the custody chain is invalid.
 pub(crate) fn is_withdrawn(tx: &mut Tx, written: Written) -> Result<bool> {
     Ok(written.is_some() && custody::is_strict(tx).map_err(ApiError::internal)? && is_stale(tx, written)?)
 }

@@ -53,9 +53,6 @@ pub struct Discovery {
 
 /// `GET /app/oidc/.well-known/openid-configuration`: returns the discovery document (OpenID Connect Discovery 1.0,
 /// section 3).
-///
-/// # Errors
-/// None.
 pub fn get_discovery(tx: &mut Tx, _: &Caller, _: &Input) -> Result<Output<Discovery>> {
     let issuer = KEY.setting(tx, b"issuerUrl").unwrap_or_else(|| "{placeholder}".into());
     let jwks_uri = format!("{issuer}/keys");

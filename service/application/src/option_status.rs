@@ -43,9 +43,6 @@ pub(crate) struct StatusMap(Vec<(Principal, bool)>);
 
 impl StatusMap {
     /// Reads the status map stored under `key`. A missing record is an empty map.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub(crate) fn read(tx: &mut Tx, at: &StatusTable, key: &str) -> Result<Self> {
         let Some(record) = at.table.get(tx, key)? else {
             return Ok(Self(Vec::new()));
@@ -205,9 +202,6 @@ impl OptionStatus {
 }
 
 /// Returns an option's voted status, which is disabled unless the members have voted to enable it.
-///
-/// # Errors
-/// 500 if the record is invalid.
 pub(crate) fn voted(tx: &mut Tx, table: &str, key: &str) -> Result<String> {
     let record = Table::<Value, _>::new(table).get(tx, key)?;
     let status = record.as_ref().and_then(|record| record.text("status"));
@@ -240,18 +234,12 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, clock: u64) -> Result
 }
 
 /// Returns whether the given runtime option is currently enabled for a contract.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn has_consent(tx: &mut Tx, contract: &str, option: &str, clock: u64) -> Result<bool> {
     Ok(consent_status(tx, contract, option, clock)?.is_enabled())
 }
 
 /// Returns whether a member is entitled to withdraw its consent to execute an accepted contract, and has not done so.
 /// Returns `false` for a replaced contract, whose consent passes to its successor.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn member_consents(tx: &mut Tx, contract: &str, member: &str) -> Result<bool> {
     let lineage = Lineage::read(tx, contract)?;
     if lineage.in_force.replaced_by.is_some() || !lineage.in_force.requires_consent_from(tx, member)? {
@@ -261,18 +249,12 @@ pub(crate) fn member_consents(tx: &mut Tx, contract: &str, member: &str) -> Resu
 }
 
 /// Returns whether a member has withdrawn its consent to execute a contract, even if that consent is no longer needed.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn has_withdrawn(tx: &mut Tx, contract: &str, member: &str) -> Result<bool> {
     let lineage = Lineage::read(tx, contract)?;
     Ok(execution_status(tx, &lineage)?.is_disabled_by(member))
 }
 
 /// Returns the status of a contract's runtime option, in its API response form.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn consent_status(tx: &mut Tx, contract: &str, option: &str, clock: u64) -> Result<OptionStatus> {
     if !tx.has(ACCEPTED_CONTRACTS, contract) {
         return Ok(OptionStatus::disabled(NOT_ACCEPTED.0, NOT_ACCEPTED.1));
@@ -296,9 +278,6 @@ pub(crate) fn last_consent_change(tx: &mut Tx, contract: &str, option: &str) -> 
 }
 
 /// Grants or withdraws a principal's consent to execute a contract.
-///
-/// # Errors
-/// 500 if the record is invalid.
 pub(crate) fn set_execution_consent(tx: &mut Tx, contract: &str, principal: Principal, enabled: bool) -> Result {
     if custody::has_level(tx) {
         // A member that has lost its vote must not cancel its earlier withdrawal by repeating it.
@@ -315,17 +294,11 @@ pub(crate) fn set_execution_consent(tx: &mut Tx, contract: &str, principal: Prin
 }
 
 /// Repeats the public writes with which a member granted or withdrew its consent to execute a contract, for an audit.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub fn replay_execution_consent(tx: &mut Tx, contract: &str, member: &str, enabled: bool) -> Result {
     set_execution_consent(tx, contract, Principal::member(member), enabled)
 }
 
 /// Returns the IDs of the members whose withdrawal of consent suspends a contract, for an audit.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub fn suspended_by(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
     let lineage = Lineage::read(tx, contract)?;
     Ok(execution_status(tx, &lineage)?.disabled_by.unwrap_or_default())

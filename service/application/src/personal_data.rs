@@ -79,9 +79,6 @@ impl SaltedValue {
 }
 
 /// Returns a field's content with each digest replaced by its personal value. Deleted values are omitted.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn reveal(tx: &mut Tx, field: &Field<'_>, content: Value) -> Result<Option<Value>> {
     let mut reveal = |value: Value| match value.as_str().filter(|text| is_digest(text)) {
         None => Ok(Some(value)),
@@ -208,16 +205,12 @@ fn personal_fields(proposal: &Value) -> Vec<(Field<'_>, &str)> {
 /// Returns the sequence number of the last transaction that may have made a personal value unnecessary, or `None` if no
 /// values are stored. Invitations and identities change only when a proposal is decided, which either removes an open
 /// proposal or accepts a new one.
-#[must_use]
 pub fn last_change(state: &State) -> Option<u64> {
     let changed = [PROPOSALS, OPEN_PROPOSALS].map(|table| state.changed(table).seqno);
     changed.into_iter().max().filter(|_| !state.is_empty(PEOPLE))
 }
 
 /// Returns whether [`forget_unused`] would delete any value.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub fn has_unused(state: State) -> Result<bool> {
     let mut tx = Tx::new(state);
     forget_unused(&mut tx)?;
@@ -227,9 +220,6 @@ pub fn has_unused(state: State) -> Result<bool> {
 /// Deletes the personal values that are no longer needed. These come from removed invitations and identities, replaced
 /// claims and data, proposals that were not accepted, and invitations whose user was removed. Writes nothing if there
 /// is nothing to delete.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub fn forget_unused(tx: &mut Tx) -> Result<Output> {
     let stored = tx.entries(PEOPLE);
     if !stored.is_empty() {

@@ -40,9 +40,6 @@ pub(crate) struct ProposedContent {
 
 /// Returns the contracts or documents in Open proposals, keyed by ID. If several proposals contain the same ID, the
 /// last proposal wins.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn proposed(tx: &mut Tx, accept: AcceptAction) -> Result<BTreeMap<String, ProposedContent>> {
     let mut found = BTreeMap::new();
     for (proposal_id, mut args) in open_actions(tx, accept.action)? {
@@ -54,9 +51,6 @@ pub(crate) fn proposed(tx: &mut Tx, accept: AcceptAction) -> Result<BTreeMap<Str
 }
 
 /// Returns the IDs of the Open proposals that contain the given action for a contract.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn proposals_for(tx: &mut Tx, action: &str, contract: &str) -> Result<Vec<String>> {
     let actions = open_actions(tx, action)?.into_iter();
     let mut ids: Vec<String> =
@@ -73,9 +67,6 @@ pub(crate) struct OpenProposal {
 }
 
 /// Returns the Open proposals on which `member` has not voted.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn open_without_ballot(tx: &mut Tx, member: &str) -> Result<Vec<OpenProposal>> {
     let mut found = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
@@ -99,9 +90,6 @@ pub(crate) fn open_without_ballot(tx: &mut Tx, member: &str) -> Result<Vec<OpenP
 }
 
 /// Returns the raw JSON of every Open proposal.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn open_texts(tx: &mut Tx) -> Result<Vec<Bytes>> {
     let mut texts = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {

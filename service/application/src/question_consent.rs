@@ -58,9 +58,6 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
 /// Returns whether a clean room may start and answer a question. A trusted host may do so only if the owners of the
 /// question's tables or inputs allow it to receive the keys. It could otherwise spend their budget, and invent an
 /// answer about data that it has never seen. `clock` is the node's clock, in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn is_open_to(
     tx: &mut Tx,
     request: &AdmittedRequest,

@@ -195,9 +195,6 @@ impl QuestionRecord {
     }
 
     /// Returns [`Self::status`], in which a waiting question whose analysis has expired is also `Expired`.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     pub(crate) fn listed_status(&self, tx: &mut Tx, id: &str, now: &Instant) -> Result<QuestionStatus> {
         let mut status = self.status(id, now);
         let is_waiting = status.state == QuestionState::Asked;
@@ -212,9 +209,6 @@ impl QuestionRecord {
     }
 
     /// Reads a question, or returns `None` if it does not exist.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
         table(contract).get(tx, id)
     }
@@ -231,9 +225,6 @@ impl QuestionRecord {
     }
 
     /// Returns the questions that are still awaiting an answer, sorted by ID.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     pub(crate) fn open(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Vec<(String, Self)>> {
         let mut open = Vec::new();
         for id in QuestionIndex::read(tx, contract).open_candidates(now) {

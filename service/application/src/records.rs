@@ -256,9 +256,6 @@ pub struct Application {
 
 /// `GET /app/version`: reports the application's name, version and build. Any caller can use it, even before the
 /// service is open, because that is when invited members check it.
-///
-/// # Errors
-/// None.
 pub fn app_version(application: &Application) -> Result<Output<Application>> {
     Output::from_body(application)
 }

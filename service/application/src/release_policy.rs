@@ -24,9 +24,6 @@ pub fn get_release_policy(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
 }
 
 /// Returns the release policy in force. `clock` is the node's clock, in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn read(tx: &mut Tx, contract: &str, clock: u64) -> Result<ReleasePolicy> {
     let mut delegations = delegation::list(tx, contract, clock)?;
     delegations.retain(|stored| stored.policy.standing != DelegatorStatus::Lapsed);
@@ -39,9 +36,6 @@ pub(crate) fn read(tx: &mut Tx, contract: &str, clock: u64) -> Result<ReleasePol
 }
 
 /// Like [`read`], but omits the delegates.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn without_delegates(tx: &mut Tx, contract: &str, clock: u64) -> Result<ReleasePolicy> {
     Ok(ReleasePolicy {
         claims: matching::policy_in_force(tx, contract, clock)?,

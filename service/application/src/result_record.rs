@@ -72,9 +72,6 @@ impl ResultRecord {
     }
 
     /// Reads a result's record, or returns `None` if it does not exist.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
         table(contract).get(tx, id)
     }

@@ -302,9 +302,6 @@ impl SecretWrite {
 }
 
 /// Returns whether the owner has deleted a secret and not stored it again.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn is_deleted(tx: &mut Tx, contract: &str, id: &str) -> Result<bool> {
     let lineage = terms::lineage(tx, contract)?;
     let was_deleted = lineage.iter().any(|contract| Grant::Secret { contract, id }.last_withdrawal(tx).is_some());
@@ -429,18 +426,12 @@ pub(crate) fn is_withheld(tx: &mut Tx, contract: &str, id: &str) -> bool {
 }
 
 /// Returns whether a secret's owner allows trusted hosts to receive it, or `None` if the secret does not exist.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn allows_trusted_host(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<bool>> {
     Ok(locate(tx, contract, id)?.map(|(_, record)| Attributes::of(&record).allows_trusted_host))
 }
 
 /// Returns the error that blocks a secret's release if its owner has not confirmed the last restart or
 /// recovery, or `None` if nothing blocks it.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn owner_obstacle(tx: &mut Tx, id: &str) -> Result<Option<ApiError>> {
     let is_owner = |member: &str| SecretId::belongs_to(id, member);
     unconfirmed_members::obstacle(tx, &format!("Secret '{id}'"), is_owner)

@@ -66,9 +66,6 @@ impl ServiceKey {
     }
 
     /// Returns the current key pair, or `None` if none has been generated, or if it is compromised or withdrawn.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub(crate) fn current(&self, tx: &mut Tx) -> Result<Option<KeyPair>> {
         match self.stored(tx)? {
             Some(pair) if !key_age::is_withdrawn(tx, pair.written)? => Ok(Some(pair)),
@@ -77,9 +74,6 @@ impl ServiceKey {
     }
 
     /// Returns the key pair that was current until it became stale on a strict service, if it awaits its replacement.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     pub(crate) fn withdrawn(&self, tx: &mut Tx) -> Result<Option<KeyPair>> {
         match self.stored(tx)? {
             Some(pair) if key_age::is_withdrawn(tx, pair.written)? => Ok(Some(pair)),
@@ -88,9 +82,6 @@ impl ServiceKey {
     }
 
     /// Returns the current or withdrawn key pair.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub(crate) fn stored(&self, tx: &mut Tx) -> Result<Option<KeyPair>> {
         let record = self.table.get(tx, CURRENT)?;
         let pair = record.map(|record| self.parse(tx, CURRENT, record)).transpose()?;
@@ -116,9 +107,6 @@ impl ServiceKey {
     }
 
     /// Parses the key pair's record that is stored under `key`.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub(crate) fn parse(&self, tx: &mut Tx, key: &[u8], mut record: Value) -> Result<KeyPair> {
         let written = key_age::from_record(tx, self.table.name, key, &record)?;
         let mut text = |name: &str| records::take_text(&mut record, self.table.name, name);

@@ -172,9 +172,6 @@ pub fn list_ledgers(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Li
 
 /// Checks the software of evidence that has already met a policy. Returns the software to include in the key release
 /// record, or the reason that the software is blocked.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn check_admissible(
     tx: &mut Tx,
     contract: &str,
@@ -207,9 +204,6 @@ pub(crate) fn requires_signed_release(policy: &Map<String, Value>, kind: &Eviden
 
 /// Returns whether a policy written before transaction `seqno` admits software by its publisher's signature. If so,
 /// recovering the service to that transaction would readmit any software that a party withdrew afterwards.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn admitted_by_publisher_before(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bool> {
     let makers: Vec<String> = EvidenceKind::of_policies().filter_map(|kind| kind.release_claim("issuer")).collect();
     let is_older = |written: Option<TxId>| written.is_some_and(|written| written.seqno < seqno);
@@ -229,9 +223,6 @@ pub(crate) fn admitted_by_publisher_before(tx: &mut Tx, contract: &str, seqno: u
 ///
 /// Under other policies, only versions of already known product lines are recorded, because anyone can sign a statement
 /// about the software. None are recorded while new versions are on hold, because that would bypass the vote.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn record_first_use(
     tx: &mut Tx,
     contract: &str,
@@ -261,9 +252,6 @@ pub(crate) fn record_first_use(
 
 /// Returns the software versions that clean rooms have recently run for the first time under a member's contracts, each
 /// with its contract ID.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn recently_used_versions(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, SignedRelease)>> {
     let from = terms::moment_from_clock(clock).0 - NEWS_SECONDS;
     let mut news = Vec::new();
@@ -294,9 +282,6 @@ pub(crate) fn recently_used_versions(tx: &mut Tx, member: &str, clock: u64) -> R
 ///
 /// Clean rooms can run several versions at once. Until one of them receives something again, a withdrawal of any
 /// version that has run therefore counts, and so does every withdrawal if the software is unknown.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn blocking_withdrawals(
     tx: &mut Tx,
     contract: &str,
@@ -321,9 +306,6 @@ pub(crate) fn blocking_withdrawals(
 
 /// Checks the software in a key release record against the matched policy and the parties' withdrawals and holds.
 /// Returns a description of any inconsistency.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn difference(
     tx: &mut Tx,
     contract: &str,
@@ -356,9 +338,6 @@ pub(crate) fn difference(
 }
 
 /// Returns whether new software versions are on hold pending a vote, so that none can come into use.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub fn is_held(tx: &mut Tx, contract: &str) -> Result<bool> {
     Ok(SoftwareRules::read(tx, contract)?.is_some_and(|rules| rules.held_by.is_some()))
 }
@@ -464,9 +443,6 @@ impl From<SignedRelease> for ProvenSoftware {
 
 impl SoftwareRules {
     /// Reads a contract's software withdrawals and holds. Returns `None` if its parties have never made any.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub(crate) fn read(tx: &mut Tx, contract: &str) -> Result<Option<Self>> {
         let record = RULE_RECORDS.get(tx, contract)?;
         let rules = record.map(Self::deserialize).transpose();

@@ -36,9 +36,6 @@ pub fn list_stale_keys(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Ou
 }
 
 /// Returns the stale keys that are still used or trusted at `now`, in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub fn list(tx: &mut Tx, now: u64) -> Result<Vec<StaleKey>> {
     let chain = CustodyChain::load(tx).map_err(ApiError::internal)?;
     if chain.current_epoch().is_none() {

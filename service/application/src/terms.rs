@@ -98,9 +98,6 @@ impl EffectiveTerms {
 
     /// Returns whether a member is entitled to grant or withdraw consent to execute the contract. It must be a voting
     /// member and, if the contract lists parties, one of them.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     pub(crate) fn requires_consent_from(&self, tx: &mut Tx, member: &str) -> Result<bool> {
         Ok(self.terms.has_party(member) != Some(false) && is_voting_member(tx, member)?)
     }
@@ -118,9 +115,6 @@ pub(crate) struct Lineage {
 
 impl Lineage {
     /// Reads the terms of a contract and of all the contracts that it replaced.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     pub(crate) fn read(tx: &mut Tx, contract: &str) -> Result<Self> {
         let in_force = EffectiveTerms::read(tx, contract)?;
         Ok(Self { contract: contract.to_owned(), replaced: replaced_contracts(tx, &in_force.terms)?, in_force })
@@ -179,9 +173,6 @@ pub(crate) fn recorded_time(record: &Value) -> (Option<Moment>, u64) {
 }
 
 /// Returns a contract's terms in force, which are empty for a contract without terms.
-///
-/// # Errors
-/// 500 if the record is invalid.
 pub(crate) fn read_terms(tx: &mut Tx, contract: &str) -> Result<Terms> {
     Ok(EffectiveTerms::read(tx, contract)?.terms)
 }
@@ -216,9 +207,6 @@ pub(crate) fn has_recent_record(tx: &mut Tx, table: &'static str, contract: &str
 }
 
 /// Returns the IDs of a contract and of the contracts that it replaced, most recent first.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn lineage(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
     let lineage = Lineage::read(tx, contract)?;
     Ok(lineage.all().map(|(contract, _)| contract.to_owned()).collect())
@@ -226,17 +214,11 @@ pub(crate) fn lineage(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
 
 /// Follows a contract's chain of replacements and returns the latest contract's ID, or the contract's own ID if it has
 /// not been replaced.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn latest(tx: &mut Tx, contract: &str) -> Result<String> {
     Ok(successors(tx, contract)?.pop().unwrap_or_else(|| contract.to_owned()))
 }
 
 /// Returns the IDs of the contracts that have replaced a contract, oldest first.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn successors(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
     let mut successors = Vec::new();
     let mut next = EffectiveTerms::read(tx, contract)?.replaced_by;

@@ -50,9 +50,6 @@ pub(crate) fn require_hardware(request: &AdmittedRequest, action: &str) -> Resul
 
 /// Returns whether the request comes from a trusted host whose contract also admits attested clean rooms. `clock` is
 /// the node's clock, in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if the policy is invalid.
 pub(crate) fn is_beside_hardware(tx: &mut Tx, request: &AdmittedRequest, clock: u64) -> Result<bool> {
     if request.trusted_host_operator().is_none() {
         return Ok(false);

@@ -36,9 +36,6 @@ fn members_in(tx: &mut Tx, table: &'static str) -> Vec<String> {
 /// Returns the error that blocks a key release after a restart or recovery, or `None` if the item belongs to no member
 /// that still has to confirm. `what` describes the item in the message, and `belongs_to` returns whether the item
 /// belongs to a given member.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> bool) -> Result<Option<ApiError>> {
     if let Some(member) = accepted_rollback(tx).into_iter().find(|member| belongs_to(member)) {
         let message = format!(

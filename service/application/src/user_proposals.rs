@@ -399,9 +399,6 @@ pub(crate) fn last_actor(info: &Value) -> Option<Principal> {
 }
 
 /// Returns the Open proposal for a document, if there is one.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn open_proposal_for(tx: &mut Tx, document_id: &str) -> Result<Option<Proposal>> {
     let Some(id) = tx.text(OPEN_PROPOSALS, document_id) else {
         return Ok(None);
@@ -420,9 +417,6 @@ fn require_proposal(tx: &mut Tx, id: &str) -> Result<Proposal> {
 }
 
 /// Reads a proposal, or returns `None` if it does not exist.
-///
-/// # Errors
-/// 500 if a record is invalid.
 fn find_proposal(tx: &mut Tx, id: &str) -> Result<Option<Proposal>> {
     let Some(mut proposal) = BODIES.get(tx, id)? else {
         return Ok(None);

@@ -31,17 +31,11 @@ pub(crate) fn key_id(certificate: &str) -> Result<String> {
 }
 
 /// Returns the ID of the current service key.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn current_key(tx: &mut Tx) -> Result<String> {
     key_id(&service::record(tx)?.cert)
 }
 
 /// Returns the origin of the current service key, if it has one.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn origin(tx: &mut Tx) -> Result<Option<AttestedOrigin>> {
     if tx.is_empty(ORIGINS) {
         return Ok(None);
@@ -51,9 +45,6 @@ pub fn origin(tx: &mut Tx) -> Result<Option<AttestedOrigin>> {
 }
 
 /// Returns whether the current service key is bound to a program.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn is_bound(tx: &mut Tx) -> Result<bool> {
     Ok(origin(tx)?.is_some_and(|attested| attested.origin.binding.is_some()))
 }

@@ -35,9 +35,6 @@ const DELEGATED_CONSTITUTION: &str = "autoapprove-constitution-proposal";
 /// Returns whether the primary must call [`settle`] without a member's request. This is the case once after an upgrade
 /// to format level 3, after a recovery during which a recovery key or the rules changed, and after a proposal about the
 /// members or the rules has closed without taking effect.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn is_due(tx: &mut Tx) -> Result<bool> {
     if !custody::has_level(tx) {
         return Ok(false);
@@ -81,17 +78,11 @@ pub fn settle(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<NodeEffec
 }
 
 /// Records a restart, so that the chain of a restarted copy differs from the original's. `nonce` must be random.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn record_restart(tx: &mut Tx, nonce: &Digest) -> Result {
     record(tx, CustodyEvent::Restart, nonce)
 }
 
 /// Records a new primary, so that two copies of a cluster have different chains (D90). `nonce` must be random.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn record_term(tx: &mut Tx, nonce: &Digest) -> Result {
     record(tx, CustodyEvent::Term, nonce)
 }
@@ -137,9 +128,6 @@ pub(crate) fn start_new_service(tx: &mut Tx, strict: bool, service_certificate: 
 }
 
 /// Handles `GET /node/custody`, which returns the page that starts at the entry `from`.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn page(tx: &mut Tx, from: u64) -> Result<CustodyPage> {
     Ok(CustodyPage {
         confirmations: confirmations::all(tx)?,
@@ -150,9 +138,6 @@ pub fn page(tx: &mut Tx, from: u64) -> Result<CustodyPage> {
 }
 
 /// Like [`page`], but returns only the hash links and the origins, for outsiders under members-only governance.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn links(tx: &mut Tx, from: u64) -> Result<CustodyPage> {
     let mut page = custody::page(tx, from)?;
     for (entry, number) in page.entries.iter_mut().zip(from..=u64::MAX) {
@@ -207,9 +192,6 @@ fn append(tx: &mut Tx, event: CustodyEvent, nonce: &Digest) -> Result {
 }
 
 /// Makes the next call of [`settle`] on an open service rekey. The first epoch always does.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn require_rekey(tx: &mut Tx) -> Result {
     let tip = custody::tip(tx)?;
     if tip.is_settled() {

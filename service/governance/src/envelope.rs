@@ -45,7 +45,6 @@ impl Policy {
     pub const ANY: Self = Self { active_only: false };
 
     /// Returns the policy name reported in error responses.
-    #[must_use]
     pub fn name(self) -> &'static str {
         if self.active_only { "active_member_cose_sign1" } else { "member_cose_sign1" }
     }
@@ -112,7 +111,6 @@ impl VerifiedEnvelope {
     }
 
     /// Returns the request as authenticated against the state passed to [`Self::verify`].
-    #[must_use]
     pub fn signed(&self) -> &SignedRequest {
         &self.signed
     }

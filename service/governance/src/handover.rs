@@ -64,9 +64,6 @@ pub fn approve(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<O
 }
 
 /// Returns the reason why the service cannot hand over to `successor` now, apart from missing approvals.
-///
-/// # Errors
-/// Fails if a record is invalid.
 pub fn obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> {
     if let Some(why) = approval_obstacle(tx, successor)? {
         return Ok(Some(why));
@@ -109,18 +106,12 @@ fn approval_obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> 
 }
 
 /// Returns the voting members that have not approved `successor` for this copy of the service.
-///
-/// # Errors
-/// Fails if a record is invalid.
 pub fn awaited(tx: &mut Tx, successor: &Origin) -> Result<Vec<String>> {
     Ok(tally(tx, successor)?.awaited)
 }
 
 /// Returns the state of an upgrade to `successor`, or `None` if the service takes no terms. `meets_join_policy` says
 /// whether the successor could join without them.
-///
-/// # Errors
-/// Fails if a record is invalid.
 pub fn upgrade_status(tx: &mut Tx, successor: &Origin, meets_join_policy: bool) -> Result<Option<UpgradeStatus>> {
     if !key_approvals::takes_terms(tx)? {
         return Ok(None);
@@ -133,9 +124,6 @@ pub fn upgrade_status(tx: &mut Tx, successor: &Origin, meets_join_policy: bool) 
 }
 
 /// Returns the successor that every voting member has approved, or to which the service has handed over.
-///
-/// # Errors
-/// Fails if a record is invalid.
 pub fn approved(tx: &mut Tx) -> Result<Option<Origin>> {
     if let Some(offer) = accepted_offer(tx)? {
         return Ok(Some(offer.key.origin));
@@ -166,9 +154,6 @@ pub fn conclude(tx: &mut Tx, offer: &Offer) -> Result<(), ApiError> {
 }
 
 /// Returns the offer that the final transaction accepted, if the service has handed over.
-///
-/// # Errors
-/// Fails if the record is invalid.
 pub fn accepted_offer(tx: &mut Tx) -> Result<Option<Offer>> {
     OFFER.single(tx)
 }

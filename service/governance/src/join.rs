@@ -107,9 +107,6 @@ pub fn join(tx: &mut Tx, request: &JoinRequest, host: &JoinResponder<'_>) -> Res
 
 /// Returns whether a node that meets the join policy is trusted at once: the service has never been open, or the members
 /// have approved the node together with the current key.
-///
-/// # Errors
-/// Returns 500 if a record is invalid.
 pub fn needs_no_vote(tx: &mut Tx, node_id: &str, claims: &Claims) -> Result<bool> {
     let is_approved = match handover::approved_key_of(tx, node_id) {
         Some(key) => key == binding::current_key(tx)?,
@@ -168,9 +165,6 @@ fn replace_pending(tx: &mut Tx, info: &Value) -> Result {
 }
 
 /// Returns a node's status, or `None` if the node has no record.
-///
-/// # Errors
-/// Returns 500 if the record is invalid.
 pub fn status(tx: &mut Tx, node_id: &str) -> Result<Option<NodeStatus>> {
     let Some(info) = NODES.get(tx, node_id)? else { return Ok(None) };
     let invalid = || NODES.invalid(format!("status of node {node_id}")).into();

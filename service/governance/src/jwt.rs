@@ -63,9 +63,6 @@ fn set_keys_from(tx: &mut Tx, issuer: &str, jwks: &Value, discovered: Option<&st
 }
 
 /// Removes all keys of an issuer.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn remove_keys(tx: &mut Tx, issuer: &str) -> Result {
     replace(tx, issuer, BTreeMap::new())
 }
@@ -206,25 +203,16 @@ struct StoredKeyRecord {
 }
 
 /// Reads a token issuer's record.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn issuer(tx: &mut Tx, name: &str) -> Result<Option<Issuer>> {
     ISSUERS.get(tx, name)
 }
 
 /// Reads a CA bundle, which is stored as PEM inside a JSON string.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn ca_cert_bundle(tx: &mut Tx, name: &str) -> Result<Option<String>> {
     Table::new(tables::TLS_CA_CERT_BUNDLES).get(tx, name)
 }
 
 /// Parses the list of keys stored under one key ID.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn key_records(value: &[u8]) -> Result<Vec<KeyRecord>> {
     let list = KEYS.parse(value)?;
     let read = |StoredKeyRecord { constraint, discovered_issuer, issuer, public_key }| match BASE64_STANDARD
@@ -261,9 +249,6 @@ pub struct TokenIssuers {
 
 /// Handles `GET /gov/service/jwk`, which lists the token issuers and their keys. The list includes elliptic curve keys,
 /// on which CCF fails. `audiences` is present only if it was set by a vote.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn issuers(tx: &mut Tx) -> Result<Output<TokenIssuers>, ApiError> {
     let mut issuers = describe_all(tx, ISSUERS.name, describe_issuer)?;
     for (issuer, audiences) in Table::new(AUDIENCES).all::<Map<String, Value>>(tx)? {

@@ -230,9 +230,6 @@ pub fn check_date(signed: &SignedRequest, now: i64) -> Result {
 
 /// Returns whether a key change request would have no effect, because its statement cannot be parsed or does not carry
 /// the member's next change number, as in a replay.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
     let subject = parse_inner_message(&signed.payload).and_then(|message| read::<KeyChangeSubject>(&message));
     let Ok(subject) = subject else { return Ok(true) };
@@ -241,7 +238,6 @@ pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
 
 /// Extracts from a key change request the inner statement that the new key signed, and the new certificate in that
 /// statement if there is one, so that the caller can run further checks.
-#[must_use]
 pub fn statement(payload: &[u8]) -> Option<(Vec<u8>, Option<Certificate>)> {
     let message = parse_inner_message(payload).ok()?;
     let new = read::<NewCertificate>(&message).ok();
@@ -250,9 +246,6 @@ pub fn statement(payload: &[u8]) -> Option<(Vec<u8>, Option<Certificate>)> {
 }
 
 /// Handles `GET /gov/members/keys`, which lists every member with its latest key change.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn list(tx: &mut Tx) -> Result<Output<AllMemberKeys>> {
     let mut value = Vec::new();
     for (id, _) in members::all(tx)? {
@@ -276,9 +269,6 @@ pub fn get(tx: &mut Tx, member_id: &str) -> Result<Output<MemberKeys>> {
 }
 
 /// Returns whether a DER certificate is for the current spare key of a member.
-///
-/// # Errors
-/// Fails if a member's record cannot be read.
 pub fn certifies_spare_key(tx: &mut Tx, certificate: &[u8]) -> Result<bool> {
     let Ok(key) = Certificate::from_der(certificate).and_then(|certificate| certificate.public_key()) else {
         return Ok(false);

@@ -76,9 +76,6 @@ struct Removal {
 }
 
 /// Handles `GET /gov/service/members`.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn list(tx: &mut Tx) -> Result<Output<Members>> {
     let members = all(tx)?;
     let waits = proposals::running_waits(tx)?;

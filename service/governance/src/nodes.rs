@@ -50,9 +50,6 @@ pub struct Nodes {
 }
 
 /// Handles `GET /gov/service/nodes`.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn list(tx: &mut Tx) -> Result<Output<Nodes>, ApiError> {
     let mut value = Vec::new();
     for (id, info) in NODES.iter(tx) {
@@ -92,9 +89,6 @@ pub fn remove(tx: &mut Tx, node_id: &str) -> Result<Output<bool>, ApiError> {
 
 /// Marks retired nodes as having permanently left the cluster, so that their records can be removed. Nodes that are not
 /// retired are left unchanged.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn record_retired(tx: &mut Tx, nodes: &BTreeSet<String>) -> Result<Output, ApiError> {
     for id in nodes {
         let info = NODES.get(tx, id)?;
@@ -108,9 +102,6 @@ pub fn record_retired(tx: &mut Tx, nodes: &BTreeSet<String>) -> Result<Output, A
 }
 
 /// Returns whether a node's status is Trusted.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn is_trusted(tx: &mut Tx, node_id: &str) -> Result<bool> {
     let info = NODES.get(tx, node_id)?;
     Ok(info.is_some_and(|info| NodeRecord::new(&info).is_trusted()))
@@ -249,9 +240,6 @@ struct VirtualPolicy {
 }
 
 /// Handles `GET /gov/service/join-policy`.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn join_policy(tx: &mut Tx) -> Result<Output<JoinPolicy>, ApiError> {
     Ok(json_response(&JoinPolicy {
         sgx: SgxPolicy { measurements: allowed_to_join(tx, tables::NODES_CODE_IDS) },

@@ -67,9 +67,6 @@ fn check_signed_id(signed: &SignedRequest, proposal_id: &str) -> Result {
 }
 
 /// Returns whether the proposal that a signed request refers to is open.
-///
-/// # Errors
-/// Returns 500 if the proposal's record is corrupt.
 pub fn is_open(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
     let info = ProposalInfo::read(tx, signed.proposal_id.as_deref().unwrap_or_default())?;
     Ok(info.is_some_and(|info| info.state == ProposalState::Open))

@@ -277,9 +277,6 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
 }
 
 /// Returns the transaction that created the service or began its latest recovery.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn creation_tx_id(info: &ServiceInfo) -> Result<TxId> {
     let created = info.current_service_create_txid.as_deref().and_then(|id| id.parse().ok());
     created.ok_or_else(|| SERVICE.invalid("current_service_create_txid is not VIEW.SEQNO"))
@@ -337,9 +334,6 @@ pub(crate) fn check_threshold(tx: &mut Tx) -> Result {
 
 /// Returns the body of `GET /node/service/recoveries`, `{"recoveries": […], "rehearsals"?: {…}}`. It lists the
 /// recoveries, oldest first, and the time of each member's last recovery drill.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn status(tx: &mut Tx) -> Result<Value> {
     let mut recoveries = Vec::new();
     let table = Table::<Map<String, Value>>::new(RECOVERIES);

@@ -77,9 +77,6 @@ fn iv(context: &ServiceContext<'_>) -> [u8; 12] {
 
 /// Stores the next ledger secret for each trusted node, encrypted with that node's key. Nodes without an encryption key
 /// are skipped.
-///
-/// # Errors
-/// Fails if a node's record is invalid.
 pub fn send_to_nodes(tx: &mut Tx, secret: &AesKey) -> Result {
     let mut sent = Map::new();
     for (id, info) in nodes::with_status(tx, NodeStatus::Trusted)? {

@@ -91,9 +91,6 @@ pub struct Confirmation {
 
 /// Records that every voting member must confirm the restart identified by `counter`. Returns the number of those
 /// members.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn begin(tx: &mut Tx, counter: u64) -> Result<usize> {
     let mut missed = rows(tx)?;
     missed.retain(|(id, row)| continuity::has_level(tx) && (row.request.is_none() || tx.has(ACCEPTED_ROLLBACKS, id)));
@@ -136,9 +133,6 @@ pub fn witness(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<W
 
 /// Returns whether a restart confirmation would have no effect, because it is about another restart, is a duplicate, or
 /// comes from a member that does not need to sign.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool, ApiError> {
     let row = WITNESSES.get(tx, &signed.member_id)?;
     let Some(row) = row.filter(|row| row.request.is_none()) else {
@@ -149,9 +143,6 @@ pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool, ApiError> {
 
 /// Returns the members whose restart confirmation the service is waiting for, ordered by ID. The list is empty once the
 /// service has resumed.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn awaited(tx: &mut Tx) -> Result<Vec<String>> {
     let expected = expected(tx)?;
     if expected.is_empty() || !continuity::has_level(tx) {
@@ -167,9 +158,6 @@ pub fn awaited(tx: &mut Tx) -> Result<Vec<String>> {
 }
 
 /// Returns the voting members that have not confirmed the restart, apart from those that the others are removing.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn expected(tx: &mut Tx) -> Result<Vec<String>> {
     let mut expected = missing(tx)?;
     if !expected.is_empty() {
@@ -247,9 +235,6 @@ pub fn check_caller(tx: &mut Tx, caller: &str) -> Result<bool, ApiError> {
 
 /// Returns the last restart's nonce, unless `caller` can be sure that no other copy of the service has resumed with its
 /// data: either it has confirmed this one, which has resumed, or all members have.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn unconfirmed_nonce(tx: &mut Tx, caller: &str) -> Result<Option<String>> {
     let is_caller = |member: &String| member == caller;
     let outstanding = if signers(tx)?.iter().any(is_caller) { awaited(tx)? } else { expected(tx)? };
@@ -264,9 +249,6 @@ pub fn unconfirmed_nonce(tx: &mut Tx, caller: &str) -> Result<Option<String>> {
 ///
 /// Nodes running older versions of cgs do not keep their encryption keys across restarts, but do have the previous
 /// secret on disk.
-///
-/// # Errors
-/// Fails if a node's record is invalid.
 pub fn encrypt_carried_secret(tx: &mut Tx, previous: &Secret, next: &AesKey) -> Result<Option<String>> {
     let trusted = nodes::with_status(tx, NodeStatus::Trusted)?;
     let keeps_key = |(_, info): &(String, Value)| NodeRecord::new(info).keeps_encryption_key;
@@ -301,9 +283,6 @@ pub fn decrypt_carried_secret(writes: &WriteSet, known: &LedgerSecrets) -> Resul
 }
 
 /// Returns the confirmation status of the last restart, or `None` if no member had to confirm it.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn confirmation(tx: &mut Tx) -> Result<Option<Confirmation>> {
     let Some(counter) = rows(tx)?.first().map(|(_, row)| row.counter) else {
         return Ok(None);
@@ -324,9 +303,6 @@ pub fn confirmation(tx: &mut Tx) -> Result<Option<Confirmation>> {
 
 /// Builds the statement that members sign to confirm a restart. The restart record contains a random nonce and the
 /// Merkle root of all preceding transactions, so the statement is unique to this restart.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn statement(tx: &mut Tx, counter: u64) -> Result<Value> {
     let key = counter.to_string();
     let record: Option<Value> = Table::new(RESUMES).get(tx, &key)?;

@@ -14,9 +14,6 @@ use crate::{
 
 /// Adds `seconds` of running time to every pending wait, and removes the records of waits that are no longer pending.
 /// Writes nothing if nothing changes.
-///
-/// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub fn add(tx: &mut Tx, seconds: i64) -> Result {
     if tx.is_empty(RUNNING_TIME) {
         return Ok(());

@@ -35,7 +35,6 @@ pub enum ServiceStatus {
 
 impl ServiceStatus {
     /// Returns whether the service is being recovered, in which case its private tables are not available yet.
-    #[must_use]
     pub fn is_recovering(self) -> bool {
         matches!(self, Self::Recovering | Self::WaitingForRecoveryShares)
     }
@@ -157,9 +156,6 @@ pub fn constitution_text(tx: &mut Tx) -> Result<String> {
 
 /// Checks that a rewritten service record still has a certificate for the service key. Otherwise, the service could not
 /// restart.
-///
-/// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub(crate) fn check(tx: &mut Tx) -> Result {
     let before = record(&mut Tx::new(tx.base().clone()))?;
     let key =
@@ -207,9 +203,6 @@ struct Limits {
 }
 
 /// Handles `GET /gov/service/info`. `view_of` returns the view of the transaction with a given seqno.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn info(tx: &mut Tx, view_of: &dyn Fn(u64) -> Option<u64>) -> Result<Output<Service>, ApiError> {
     let info = record(tx)?;
     let previous = info.previous_service_identity_version;

@@ -34,9 +34,6 @@ pub(crate) fn acknowledgement(tx: &mut Tx, member_id: &str) -> Result<Option<Ack
 }
 
 /// Returns a member's last recorded acknowledgement: the signed message (base64) and its signing time.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub(crate) fn last_acknowledgement(tx: &mut Tx, member_id: &str) -> Result<Option<(String, i64)>> {
     let message = acknowledgement(tx, member_id)?.and_then(|ack| ack.cose_sign1_req);
     Ok(message.and_then(|message| Some((message.clone(), time_of(&message)?))))
@@ -75,18 +72,12 @@ struct SignedTime {
 }
 
 /// Returns the latest time that any member has signed, or 0 if none has been recorded.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub(crate) fn latest(tx: &mut Tx) -> Result<i64> {
     let latest = LATEST.single(tx)?;
     Ok(latest.map_or(0, |latest| latest.created_at))
 }
 
 /// Advances the latest signed time to `created_at`, if `created_at` is later.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub(crate) fn raise(tx: &mut Tx, created_at: i64) -> Result {
     let latest = LATEST.single(tx)?;
     if latest.is_none_or(|latest| latest.created_at < created_at) {

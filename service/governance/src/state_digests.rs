@@ -151,9 +151,6 @@ fn check_digest(expected: &str, payload: &[u8]) -> Result<AckStatement> {
 
 /// Returns whether an acknowledgement would have no effect, because it is a duplicate or is not for the digest that the
 /// member requested.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
     let Some(ack) = acknowledgement(tx, &signed.member_id)? else {
         return Ok(true);

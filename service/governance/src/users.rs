@@ -32,9 +32,6 @@ pub struct Users {
 }
 
 /// Handles `GET /gov/service/users`.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn list_users(tx: &mut Tx) -> Result<Output<Users>> {
     let mut value = Vec::new();
     for (id, certificate) in tx.entries(tables::USERS_CERTS) {

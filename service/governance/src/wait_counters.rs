@@ -18,9 +18,6 @@ pub(crate) fn begin(tx: &mut Tx, id: &str) {
 
 /// Returns the seconds that the service has run since the wait for `id` started, or `None` if no running time is
 /// recorded for `id`.
-///
-/// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub(crate) fn since(tx: &mut Tx, id: &str) -> Result<Option<i64>> {
     COUNTERS.get(tx, id)
 }

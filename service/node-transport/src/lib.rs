@@ -126,7 +126,6 @@ pub enum PeerError {
 impl PeerError {
     /// Returns `true` if the node has definitely not executed the call, so that it is safe to retry on the same or
     /// another node.
-    #[must_use]
     pub fn is_undelivered(&self) -> bool {
         !matches!(self, Self::Unanswered { .. })
     }
@@ -141,7 +140,6 @@ pub struct Refusal {
 
 impl Refusal {
     /// Creates a rejection with the given reason, which the calling node logs.
-    #[must_use]
     pub fn new(why: impl Into<Cow<'static, str>>) -> Self {
         Self { why: why.into() }
     }

@@ -41,7 +41,6 @@ pub struct Quote {
 
 impl Quote {
     /// Creates the quote for a node without a TEE. Such a quote proves nothing.
-    #[must_use]
     pub fn for_virtual_platform(node: &PublicKey) -> Self {
         let evidence = json!({
             "host_data": VIRTUAL_HOST_DATA,

@@ -109,7 +109,6 @@ pub fn enable(failpoint: impl Into<Option<Failpoint>>) {
 
 /// Returns whether the failpoint is enabled on this thread.
 #[cfg(feature = "failpoints")]
-#[must_use]
 pub fn active(failpoint: Failpoint) -> bool {
     ENABLED.get() == Some(failpoint)
 }

@@ -45,7 +45,6 @@ pub const FORMAT_LEVEL: u64 = protocol::jobs::ERRORS_LEVEL;
 
 /// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops
 /// instead of dropping the rules of later levels.
-#[must_use]
 pub fn format_level(state: &State) -> u64 {
     state
         .get(FORMAT, &UNIT_KEY)

@@ -372,7 +372,6 @@ pub(crate) fn watched_keys(writes: &WriteSet) -> impl Iterator<Item = (&str, &By
 }
 
 /// Returns whether the write history of `map` is indexed and can be queried.
-#[must_use]
 pub fn is_watched(map: &str) -> bool {
     WATCHED.contains(&map) || WATCHED_PREFIXES.iter().any(|prefix| map.starts_with(prefix))
 }

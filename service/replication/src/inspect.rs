@@ -20,7 +20,6 @@ pub enum MessageKind {
     Other,
 }
 
-#[must_use]
 pub fn kind_of(message: &Bytes) -> MessageKind {
     match message::decode::<NodeRequest>(message) {
         Ok((NodeRequest { message: Message::Raft(RaftMessage::Append { .. }), .. }, body)) => {
@@ -33,7 +32,6 @@ pub fn kind_of(message: &Bytes) -> MessageKind {
 }
 
 /// Returns the transaction batches in an append message. Multi-part messages yield no batches.
-#[must_use]
 pub fn batches_in(message: &Bytes) -> Vec<Batch> {
     let Ok((NodeRequest { message: Message::Raft(RaftMessage::Append { .. }), .. }, body)) = message::decode(message)
     else {

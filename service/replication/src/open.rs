@@ -265,25 +265,21 @@ impl OpenedLedger {
     }
 
     /// Returns the committed state with its Merkle root.
-    #[must_use]
     pub fn committed(&self) -> CommittedState {
         self.loader.replay.committed()
     }
 
-    #[must_use]
     pub fn state(&self) -> &State {
         &self.loader.replay.state
     }
 
     /// Returns the state after replaying the whole Raft log. In a multi-node group the latest transactions may be
     /// uncommitted, so use this state only to find the other nodes.
-    #[must_use]
     pub fn expected_state(&self) -> &State {
         &self.expected
     }
 
     /// Returns the last transaction's ID, or `0.0` for an empty ledger.
-    #[must_use]
     pub fn last(&self) -> TxId {
         self.loader.replay.last()
     }
@@ -291,20 +287,17 @@ impl OpenedLedger {
     /// Returns the ledger secrets in use. These are the supplied secrets that some entry uses, plus any candidates that
     /// a rekey introduced. For a fetched ledger, all supplied secrets are included, because they may apply to later
     /// transactions.
-    #[must_use]
     pub fn secrets(&self) -> LedgerSecrets {
         if self.is_fetched { self.loader.replay.all_secrets() } else { self.loader.replay.secrets() }
     }
 
     /// Returns the snapshot from which the ledger was loaded, if any.
-    #[must_use]
     pub fn snapshot(&self) -> Option<SnapshotName> {
         self.loader.base.as_ref().map(|base| base.name)
     }
 
     /// Returns the torn frame that a crash left at the end of the Raft log, if any. [`OpenedLedger::start`] removes the
     /// frame.
-    #[must_use]
     pub fn torn_frame(&self) -> Option<&TornFrame> {
         self.log.torn_frame()
     }
@@ -330,7 +323,6 @@ impl OpenedLedger {
     }
 
     /// Returns whether the Raft log lists node `node_id` as the group's only voter.
-    #[must_use]
     pub fn is_only_voter(&self, node_id: &str) -> bool {
         self.membership.voter_ids().count() == 1 && self.check_may_resume(node_id).is_ok()
     }

@@ -24,7 +24,6 @@ pub struct PrivateTables {
 
 impl PrivateTables {
     /// Returns all ledger secrets, including the secret created for the recovery.
-    #[must_use]
     pub fn secrets(&self) -> &LedgerSecrets {
         &self.secrets
     }

@@ -102,25 +102,21 @@ fn check_service(replay: &Replay, expected: &Certificate) -> Result<Result, ledg
 
 impl RecoveredLedger {
     /// Returns the public tables and the Merkle root as of the last signed transaction.
-    #[must_use]
     pub fn committed(&self) -> CommittedState {
         self.replay.committed()
     }
 
     /// Returns the last transaction that the previous service signed.
-    #[must_use]
     pub fn last(&self) -> TxId {
         self.replay.last()
     }
 
     /// Returns the last view in the ledger, including the discarded tail. The recovered service starts two views later.
-    #[must_use]
     pub fn last_view(&self) -> u64 {
         self.last_view
     }
 
     /// Returns the part of the ledger after the last valid signature, which [`Self::start`] discards.
-    #[must_use]
     pub fn discarded(&self) -> Option<&DiscardedTail> {
         self.discarded.as_ref()
     }

@@ -64,26 +64,22 @@ impl Replica {
     }
 
     /// Returns the committed state. Never blocks.
-    #[must_use]
     pub fn committed(&self) -> Arc<CommittedState> {
         self.inner.shared.committed()
     }
 
     /// Returns the committed state's tables.
-    #[must_use]
     pub fn state(&self) -> State {
         self.committed().state.clone()
     }
 
     /// Returns all ledger secrets, including secrets from uncommitted rekeys. Callers should select a secret by seqno,
     /// because the latest secret may belong to an uncommitted transaction.
-    #[must_use]
     pub fn secrets(&self) -> Arc<LedgerSecrets> {
         self.inner.shared.secrets()
     }
 
     /// Returns the view of this node's current or most recent term as leader, or 0 if it has never been the leader.
-    #[must_use]
     pub fn view(&self) -> u64 {
         self.inner.shared.view()
     }
@@ -121,7 +117,6 @@ impl Replica {
 
     /// Returns this node's openraft instance, for tests.
     #[doc(hidden)]
-    #[must_use]
     pub fn raft(&self) -> &Raft<TypeConfig> {
         self.inner.group.raft()
     }
@@ -136,35 +131,28 @@ impl Replica {
     }
 
     /// Returns this node's view of the group status.
-    #[must_use]
     pub fn group(&self) -> GroupStatus {
         self.inner.group.status()
     }
 
     /// Returns how long this node has waited for a hung disk, or `None` if the disk is working, even if slowly.
-    #[must_use]
     pub fn stalled_for(&self) -> Option<Duration> {
         self.inner.group.links().stalled_for()
     }
 
     /// Subscribes to changes of the group's leader and membership.
-    #[must_use]
     pub fn watch_group(&self) -> watch::Receiver<GroupView> {
         self.inner.group.watch()
     }
 
     /// Returns this node's progress in rejoining its group after a restart, including the nodes that it is waiting for.
     /// Returns `None` if the node is already voting or has no need to wait.
-    #[must_use]
     pub fn returning(&self) -> Option<RejoinStatus> {
         self.inner.group.links().returning()
     }
 
     /// Adds a node to the group as a learner, which replicates transactions but does not vote. Only the leader can do
     /// this. The call does not wait for the node to catch up, so use [`GroupStatus::members`] to track its progress.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub async fn add_learner(&self, node_id: &str) -> Result<(), GroupError> {
         self.inner.group.add_learner(node_id).await
     }
@@ -174,18 +162,12 @@ impl Replica {
     ///
     /// No transaction can be committed while a majority of the new voters is unreachable. Only promote nodes that have
     /// caught up, and never grow the group to exactly two voters.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub async fn set_voters(&self, node_ids: &BTreeSet<String>) -> Result<(), GroupError> {
         self.inner.group.set_voters(node_ids, &self.inner.shared).await
     }
 
     /// Removes nodes from the group. The leader cannot be removed until it has handed over. The Raft IDs of removed
     /// nodes are never reused.
-    ///
-    /// # Errors
-    /// See [`GroupError`].
     pub async fn remove_members(&self, node_ids: &BTreeSet<String>) -> Result<(), GroupError> {
         self.inner.group.remove(node_ids).await
     }
@@ -255,18 +237,15 @@ impl Replica {
     }
 
     /// Subscribes to the last committed seqno.
-    #[must_use]
     pub fn watch_committed(&self) -> watch::Receiver<u64> {
         self.inner.shared.watch_committed()
     }
 
     /// Returns the commit statistics accumulated since startup.
-    #[must_use]
     pub fn stats(&self) -> CommitStats {
         self.inner.shared.stats.read()
     }
 
-    #[must_use]
     pub fn snapshot_status(&self) -> SnapshotStatus {
         self.inner.shared.snapshots.status()
     }
@@ -294,7 +273,6 @@ impl Replica {
         self.inner.requests.send(request).await.map_err(|_| SubmitError::Stopping)
     }
 
-    #[must_use]
     pub fn status(&self, id: TxId) -> Status {
         let committed = self.committed().state.tx_id();
         let local = self.inner.shared.history().view_of(id.seqno);
@@ -308,21 +286,16 @@ impl Replica {
     }
 
     /// Returns the first transaction of each view, starting with view 1.
-    #[must_use]
     pub fn view_history(&self) -> Vec<TxId> {
         self.inner.shared.history().view_history()
     }
 
     /// Returns the seqno of the last signature transaction.
-    #[must_use]
     pub fn last_signature(&self) -> u64 {
         self.inner.shared.history().last_signature()
     }
 
     /// Returns a committed transaction's receipt. Blocks on file I/O, so do not call this on an async runtime thread.
-    ///
-    /// # Errors
-    /// See [`QueryError`].
     pub fn receipt(&self, id: TxId) -> Result<Receipt, QueryError> {
         self.require_committed(id)?;
         self.inner.history.receipt(id)
@@ -330,9 +303,6 @@ impl Replica {
 
     /// Returns a committed transaction's receipt as a COSE message, using CCF's profile of COSE receipts. For a
     /// signature transaction, returns just the service's signature. Blocks on file I/O.
-    ///
-    /// # Errors
-    /// See [`QueryError`].
     pub fn cose_receipt(&self, id: TxId) -> Result<Vec<u8>, QueryError> {
         self.require_committed(id)?;
         self.inner.history.cose_receipt(id)
@@ -340,9 +310,6 @@ impl Replica {
 
     /// Returns a committed transaction's raw ledger entry. Blocks on file I/O, so do not call this on an async runtime
     /// thread.
-    ///
-    /// # Errors
-    /// See [`QueryError`].
     pub fn entry(&self, id: TxId) -> Result<Vec<u8>, QueryError> {
         self.require_committed(id)?;
         self.inner.history.entry(id.seqno)
@@ -357,7 +324,6 @@ impl Replica {
 
     /// Returns the previous service's last transaction if disaster recovery has yet to restore the private tables, and
     /// `None` otherwise. Until the tables are restored, no receipts are available for transactions up to that point.
-    #[must_use]
     pub fn missing_private(&self) -> Option<TxId> {
         self.inner.shared.missing_private().map(|missing| missing.last)
     }
@@ -390,9 +356,6 @@ impl Replica {
     /// Returns proof that this ledger extends the history attested by a receipt for the committed transaction `id`.
     /// This works even while receipts for older transactions are unavailable. Blocks on file I/O, so do not call this
     /// on an async runtime thread.
-    ///
-    /// # Errors
-    /// See [`QueryError`].
     pub fn continuity(&self, id: TxId) -> Result<Continuity, QueryError> {
         self.require_committed(id)?;
         self.inner.history.continuity(id)
@@ -401,7 +364,6 @@ impl Replica {
     /// Returns how many committed transactions are indexed. After startup from a snapshot, the older transactions are
     /// indexed in the background. Blocks on file I/O if a ledger file was previously unreadable, so do not call this on
     /// an async runtime thread.
-    #[must_use]
     pub fn index_status(&self) -> IndexStatus {
         let status = self.inner.shared.history().status();
         IndexStatus { unreadable: status.unreadable || self.inner.history.is_damaged(), ..status }
@@ -409,9 +371,6 @@ impl Replica {
 
     /// Returns the seqno of the first committed write to a watched key, scanning in `range.order`. Does not read any
     /// files.
-    ///
-    /// # Errors
-    /// See [`QueryError`].
     pub fn first_write_to(&self, map: &str, key: &[u8], range: &HistoryRange) -> Result<Option<u64>, QueryError> {
         Ok(self.inner.history.write_seqnos(map, key, &HistoryRange { limit: 1, ..*range })?.first().copied())
     }
@@ -419,9 +378,6 @@ impl Replica {
     /// Returns a page of committed writes to a watched key. The page has at most `range.limit` writes, or fewer if the
     /// entries are large, and is empty only if the range contains no writes. Blocks on file I/O, so do not call this on
     /// an async runtime thread.
-    ///
-    /// # Errors
-    /// See [`QueryError`].
     pub fn writes_to(&self, map: &str, key: &[u8], range: &HistoryRange) -> Result<HistoryPage, QueryError> {
         self.inner.history.writes_to(map, key, range)
     }
@@ -429,9 +385,6 @@ impl Replica {
     /// Returns a page of the transactions that match `query`, newest first. The page has at most `query.limit`
     /// transactions, or fewer if they are large, and is empty only if nothing matches. Blocks on file I/O, so do not
     /// call this on an async runtime thread.
-    ///
-    /// # Errors
-    /// See [`QueryError`].
     pub fn search(&self, query: &TransactionQuery<'_>) -> Result<TransactionPage, QueryError> {
         self.inner.history.search(query)
     }
@@ -439,25 +392,18 @@ impl Replica {
     /// Returns the committed transactions with the given seqnos, in that order. If the transactions are large, only a
     /// prefix is returned, which always includes the first transaction. Blocks on file I/O, so do not call this on an
     /// async runtime thread.
-    ///
-    /// # Errors
-    /// See [`QueryError`].
     pub fn transactions(&self, seqnos: &[u64]) -> Result<Vec<HistoricalTransaction>, QueryError> {
         self.inner.history.transactions(seqnos)
     }
 
     /// Returns a committed transaction's writes to private maps. Blocks on file I/O, so do not call this on an async
     /// runtime thread.
-    ///
-    /// # Errors
-    /// See [`QueryError`].
     pub fn private_writes(&self, seqno: u64) -> Result<kv::WriteSet, QueryError> {
         self.inner.history.private_writes(seqno)
     }
 
     /// Returns the timestamp of the signature that covers a committed transaction, in Unix seconds by the clock of the
     /// leader at the time. Returns `None` if the time is unknown or the transaction is not indexed yet.
-    #[must_use]
     pub fn time_of(&self, seqno: u64) -> Option<i64> {
         self.inner.shared.history().time_of(seqno).ok().flatten()
     }

@@ -54,13 +54,11 @@ pub struct PreparedSecret {
 }
 
 impl PreparedSecret {
-    #[must_use]
     pub fn key(&self) -> &AesKey {
         &self.key
     }
 
     /// Returns whether a transaction with this secret has been ordered, even if it was never committed.
-    #[must_use]
     pub fn is_spent(&self) -> bool {
         self.is_spent.load(SeqCst)
     }
@@ -94,7 +92,6 @@ pub struct PendingTransaction {
 }
 
 impl PendingTransaction {
-    #[must_use]
     pub fn new(tx: Tx, claims_digest: Digest) -> Self {
         let (reads, writes) = tx.into_parts();
         Self::from_parts(reads, writes, claims_digest)
@@ -310,7 +307,6 @@ impl ExclusiveSlot {
     }
 
     /// Returns the committed state that the slot's transaction will directly follow.
-    #[must_use]
     pub fn committed(&self) -> &Arc<CommittedState> {
         &self.committed
     }

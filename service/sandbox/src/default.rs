@@ -63,14 +63,12 @@ const UNANIMOUS_RECOVERY_HASHES: [&str; 4] = [
 ];
 
 /// Returns whether `text` is the built-in constitution of a previous software version.
-#[must_use]
 pub fn is_previous_constitution(text: &str) -> bool {
     is_listed(text, &RECENT_CONSTITUTION_HASHES) || requires_unanimous_recovery(text)
 }
 
 /// Returns whether `text` is a previous built-in constitution under which every member must vote to open a recovered
 /// service.
-#[must_use]
 pub fn requires_unanimous_recovery(text: &str) -> bool {
     is_listed(text, &UNANIMOUS_RECOVERY_HASHES)
 }

@@ -90,12 +90,10 @@ pub struct Budget {
 
 impl Budget {
     /// Creates a budget of `total` CPU time.
-    #[must_use]
     pub fn new(total: Duration) -> Self {
         Self { left: total }
     }
 
-    #[must_use]
     pub fn remaining(&self) -> Duration {
         self.left
     }
@@ -164,20 +162,17 @@ pub enum ScriptError {
 impl ScriptError {
     /// Returns whether the script, rather than the service, caused the failure. If the service caused it, a retry may
     /// succeed.
-    #[must_use]
     pub fn is_scripts_fault(&self) -> bool {
         !matches!(self, Self::Busy { .. } | Self::Starved | Self::Host { .. })
     }
 
     /// Returns whether the script was stopped by a time or memory limit, in which case another run may have a different
     /// outcome (D39, D41).
-    #[must_use]
     pub fn is_limit(&self) -> bool {
         matches!(self, Self::TimeLimit | Self::MemoryLimit | Self::Crashed { .. })
     }
 
     /// Returns the stack trace of an exception, if known.
-    #[must_use]
     pub fn trace(&self) -> Option<&str> {
         match self {
             Self::Threw { trace, .. } => trace.as_deref(),

@@ -20,7 +20,6 @@ impl RuntimeLimits {
     pub const MAX: Self = Self { heap_bytes: 256 << 20, stack_bytes: 4 << 20, time_ms: 5000 };
 
     /// Creates limits from the values that members voted for, clamped between [`Self::BASE`] and [`Self::MAX`].
-    #[must_use]
     pub fn clamped(heap_bytes: u64, stack_bytes: u64, time_ms: u64) -> Self {
         let clamp = |value: u64, least: u32, most: u32| u32::try_from(value).unwrap_or(most).clamp(least, most);
         Self {
@@ -31,19 +30,16 @@ impl RuntimeLimits {
     }
 
     /// Returns an interpreter's maximum heap size, in bytes.
-    #[must_use]
     pub fn heap_bytes(self) -> usize {
         self.heap_bytes as usize
     }
 
     /// Returns an interpreter's maximum stack size, in bytes.
-    #[must_use]
     pub fn stack_bytes(self) -> usize {
         self.stack_bytes as usize
     }
 
     /// Returns the CPU time limit shared by all scripts of one request.
-    #[must_use]
     pub fn time(self) -> Duration {
         Duration::from_millis(self.time_ms.into())
     }

@@ -39,9 +39,6 @@ pub(super) const CONTRACT_POLICY: &str = "contract";
 
 /// Compares claims with the contract's policy and then with the delegate's policy, and checks whether a party has
 /// blocked the software. Throughout this module, `clock` is the node's clock in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if a policy is invalid.
 pub(crate) fn find_match(
     tx: &mut Tx,
     contract: &str,
@@ -83,9 +80,6 @@ pub(crate) fn find_match(
 
 /// Returns every policy in force for a contract: the contract's own policy first, then the delegate policies with their
 /// inherited claims.
-///
-/// # Errors
-/// 500 if a policy is invalid.
 pub(crate) fn all_policies(tx: &mut Tx, contract: &str, clock: u64) -> Result<Vec<NamedPolicy>> {
     let voted = policy_in_force(tx, contract, clock)?;
     let mut policies = vec![(CONTRACT_POLICY.to_owned(), voted.clone())];
@@ -108,9 +102,6 @@ pub(crate) struct PolicyVersion {
 
 /// Returns the current versions of the policy called `name`, one for each kind of evidence that the policy admits under
 /// `rules`.
-///
-/// # Errors
-/// 500 if a policy is invalid.
 pub(crate) fn versions(
     tx: &mut Tx,
     contract: &str,
@@ -157,9 +148,6 @@ impl PolicyVersion {
 
     /// Returns whether the evidence date in `dated` was within this policy's age limit at the recorded time of the age
     /// check. The policy's other claims are not checked, because `dated` does not contain them.
-    ///
-    /// # Errors
-    /// 500 if the policy is invalid.
     pub(crate) fn admits_age(&self, dated: EvidenceAgeCheck) -> Result<bool> {
         let Some((age, date)) = self.kind.age() else {
             return Ok(true);

@@ -52,9 +52,6 @@ pub(crate) struct Delegation {
 
 /// Returns a delegate's policy, which is empty if it does not exist or has lapsed. `clock` is the node's clock, in
 /// milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if the record is invalid.
 pub(crate) fn find(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, clock: u64) -> Result<DelegatedPolicy> {
     let Some(record) = table(contract).get(tx, &delegate.key())? else {
         return Ok(DelegatedPolicy::default());
@@ -74,9 +71,6 @@ pub(crate) fn written(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>) -
 
 /// Returns all of a contract's stored delegations, including those that have lapsed. `clock` is the node's clock, in
 /// milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn list(tx: &mut Tx, contract: &str, clock: u64) -> Result<Vec<Delegation>> {
     let policy = policy_in_force(tx, contract, clock)?;
     let rules = SoftwareRules::read(tx, contract)?.unwrap_or_default();

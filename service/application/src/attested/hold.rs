@@ -97,9 +97,6 @@ impl Hold {
     }
 
     /// Returns the item ID in the record of a request that is being withheld, for an item whose ID is random.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     pub(crate) fn recorded_item(tx: &mut Tx, request: &AdmittedRequest, identity: &Value) -> Result<Option<String>> {
         let Some(chain) = Chain::read(tx, request.contract())? else {
             return Ok(None);
@@ -184,9 +181,6 @@ pub(crate) fn withhold_result(tx: &mut Tx, context: &AttestedContext, contract: 
 }
 
 /// Returns the 503 `AwaitingOwner` error if a countersigner has not signed the link that stored a result.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn result_obstacle(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<ApiError>> {
     let Some(chain) = Chain::read(tx, contract)? else {
         return Ok(None);

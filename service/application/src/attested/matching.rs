@@ -52,9 +52,6 @@ pub(crate) enum PolicyMismatch {
 }
 
 /// Returns whether evidence with the given claims currently meets one of a contract's policies.
-///
-/// # Errors
-/// 500 if the policy is invalid.
 pub(crate) fn meets(
     tx: &mut Tx,
     (contract, policy): (&str, &Map<String, Value>),
@@ -66,9 +63,6 @@ pub(crate) fn meets(
 }
 
 /// Returns the claims to compare with a policy, adding the evidence's current age if the policy limits it.
-///
-/// # Errors
-/// 500 if a member record is invalid.
 pub(crate) fn claims_with_current_age<'a>(
     tx: &mut Tx,
     (contract, policy): (&str, &Map<String, Value>),
@@ -140,9 +134,6 @@ pub(crate) struct NextPolicy {
 
 /// Returns the contract's scheduled policy if it has not taken effect yet. `clock` is the node's clock, in milliseconds
 /// since the Unix epoch.
-///
-/// # Errors
-/// 500 if the record is invalid.
 pub(crate) fn next(tx: &mut Tx, contract: &str, clock: u64) -> Result<Option<NextPolicy>> {
     let Some(next) = stored_next(tx, contract)? else {
         return Ok(None);
@@ -177,9 +168,6 @@ pub(crate) fn policy_table(contract: &str) -> String {
 }
 
 /// Returns the contract's scheduled policy. Unlike [`next`], this includes a policy that has already taken effect.
-///
-/// # Errors
-/// 500 if the record is invalid.
 pub(crate) fn stored_next(tx: &mut Tx, contract: &str) -> Result<Option<NextPolicy>> {
     let Some(record) = NEXT_POLICY_RECORDS.get(tx, contract)? else {
         return Ok(None);
@@ -190,9 +178,6 @@ pub(crate) fn stored_next(tx: &mut Tx, contract: &str) -> Result<Option<NextPoli
 
 /// Returns the policy in force for a contract, with the claims for every kind of evidence. The result is empty if there
 /// is no policy. `clock` is the node's clock, in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if a table is invalid.
 pub(crate) fn policy_in_force(tx: &mut Tx, contract: &str, clock: u64) -> Result<Map<String, Value>> {
     if let Some(next) = next_in_force(tx, contract, clock)? {
         return Ok(next.claims);
@@ -201,9 +186,6 @@ pub(crate) fn policy_in_force(tx: &mut Tx, contract: &str, clock: u64) -> Result
 }
 
 /// Returns the transaction that last changed the policy in force.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn policy_approval(tx: &mut Tx, contract: &str, clock: u64) -> Result<Option<TxId>> {
     Ok(match next_in_force(tx, contract, clock)? {
         Some(_) => NEXT_POLICY_RECORDS.written(tx, contract),
@@ -249,9 +231,6 @@ pub(crate) fn relevant_claims(policy: &Map<String, Value>, kind: &EvidenceKind, 
 }
 
 /// Returns whether claims selected by [`relevant_claims`] meet `policy`, which may have changed since they were selected.
-///
-/// # Errors
-/// 500 if the policy is invalid.
 pub(crate) fn is_met(policy: &Map<String, Value>, claims: &Claims, rules: MatchingRules) -> Result<bool> {
     for kind in EvidenceKind::of_policies() {
         let alternative = match rules {

@@ -116,7 +116,6 @@ impl<T> AttestedOutput<T> {
     }
 
     /// Returns the key release record that the handler wrote. The node rate-limits these records.
-    #[must_use]
     pub fn record(&self) -> Option<&ReleaseRecord> {
         self.record.as_ref()
     }
@@ -153,13 +152,11 @@ impl<T> From<Output<T>> for AttestedOutput<T> {
 }
 
 impl ReleaseRecord {
-    #[must_use]
     pub fn contract(&self) -> &str {
         &self.contract
     }
 
     /// Returns the digest that identifies the clean room's evidence.
-    #[must_use]
     pub fn evidence(&self) -> &Digest {
         &self.evidence
     }
@@ -440,9 +437,6 @@ pub(crate) fn report_consent<T>(
 
 /// Records a budget charge and returns an unwrapped response, because budget totals and the source text of analyses are
 /// public.
-///
-/// # Errors
-/// 500 if an evidence record is invalid.
 pub(crate) fn record_charge(
     tx: &mut Tx,
     context: &AttestedContext,
@@ -457,9 +451,6 @@ pub(crate) fn record_charge(
 
 /// Returns the attestation fields for a record that a clean room modifies at `time`, and stores its evidence in `queue`,
 /// if one is given.
-///
-/// # Errors
-/// 500 if an evidence record is invalid.
 pub(crate) fn record_attestation(
     tx: &mut Tx,
     context: &AttestedContext,

@@ -234,9 +234,6 @@ pub(crate) struct RequestEvidence {
 impl AdmittedRequest {
     /// Matches a key broker session's claims against the contract's or the delegate's policy. `clock` is the node's
     /// clock, in milliseconds since the Unix epoch.
-    ///
-    /// # Errors
-    /// 500 if a policy is invalid.
     pub(crate) fn from_session(
         tx: &mut Tx,
         contract: &str,

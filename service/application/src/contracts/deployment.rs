@@ -26,18 +26,12 @@ pub struct VotedDeployment {
 
 /// `POST /app/contracts/{contractId}/deploymentspec`: returns the voted deployment specification and the Open proposals
 /// that would replace it.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub fn get_spec(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
     voted_data(tx, input.param("contractId"), &DEPLOYMENT_SPECS, action_names::SET_DEPLOYMENT_SPEC)
 }
 
 /// `POST /app/contracts/{contractId}/deploymentinfo`: returns the voted deployment information and the Open proposals
 /// that would replace it.
-///
-/// # Errors
-/// The same as [`get_spec`].
 pub fn get_info(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
     voted_data(tx, input.param("contractId"), &DEPLOYMENT_INFO, action_names::SET_DEPLOYMENT_INFO)
 }

@@ -19,7 +19,6 @@ use crate::{
 };
 
 /// Returns whether audits must keep a table for [`inconsistency`].
-#[must_use]
 pub fn is_table(name: &str) -> bool {
     [COUNTERSIGNERS, CHECKPOINTS, CHAIN_LENGTHS].contains(&name) || name.starts_with(CHAIN)
 }
@@ -72,7 +71,6 @@ pub struct Coverage {
 }
 
 /// Returns every countersigner's coverage, in the order of the contracts' and members' IDs.
-#[must_use]
 pub fn coverage(state: &State) -> Vec<Coverage> {
     let mut tx = Tx::new(state.clone());
     let mut found = Vec::new();

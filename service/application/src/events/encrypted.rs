@@ -91,9 +91,6 @@ pub(crate) fn replace_stale_keys(tx: &mut Tx, context: &AttestedContext) -> Resu
 
 /// Returns the keys for a contract's events, generating one for the first event or to replace a withdrawn key. Returns
 /// `None` if the terms do not require results to be reviewed, in which case events are stored in plaintext.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn sealing_keys(tx: &mut Tx, context: &AttestedContext, contract: &str) -> Result<Option<SealingKeys>> {
     if terms::read_terms(tx, contract)?.results.is_none() {
         return Ok(None);
@@ -130,9 +127,6 @@ pub(super) struct EventReader<'a> {
 
 impl<'a> EventReader<'a> {
     /// Creates a reader that can decrypt event data only if the caller is a party.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     pub(super) fn new(tx: &mut Tx, caller: &Caller, input: &'a Input) -> Result<Self> {
         let contract = input.param("contractId");
         let stored = if is_party(tx, caller, contract)? { SealingKeys::read(tx, contract)? } else { None };

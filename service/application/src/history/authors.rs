@@ -16,7 +16,6 @@ impl Transaction {
     /// Returns the member or user who caused the transaction: the signer of its request or acknowledgement, the author
     /// of the draft that it wrote, or the caller who acted on a result or a user document proposal. Returns `None` if
     /// the transaction records no author, as with clean room requests.
-    #[must_use]
     pub fn author(&self) -> Option<Principal> {
         let member = || self.acknowledged_by().map(Principal::member);
         signer(&self.writes).or_else(member).or_else(|| self.author_of_draft()).or_else(|| self.author_of_step())
@@ -45,7 +44,6 @@ impl Transaction {
 
 impl Write {
     /// Returns the member or user who made the write. See [`Transaction::author`].
-    #[must_use]
     pub fn author(&self) -> Option<Principal> {
         // The ledger reader has already decoded this entry, so decoding should not fail here.
         let writes = ledger::entry::decode(&self.entry).ok()?.public;

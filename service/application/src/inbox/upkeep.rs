@@ -18,9 +18,6 @@ const MAX_CLOCK_SKEW_SECONDS: i64 = 300;
 
 /// Returns the maintenance items for a voting member's inbox. `clock` is the node's clock, in milliseconds since the
 /// Unix epoch.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     let mut items: Vec<Value> = confirmation_item(tx, me).into_iter().collect();
     items.extend(terms::last_signed_date(tx, me)?.and_then(|date| future_date_item(date, me, clock)));

@@ -109,9 +109,6 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, job: &Job) -> Result 
 }
 
 /// Returns whether the grant of every input allows trusted hosts.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn allow_trusted_hosts(tx: &mut Tx, contract: &str, job: &Job) -> Result<bool> {
     for input in job.inputs.values() {
         if secrets::allows_trusted_host(tx, contract, &input.secret_id())? != Some(true) {

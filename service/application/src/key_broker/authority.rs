@@ -131,9 +131,6 @@ pub(crate) fn trusted_keys(tx: &mut Tx) -> Result<Vec<KeyInUse>> {
 
 impl PodAuthority {
     /// Reads the pod CA, or returns `None` if no member has created it yet.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub fn read(tx: &mut Tx) -> Result<Option<Self>> {
         match Self::voted(tx)? {
             Some(voted) => Ok(Some(voted)),
@@ -192,7 +189,6 @@ impl PodAuthority {
         Ok(())
     }
 
-    #[must_use]
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
     }

@@ -94,9 +94,6 @@ pub(super) fn record(bytes: &[u8]) -> Result<Value> {
 
 impl ResourceLocation {
     /// Resolves a resource from the components of its URI.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     pub(super) fn find(tx: &mut Tx, contract: &str, kind: &str, tag: &str) -> Result<Self> {
         let name = secret_name(kind, tag);
         let document = format!("{contract}.{name}");

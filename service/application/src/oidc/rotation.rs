@@ -97,9 +97,6 @@ pub(crate) fn replace_stale_key(tx: &mut Tx, context: &AttestedContext) -> Resul
 }
 
 /// Returns the keys in the key set at `now`, in seconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn published_keys(tx: &mut Tx, now: u64) -> Result<Vec<KeyInUse>> {
     let mut keys: Vec<KeyInUse> = KEY.current(tx)?.iter().map(KeyPair::in_use).collect();
     keys.extend(next_key(tx)?.map(|next| next.pair.in_use()));
@@ -123,9 +120,6 @@ pub(super) fn signing_key(tx: &mut Tx, context: &AttestedContext) -> Result<KeyP
 }
 
 /// Returns the key pair that is waiting to replace the current key pair, if any.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn next_key(tx: &mut Tx) -> Result<Option<NextKey>> {
     match stored_next_key(tx)? {
         Some(next) if !key_age::is_withdrawn(tx, next.pair.written)? => Ok(Some(next)),
@@ -200,9 +194,6 @@ pub(super) struct RetiredKey {
 }
 
 /// Records the expiry of a token signed with the key `kid`.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn record_expiry(tx: &mut Tx, kid: &str, expiry: u64) -> Result {
     let until = expiry.div_ceil(HOUR).saturating_mul(HOUR);
     if last_expiry(tx, kid)?.is_none_or(|known| known < until) {
@@ -213,9 +204,6 @@ pub(super) fn record_expiry(tx: &mut Tx, kid: &str, expiry: u64) -> Result {
 
 /// Marks a replaced key as retired until its last token expires, and removes retired keys whose tokens have all
 /// expired.
-///
-/// # Errors
-/// 500 if a record is invalid.
 fn retire_key(tx: &mut Tx, replaced: &KeyPair, now: u64) -> Result {
     for expired in all_retired_keys(tx)?.iter().filter(|key| key.until <= now) {
         RETIRED.remove(tx, &expired.kid);
@@ -231,9 +219,6 @@ fn retire_key(tx: &mut Tx, replaced: &KeyPair, now: u64) -> Result {
 }
 
 /// Returns the retired keys whose tokens can still be valid.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn valid_retired_keys(tx: &mut Tx, now: u64) -> Result<Vec<RetiredKey>> {
     let mut keys = Vec::new();
     for key in all_retired_keys(tx)? {

@@ -79,9 +79,6 @@ impl<'a> LeaseClock<'a> {
 
 impl Lease {
     /// Reads the lease on the run `id`.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid.
     pub(crate) fn read(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
         let stored = tx.get(&table(contract).name, id);
         stored.map_or_else(|| Ok(Self::default()), |stored| Self::parse(&stored))

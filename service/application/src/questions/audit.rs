@@ -45,9 +45,6 @@ pub struct QuestionStep<'a> {
 /// ask it, the question must have been started together with its charge, and it must have only one answer. Returns a
 /// description of the first inconsistency. The charge itself is checked by [`crate::charges::inconsistency`], and the
 /// result by [`crate::results::audit::inconsistency`].
-///
-/// # Errors
-/// 500 if a stored record is invalid.
 pub fn inconsistency(tx: &mut Tx, step: QuestionStep<'_>) -> Result<Option<String>> {
     let Some(written) = step.written else {
         return Ok(Some("the query was removed".into()));

@@ -21,7 +21,6 @@ use crate::{
 ///
 /// Only open questions are read, whose number is limited for each contract. A contract is skipped if a clean room could
 /// not list its questions either, for example because it has ended.
-#[must_use]
 pub fn longest_wait(tx: &mut Tx, clock: u64) -> i64 {
     let state = tx.base().clone();
     let contracts = state.map_names().filter_map(|table| table.strip_prefix(QUESTIONS));

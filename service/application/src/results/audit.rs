@@ -19,9 +19,6 @@ use crate::{
 /// Checks a [`crate::RESULT_STEPS`] record, and the [`crate::RESULTS`] record written in the same transaction, against
 /// the previous state. For an approval or rejection, this includes verifying the reviewer's signature. Returns a
 /// description of the first inconsistency.
-///
-/// # Errors
-/// 500 if a stored record is invalid.
 pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<&[u8]>) -> Result<Option<String>> {
     let (time, clock) = terms::recorded_time(step);
     if time != Some(terms::time(tx, contract, clock)?) {

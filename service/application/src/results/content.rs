@@ -82,9 +82,6 @@ pub(crate) fn announce_answer(
 }
 
 /// Returns whether `content` matches the digest of the stored result.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn is_answer(tx: &mut Tx, contract: &str, id: &str, content: &[u8]) -> Result<bool> {
     let description = PrivateRecord::read(tx, contract, id)?.description;
     let description: Value =

@@ -91,9 +91,6 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 /// Returns inbox items for the results that a member or user must review or can open. Under a replaced contract, these
 /// are only the approved results that it has kept. With the query parameter `recent=true`, only each
 /// contract's most recently approved results are included.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result<Vec<Value>> {
     let only_recent = input.query.get("recent") == Some("true");
     let mut items = Vec::new();

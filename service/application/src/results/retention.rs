@@ -21,9 +21,6 @@ pub(super) fn is_retained(tx: &mut Tx, contract: &str, id: &str, result: &Result
 
 /// Returns whether a withdrawal withholds a result's description. The checkpoint for a countersigner's withdrawal also
 /// covers the results that were stored before it, which that owner has not let anybody see.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn is_description_withheld(tx: &mut Tx, contract: &str, result: &ResultRecord, clock: u64) -> Result<bool> {
     Ok(hold::is_countersigned(tx, contract)? && require_consent_to_open(tx, contract, result, clock).is_err())
 }

@@ -62,7 +62,6 @@ pub(super) fn remove(tx: &mut Tx, contract: &str, id: &str) {
 }
 
 /// Returns whether [`move_content_to_ledger`] would move anything.
-#[must_use]
 pub fn has_content_in_memory(state: State) -> bool {
     next_to_move(&mut Tx::new(state)).is_some()
 }

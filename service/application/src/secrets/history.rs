@@ -31,9 +31,6 @@ const UNKNOWN_VALUE: &str = "";
 pub(crate) type Values = BTreeMap<String, u64>;
 
 /// Records a secret's current value before the secret is replaced with the value `next`, or deleted.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn record_change(tx: &mut Tx, contract: &str, id: &str, next: Option<&str>) -> Result {
     if !has_level(tx) {
         return Ok(());
@@ -60,9 +57,6 @@ pub(super) fn record_change(tx: &mut Tx, contract: &str, id: &str, next: Option<
 
 /// Returns the sequence number at which a secret first had its current value, or `None` if `contract` does not hold the
 /// secret.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn first_stored(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<u64>> {
     let mut first = table(contract).written(tx, id).map(|written| written.seqno);
     for fingerprint in current_fingerprints(tx, contract, id)? {
@@ -74,9 +68,6 @@ pub(crate) fn first_stored(tx: &mut Tx, contract: &str, id: &str) -> Result<Opti
 
 /// Returns the known values of every secret that `owner` has stored, by contract and secret ID. A value that the owner
 /// stored in several places has its earliest sequence number in all of them.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn stored_by(tx: &mut Tx, owner: &str) -> Result<BTreeMap<(String, String), Values>> {
     let mut places = withdrawals::deleted_secrets(tx)?;
     places.retain(|(_, id)| owner_of(id) == owner);
@@ -108,9 +99,6 @@ pub(crate) fn stored_by(tx: &mut Tx, owner: &str) -> Result<BTreeMap<(String, St
 }
 
 /// Returns the fingerprints of a secret's current value, which are empty if `contract` does not hold the secret.
-///
-/// # Errors
-/// 500 if the record is invalid.
 pub(crate) fn current_fingerprints(tx: &mut Tx, contract: &str, id: &str) -> Result<BTreeSet<String>> {
     let table = table(contract);
     let Some(record) = table.get(tx, id)? else {

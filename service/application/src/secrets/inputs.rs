@@ -71,9 +71,6 @@ pub fn list_inputs(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
 
 /// Describes the grant `secret_id` without any key or credential. Returns `None` if the secret does not exist, is not a
 /// data grant, or is withheld from the contract's clean rooms.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub fn granted_input(tx: &mut Tx, contract: &str, secret_id: &str) -> Result<Option<GrantedInput>> {
     Ok(describe(tx, contract, secret_id)?.map(|described| described.input))
 }

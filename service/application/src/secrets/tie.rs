@@ -111,9 +111,6 @@ pub(crate) fn tied_in(tx: &mut Tx, holder: &str, id: &str) -> Option<TxId> {
 }
 
 /// Returns the 403 `PolicyNotApproved` error if the secret is tied, and its owner has not approved the policy in force.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn obstacle(tx: &mut Tx, release: TiedRelease<'_>) -> Result<Option<ApiError>> {
     let TiedRelease { id, holder, contract, .. } = release;
     let Some(tied) = tied_in(tx, holder, id) else {

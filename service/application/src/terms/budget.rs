@@ -62,9 +62,6 @@ struct LimitUsage {
 
 /// Returns the time at which a key release is evaluated, which goes into its record. Returns `None` if nothing depends
 /// on the time, because the contract has neither terms nor a scheduled policy replacement.
-///
-/// # Errors
-/// 500 if the record is invalid.
 pub(crate) fn evaluation_time(tx: &mut Tx, lineage: &Lineage, clock: u64) -> Result<Option<Moment>> {
     let is_judged = [CONTRACT_TERMS, NEXT_POLICIES].into_iter().any(|table| tx.has(table, &lineage.contract));
     if is_judged { time_under(tx, &lineage.in_force.terms, clock).map(Some) } else { Ok(None) }
@@ -118,9 +115,6 @@ pub(crate) fn is_limited(lineage: &Lineage, item: (&str, &str)) -> bool {
 }
 
 /// Returns how many more key releases each limit currently allows, in the order of the terms.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn remaining_releases(
     tx: &mut Tx,
     contract: &str,
@@ -145,9 +139,6 @@ pub(crate) struct LowLimit {
 
 /// Returns the nearly exhausted limits in the contracts to which a member is a party. Contracts that have ended or have
 /// released nothing recently are omitted. `clock` is the node's clock, in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<LowLimit>> {
     let now = moment_from_clock(clock);
     let mut low = Vec::new();

@@ -16,9 +16,6 @@ const CREATED_AT: &str = "ccf.gov.msg.created_at";
 /// Returns the time at which a contract is evaluated: the later of the node's clock and the latest date signed by any
 /// of its parties. The host controls the clock, and could otherwise keep an expired contract running. An incorrect
 /// signed date stays in effect until the same member signs another request.
-///
-/// # Errors
-/// 500 if a member record is invalid.
 pub(crate) fn time(tx: &mut Tx, contract: &str, clock: u64) -> Result<Moment> {
     // Falling back to empty terms is safe, because nothing is released under unreadable terms.
     let terms = read_terms(tx, contract).unwrap_or_default();
@@ -40,9 +37,6 @@ pub(crate) fn moment_from_clock(clock: u64) -> Moment {
 }
 
 /// Returns the party whose last signed request has the latest date, and that date.
-///
-/// # Errors
-/// 500 if a member record is invalid.
 pub(crate) fn last_signed(tx: &mut Tx, terms: &Terms) -> Result<Option<(String, Moment)>> {
     let mut latest: Option<(String, Moment)> = None;
     for member in effective_parties(tx, terms)? {

@@ -88,9 +88,6 @@ pub(crate) fn document_withdrawal_counts(tx: &mut Tx, document: &str, approver: 
 
 /// Returns whether `member`'s withdrawal of consent stops the contract of `lineage`. `recorded_under` is the contract
 /// whose record holds the withdrawal: this contract, or one that it replaced.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn withdrawal_counts(tx: &mut Tx, lineage: &Lineage, recorded_under: &str, member: &str) -> Result<bool> {
     if !has_level(tx) {
         return lineage.in_force.requires_consent_from(tx, member);

@@ -29,9 +29,6 @@ struct Succession {
 
 impl Owners {
     /// Reads a contract's parties and their former IDs.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     pub(crate) fn read(tx: &mut Tx, contract: &str) -> Result<Self> {
         let lineage = Lineage::read(tx, contract)?;
         let parties = effective_parties(tx, &lineage.in_force.terms)?;

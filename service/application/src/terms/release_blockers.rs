@@ -19,9 +19,6 @@ impl Lineage {
     /// Returns the error that blocks key releases under the contract, if any. The cause is either the contract's terms
     /// or a recovery or restart that a party has not confirmed. `clock` is the node's clock, in milliseconds since the
     /// Unix epoch.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     pub(crate) fn obstacle(&self, tx: &mut Tx, clock: u64) -> Result<Option<ApiError>> {
         if let Some(why) = self.in_force.obstacle(tx, &self.contract, moment_from_clock(clock))? {
             return Ok(Some(why));
@@ -112,9 +109,6 @@ pub fn check_parties_present(tx: &mut Tx, contract: &str) -> Result {
 // service. A client signs only if the service still has every transaction that the client has seen.
 
 /// Returns the contracts that are waiting for a member to confirm the last recovery.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn awaiting(tx: &mut Tx, member: &str) -> Result<Vec<String>> {
     let mut awaiting = Vec::new();
     if last_recovery(tx)?.is_none() {
@@ -141,9 +135,6 @@ fn is_awaiting(tx: &mut Tx, contract: &str, member: &str) -> Result<bool> {
 impl Lineage {
     /// Returns the error that blocks key releases until the parties confirm the last recovery, or `None` if no
     /// confirmation is outstanding.
-    ///
-    /// # Errors
-    /// 500 if a record is invalid.
     fn recovery_obstacle(&self, tx: &mut Tx) -> Result<Option<ApiError>> {
         let missing = self.unconfirmed_parties(tx)?;
         if missing.is_empty() {

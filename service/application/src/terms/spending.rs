@@ -62,13 +62,11 @@ impl RemainingBudget {
     }
 
     /// Returns the amount that can still be charged.
-    #[must_use]
     pub fn rest(&self) -> Amount {
         Amount::from_record(self.left, self.exact_left.as_deref())
     }
 
     /// Returns the budget's total size.
-    #[must_use]
     pub fn agreed(&self) -> Amount {
         Amount::from_record(self.most, self.exact_most.as_deref())
     }
@@ -93,9 +91,6 @@ impl RemainingBudget {
 }
 
 /// Returns a contract's budgets with their remaining amounts, in the order of its terms.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn status(tx: &mut Tx, lineage: &Lineage) -> Result<Vec<RemainingBudget>> {
     let status = |budget: &Budget| Ok(RemainingBudget::new(budget, spent(tx, lineage, &budget.name)?));
     lineage.in_force.terms.budgets.iter().map(status).collect()
@@ -188,9 +183,6 @@ pub(crate) fn find<'a>(contract: &str, terms: &'a Terms, name: &str) -> Result<&
 
 /// Returns the members whose data a budget protects: its listed owners, or all of the contract's parties if it lists
 /// none.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn owners(tx: &mut Tx, terms: &Terms, budget: &Budget) -> Result<Vec<String>> {
     match &budget.owners {
         Some(owners) => Ok(owners.clone()),
@@ -201,9 +193,6 @@ pub(crate) fn owners(tx: &mut Tx, terms: &Terms, budget: &Budget) -> Result<Vec<
 /// Returns the budgets that a member owns and that have reached their warning threshold, each with its contract ID.
 /// Contracts that have ended or have had no recent charges are omitted. `clock` is the node's clock, in milliseconds
 /// since the Unix epoch.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, RemainingBudget)>> {
     let now = super::moment_from_clock(clock);
     let mut low = Vec::new();

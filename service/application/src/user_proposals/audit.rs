@@ -27,9 +27,6 @@ pub const PROPOSALS_INFO: &str = super::PROPOSALS_INFO;
 
 /// Checks a new status record of the proposal `id`: previous ballots must be unchanged, and each new signed ballot must
 /// carry its member's signature over the proposed document and the recorded choice.
-///
-/// # Errors
-/// 500 if a stored record is invalid.
 pub fn ballot_inconsistency(tx: &mut Tx, id: &str, info: &Value) -> Result<Option<String>> {
     let ballots = UserProposalRecord::new(info).ballots;
     let Some(proposal) = find_proposal(tx, id)? else {
@@ -67,9 +64,6 @@ pub fn ballot_inconsistency(tx: &mut Tx, id: &str, info: &Value) -> Result<Optio
 /// Checks that the accepted document `id` is the document that its approvers voted on, and that it lists exactly the
 /// members whose ballots were signed. Every approver must have signed a job. `info` is the proposal's status record, as
 /// written by the same transaction.
-///
-/// # Errors
-/// 500 if a stored record is invalid.
 pub fn acceptance_inconsistency(tx: &mut Tx, id: &str, record: &Value, info: Option<&Value>) -> Result<Option<String>> {
     let document = DocumentRecord::new(record);
     if jobs::has_project_mark(record) || jobs::is_script_job(tx, document.data) {

@@ -191,9 +191,6 @@ pub(super) fn verify_signature(
 /// Re-evaluates the Open proposals after a member or user is removed. A proposal is accepted if all remaining approvers
 /// have accepted it. It is withdrawn if neither the proposer nor any approver remains, because its document could
 /// otherwise never change again. A job is withdrawn if any approver has left without signing it.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub fn reconsider(tx: &mut Tx) -> Result<Output> {
     for (_, id) in tx.entries(OPEN_PROPOSALS) {
         let proposal = user_proposals::find_proposal(tx, &lossy(&id))?.filter(|proposal| proposal.state() == OPEN);
@@ -212,9 +209,6 @@ pub fn reconsider(tx: &mut Tx) -> Result<Output> {
 }
 
 /// Returns inbox items for the Open proposals on which an approver has not voted.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn awaiting(tx: &mut Tx, approver: &Principal) -> Result<Vec<Value>> {
     let mut items = Vec::new();
     for (_, id) in tx.entries(OPEN_PROPOSALS) {

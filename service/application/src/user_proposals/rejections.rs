@@ -49,9 +49,6 @@ struct RejectedProposal {
 }
 
 /// Returns the rejection of the job `document`, unless its draft has changed since it was proposed.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn find(tx: &mut Tx, document: &str) -> Result<Option<JobRejection>> {
     let Some(rejected) = REJECTED_JOBS.get(tx, document)? else {
         return Ok(None);
@@ -74,9 +71,6 @@ pub(crate) fn find(tx: &mut Tx, document: &str) -> Result<Option<JobRejection>> 
 
 /// Returns inbox items for the member's recently rejected jobs that have no next version. `clock` is the node's clock,
 /// in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(crate) fn inbox_items(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<Value>> {
     let now = clock / 1000;
     let index = tx.index(REJECTED_JOBS.name, &INDEX);

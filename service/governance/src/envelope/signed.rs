@@ -39,7 +39,6 @@ pub enum MessageType {
 
 impl MessageType {
     /// Returns the value of the `ccf.gov.msg.type` header for this type.
-    #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Proposal => "proposal",
@@ -63,7 +62,6 @@ impl MessageType {
 
     /// Returns the maximum payload size, in bytes. Even ignored payloads are limited, because the ledger stores every
     /// payload in full.
-    #[must_use]
     pub fn max_payload_bytes(self) -> usize {
         match self {
             Self::Proposal => 2 << 20,

@@ -212,9 +212,6 @@ fn read<T: DeserializeOwned>(tx: &mut Tx, table: &'static str, key: &str) -> Res
 
 /// Returns the members' join program, whose `apply(transparent_statements)` function evaluates statements about a
 /// node's host data.
-///
-/// # Errors
-/// Returns 500 if the record is invalid.
 pub fn join_program(tx: &mut Tx) -> Result<Option<String>> {
     Ok(Table::new(JOIN_PROGRAM).single(tx)?)
 }

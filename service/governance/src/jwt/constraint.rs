@@ -87,14 +87,12 @@ pub fn is_published_by(issuer: &str, published: &str) -> bool {
 }
 
 /// Returns whether `url` belongs to Microsoft Entra, in any of its clouds.
-#[must_use]
 pub fn is_entra(url: &str) -> bool {
     host(url).is_some_and(|host| EntraCloud::for_host(&host).next().is_some())
 }
 
 /// Returns the URL at which an Entra tenant publishes the keys for its other token version (1.0 or 2.0). Returns `None`
 /// for issuers other than Entra, and for issuer URLs on the version 1.0 host.
-#[must_use]
 pub fn other_version(issuer: &str) -> Option<String> {
     let host = host(issuer)?;
     EntraCloud::for_host(&host).find(|cloud| cloud.login == host)?;

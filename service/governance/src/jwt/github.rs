@@ -8,7 +8,6 @@ use super::constraint::host;
 const GITHUB_ACTIONS_HOST: &str = "token.actions.githubusercontent.com";
 
 /// Returns whether an issuer is GitHub Actions, on github.com or on GitHub Enterprise Cloud (`ghe.com`).
-#[must_use]
 pub fn is_github(issuer: &str) -> bool {
     host(issuer).is_some_and(|host| {
         host == GITHUB_ACTIONS_HOST || (host.starts_with("token.actions.") && host.ends_with(".ghe.com"))
@@ -16,7 +15,6 @@ pub fn is_github(issuer: &str) -> bool {
 }
 
 /// Returns `OWNER/REPOSITORY` if `subject` is a GitHub subject that identifies its repository by name only.
-#[must_use]
 pub fn repository_without_ids(subject: &str) -> Option<&str> {
     let (repository, _) = subject.strip_prefix("repo:")?.split_once(':')?;
     (repository.contains('/') && !repository.contains('@')).then_some(repository)
@@ -24,7 +22,6 @@ pub fn repository_without_ids(subject: &str) -> Option<&str> {
 
 /// Builds the ID-based subject for a GitHub token whose `sub` claim contains only names, using the IDs in the token's
 /// other claims.
-#[must_use]
 pub fn subject_with_ids(issuer: &str, claims: &Map<String, Value>) -> Option<String> {
     let text = |name: &str| claims.text(name);
     let id = |name: &str| text(name).filter(|id| !id.is_empty() && id.bytes().all(|digit| digit.is_ascii_digit()));

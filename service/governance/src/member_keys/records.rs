@@ -100,9 +100,6 @@ pub fn resolve_member_id(tx: &mut Tx, name: &str) -> String {
 }
 
 /// Returns the member that replaced the certificate with this fingerprint, provided that it is still a member.
-///
-/// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub fn replaced_by(tx: &mut Tx, fingerprint: &str) -> Result<Option<String>> {
     let owner = CERTIFICATE_OWNERS.get(tx, fingerprint)?;
     let owner = owner.filter(|owner| tx.has(tables::MEMBERS_INFO, owner));
@@ -112,7 +109,6 @@ pub fn replaced_by(tx: &mut Tx, fingerprint: &str) -> Result<Option<String>> {
 /// Returns whether a proposal contains a `set_member` action for a member that has renewed its certificate. Only a
 /// constitution with the [`RENEWED_MEMBERS`] feature recognises the member by its current certificate. Other
 /// constitutions would add a duplicate member.
-#[must_use]
 pub fn sets_renewed_member(tx: &mut Tx, proposal: &Value) -> bool {
     let set = actions_in(proposal).filter(|action| action.name == action_names::SET_MEMBER);
     let mut certificates = set.filter_map(|action| fingerprint_of(action.text("cert")?));

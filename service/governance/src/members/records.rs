@@ -45,28 +45,22 @@ pub struct MemberInfo {
 
 impl MemberInfo {
     /// Returns the name that the consortium has given the member.
-    #[must_use]
     pub fn name(&self) -> Option<&str> {
         protocol::given_name(&self.member_data)
     }
 
     /// Returns whether this member's vote counts.
-    #[must_use]
     pub fn is_counted(&self) -> bool {
         protocol::is_counted(&self.member_data)
     }
 
     /// Returns whether this is a voting member, meaning that it is active and its vote counts.
-    #[must_use]
     pub fn is_voting_member(&self) -> bool {
         self.status == Status::Active && self.is_counted()
     }
 }
 
 /// Reads a member's record.
-///
-/// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub fn info(tx: &mut Tx, member_id: &str) -> Result<Option<MemberInfo>> {
     MEMBERS.get(tx, member_id)
 }
@@ -78,9 +72,6 @@ pub fn recovery_role(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Recover
 }
 
 /// Returns all members with their records, ordered by ID.
-///
-/// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub fn all(tx: &mut Tx) -> Result<Vec<(String, MemberInfo)>> {
     MEMBERS.all(tx)
 }

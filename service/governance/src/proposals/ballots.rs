@@ -76,9 +76,6 @@ pub fn check_quota(tx: &mut Tx, signed: &SignedRequest, proposal_id: &str, membe
 }
 
 /// Returns whether a ballot would have no effect, because the member has already voted or the proposal is not open.
-///
-/// # Errors
-/// Returns 500 if the proposal's record is corrupt.
 pub fn is_known(tx: &mut Tx, signed: &SignedRequest) -> Result<bool> {
     let info = ProposalInfo::read(tx, signed.proposal_id.as_deref().unwrap_or_default())?;
     Ok(info.is_none_or(|info| info.state != ProposalState::Open || info.ballots.contains_key(&signed.member_id)))

@@ -160,7 +160,6 @@ pub fn create(
 }
 
 /// Returns the ID that [`create`] gives to a proposal.
-#[must_use]
 pub fn proposal_id(signed: &SignedRequest, root: &[u8; 32]) -> String {
     let digest = crypto::sha256(&signed.signature);
     hex::encode(crypto::sha256_parts(&[root, &digest]))

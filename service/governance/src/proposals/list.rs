@@ -43,18 +43,12 @@ pub struct Proposals {
 }
 
 /// Handles `GET /gov/members/proposals`, which lists all proposals, including resolved proposals (D5).
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn list(tx: &mut Tx) -> Result<Output<Proposals>> {
     list_part(tx, &Paging::default())
 }
 
 /// Handles `GET /gov/members/proposals?limit=&after=&order=&ids=&state=`. `oldest` and `newest` order the proposals by
 /// their last change.
-///
-/// # Errors
-/// Returns 500 if a record is corrupt.
 pub fn list_part(tx: &mut Tx, paging: &Paging) -> Result<Output<Proposals>> {
     let Selection { ids, last } = if paging.only_open {
         let open: BTreeSet<String> = ordered_ids(&tx.index(PROPOSALS_INFO, &INDEX), OPEN, 0, u64::MAX).collect();

@@ -114,9 +114,6 @@ impl ProposalInfo {
     }
 
     /// Reads a proposal's record, if there is one.
-    ///
-    /// # Errors
-    /// [`GovernanceError::Stored`]
     pub fn read(tx: &mut Tx, proposal_id: &str) -> Result<Option<Self>, GovernanceError> {
         STATES.get(tx, proposal_id)
     }
@@ -170,9 +167,6 @@ pub(super) fn ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
 }
 
 /// Returns the IDs of all open proposals in creation order. A membership change can make any of them decidable (D20).
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn open_ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
     let mut ids = ids(tx)?;
     ids.sort_by_cached_key(|id| tx.written(tables::PROPOSALS, id).map(|written| written.seqno));
@@ -180,9 +174,6 @@ pub fn open_ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
 }
 
 /// Returns the IDs of the open proposals that contain an action about `subject`, which has the form `ACTION/FIELD/ID`.
-///
-/// # Errors
-/// Returns [`GovernanceError::Stored`] for an invalid record.
 pub(crate) fn open_ids_for_subject(tx: &mut Tx, subject: &str) -> Result<Vec<String>, GovernanceError> {
     let mut parts = subject.splitn(3, '/');
     let (Some(name), Some(field), Some(id)) = (parts.next(), parts.next(), parts.next()) else {
@@ -337,9 +328,6 @@ pub(super) fn written_by(writes: &[TableWrite]) -> Vec<Vec<u8>> {
 }
 
 /// Updates the index of open proposals after a script has written the records in `ids`.
-///
-/// # Errors
-/// Returns [`GovernanceError::Stored`] for an invalid record.
 pub(super) fn reindex(tx: &mut Tx, ids: &[Vec<u8>]) -> Result<(), GovernanceError> {
     for id in ids {
         let info = STATES.get(tx, id)?;

@@ -62,9 +62,6 @@ struct RequestedWait {
 
 impl Wait {
     /// Reads a proposal's waiting period, if it has one.
-    ///
-    /// # Errors
-    /// [`GovernanceError::Stored`]
     pub fn read(tx: &mut Tx, proposal_id: &str) -> Result<Option<Self>> {
         WAIT_RECORDS.get(tx, proposal_id)
     }
@@ -143,9 +140,6 @@ pub(super) fn update_wait(
 /// Processes a signed request that the ledger records. Cancels the waiting decisions that the signer can cancel and, if
 /// anything depends on the latest signed time, raises that time to the request's signing time. Call this after all of
 /// the request's other changes.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub(crate) fn note_request(tx: &mut Tx, signed: &SignedRequest) -> Result {
     cancel_waits(tx, signed)?;
     let is_used = [CONTRACT_TERMS, NEXT_POLICIES, WAITS].into_iter().any(|table| !tx.is_empty(table));
@@ -174,9 +168,6 @@ pub(super) fn is_ended_by_repeat(tx: &mut Tx, signed: &SignedRequest, proposal_i
 }
 
 /// Returns the open proposals that are in a waiting period, each with its wait.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn running(tx: &mut Tx) -> Result<Vec<(String, Wait)>> {
     if tx.is_empty(WAITS) {
         return Ok(Vec::new());
@@ -189,9 +180,6 @@ pub fn running(tx: &mut Tx) -> Result<Vec<(String, Wait)>> {
 }
 
 /// Returns the members that waiting decisions will remove without those members' own votes.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub(crate) fn members_pending_removal(tx: &mut Tx) -> Result<BTreeSet<String>> {
     let mut leaving = BTreeSet::new();
     for (id, wait) in running(tx)? {
@@ -205,9 +193,6 @@ pub(crate) fn members_pending_removal(tx: &mut Tx) -> Result<BTreeSet<String>> {
 
 /// Returns the proposals whose waiting period has elapsed and that can therefore be accepted. `now` is the node's
 /// clock.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
 pub fn due(state: State, now: i64) -> Result<Vec<String>> {
     let mut tx = Tx::new(state);
     let mut due = Vec::new();

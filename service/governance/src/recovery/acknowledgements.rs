@@ -24,9 +24,6 @@ pub(super) fn record_participation(tx: &mut Tx, member_id: &str) {
 
 /// Counts a ballot as participation if its proposal was created after the recovery. A proposal ID depends on all
 /// preceding transactions, so such a ballot shows that the member is using the recovered service.
-///
-/// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub(crate) fn note_ballot(tx: &mut Tx, member_id: &str, proposal_id: &str) -> Result {
     if !tx.has(UNCONFIRMED, member_id) {
         return Ok(());
@@ -44,9 +41,6 @@ pub(crate) fn note_ballot(tx: &mut Tx, member_id: &str, proposal_id: &str) -> Re
 ///
 /// A state digest that the member requested before the recovery does not count, because it does not show where the
 /// ledger was truncated.
-///
-/// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
 pub(crate) fn confirm(tx: &mut Tx, member_id: &str) -> Result {
     let info = service::record(tx)?;
     if info.recovery_count == 0 {

@@ -98,9 +98,6 @@ fn parse(payload: &[u8]) -> Result<Digest, ApiError> {
 
 /// Returns whether a recovery drill request can no longer have any effect. Each proof is valid only once, and anyone
 /// who can read the ledger can replay it.
-///
-/// # Errors
-/// Fails if a record is corrupt.
 pub fn is_known_rehearsal(tx: &mut Tx, signed: &SignedRequest) -> Result<bool, ApiError> {
     let Ok(proof) = parse(&signed.payload) else {
         return Ok(true);
@@ -112,9 +109,6 @@ pub fn is_known_rehearsal(tx: &mut Tx, signed: &SignedRequest) -> Result<bool, A
 }
 
 /// Returns a member's last recovery drill, provided that the drill used the member's current encryption key.
-///
-/// # Errors
-/// Fails if the record is corrupt.
 pub fn valid_rehearsal(tx: &mut Tx, member_id: &str) -> Result<Option<Rehearsal>> {
     let key = recovery_key_digest(tx, member_id).unwrap_or_default();
     let last = LAST_REHEARSALS.get(tx, member_id)?;
@@ -123,7 +117,6 @@ pub fn valid_rehearsal(tx: &mut Tx, member_id: &str) -> Result<Option<Rehearsal>
 
 /// Returns the latest time since which enough share holders to recover the service have all run a recovery drill, or
 /// `None` if too few have ever run one. Each item of `drills` gives a holder's role and the time of its last drill.
-#[must_use]
 pub fn enough_rehearsed_since(threshold: u64, drills: &[(RecoveryRole, i64)]) -> Option<i64> {
     let times = |wanted| drills.iter().filter(move |(role, _)| *role == wanted).map(|(_, at)| *at);
     // A service has few members, so compare every pair instead of sorting.
@@ -136,9 +129,6 @@ pub fn enough_rehearsed_since(threshold: u64, drills: &[(RecoveryRole, i64)]) ->
 }
 
 /// Applies [`enough_rehearsed_since`] to the active members' drills with their current keys.
-///
-/// # Errors
-/// Fails if a record is corrupt.
 pub fn shares_rehearsed_since(tx: &mut Tx) -> Result<Option<i64>> {
     let mut drills = Vec::new();
     for (id, at) in last_drill_times(tx)? {

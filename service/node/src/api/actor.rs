@@ -14,7 +14,6 @@ impl Actor {
     pub const ALL: [Self; 3] = [Self::App, Self::Gov, Self::Node];
 
     /// Returns the actor's path segment, such as `gov`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::App => "app",
@@ -25,7 +24,6 @@ impl Actor {
 
     /// Splits a path into its actor and the remainder. A path without an actor prefix is returned whole, with
     /// [`Actor::App`].
-    #[must_use]
     pub fn split_path(path: &str) -> (Self, &str) {
         let rest = |actor: Self| Some((actor, path.strip_prefix('/')?.strip_prefix(actor.name())?));
         let named = Self::ALL.into_iter().filter_map(rest).find(|(_, rest)| rest.starts_with('/'));

@@ -111,7 +111,6 @@ fn unauthenticated(reasons: Vec<(AuthnPolicy, String)>) -> ApiError {
 
 impl AuthnPolicy {
     /// Returns CCF's name for the policy, which appears in error responses and OpenAPI documents.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::MemberCert => "member_cert",

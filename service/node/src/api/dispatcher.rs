@@ -54,7 +54,6 @@ pub struct Dispatcher {
 
 impl Dispatcher {
     /// Creates the dispatcher for `service`. `interfaces` lists the HTTP interfaces that will send it requests.
-    #[must_use]
     pub fn new(service: NodeService, interfaces: Vec<Arc<HttpInterface>>) -> Arc<Self> {
         Arc::new(Self {
             context: NodeContext::new(service, interfaces, || openapi::documents(&route_table())),

@@ -54,7 +54,6 @@ struct Document<'a> {
 }
 
 /// Returns the OpenAPI documents of all actors as JSON, in the order of [`Actor::ALL`].
-#[must_use]
 pub fn documents(table: &RouteTable) -> [String; 3] {
     let mut schemas = generator();
     let paths = Actor::ALL.map(|actor| (actor, paths(table, &mut schemas, actor)));

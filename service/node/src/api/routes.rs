@@ -46,7 +46,6 @@ pub enum RouteMethod {
 
 impl RouteMethod {
     /// Converts an HTTP method, or returns `None` if no route can use it.
-    #[must_use]
     pub fn from_http(method: &Method) -> Option<Self> {
         Some(match *method {
             Method::DELETE => Self::Delete,
@@ -58,7 +57,6 @@ impl RouteMethod {
         })
     }
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Delete => "DELETE",
@@ -187,7 +185,6 @@ pub enum Guarantee {
 
 impl Guarantee {
     /// Returns the description of the guarantee that appears in the OpenAPI documents.
-    #[must_use]
     pub fn text(self) -> &'static str {
         match self {
             Self::Committed => "The response is sent once the writes are durable, committed and signed.",
@@ -521,14 +518,12 @@ impl ApiRoute {
 
     /// Returns whether the route modifies state. Only the primary can handle such a request, and its response is sent
     /// even if the response memory is exhausted.
-    #[must_use]
     pub fn writes(&self) -> bool {
         matches!(self.guarantee, Guarantee::Committed | Guarantee::ReleaseCommitted | Guarantee::SnapshotRequested)
     }
 
     /// Returns whether only the primary can handle the route. Only the primary can write, and only the primary knows
     /// which nonces it has issued.
-    #[must_use]
     pub fn needs_primary(&self) -> bool {
         self.on_primary || self.writes()
     }

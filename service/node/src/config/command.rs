@@ -236,7 +236,6 @@ impl CommandSection {
 ///
 /// `address` is the `host:port` for clients. `names` lists the node certificate's subject alternative names
 /// (`iPAddress:…`, `dNSName:…`).
-#[must_use]
 pub fn example(address: &str, names: &[&str]) -> Value {
     json!({
         "network": {

@@ -357,7 +357,6 @@ impl Resolver {
 impl Config {
     /// Returns a message for each published address that clients cannot verify, because it is a wildcard address or is
     /// not listed in the node certificate.
-    #[must_use]
     pub fn unverifiable_addresses(&self) -> Vec<String> {
         let names = &self.node_certificate.subject_alt_names;
         let interfaces =

@@ -212,7 +212,6 @@ impl JwtCounters {
         counter.fetch_add(1, Relaxed);
     }
 
-    #[must_use]
     pub fn read(&self) -> JwtRefreshCounts {
         let successes = self.successes.load(Relaxed);
         let failures = self.failures.load(Relaxed);

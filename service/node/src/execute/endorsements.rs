@@ -60,9 +60,6 @@ impl Endorsements {
 
     /// Returns a PEM certificate in which the current service endorses the identity that signed transaction `seqno`.
     /// Returns `None` if the current identity signed the transaction.
-    ///
-    /// # Errors
-    /// Returns 500 if a recovery record is corrupt.
     pub(crate) fn certificate(&self, state: &State, seqno: u64) -> Result<Option<String>> {
         let Some(earlier) = signer(state, seqno)? else {
             return Ok(None);

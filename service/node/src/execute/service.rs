@@ -96,18 +96,15 @@ impl NodeService {
     }
 
     /// Returns the committed state without blocking.
-    #[must_use]
     pub fn committed(&self) -> Arc<CommittedState> {
         self.inner.executor.replica().committed()
     }
 
-    #[must_use]
     pub fn state(&self) -> State {
         self.inner.executor.state()
     }
 
     /// Returns this node's identity and configuration.
-    #[must_use]
     pub fn node(&self) -> &NodeInfo {
         &self.inner.node
     }
@@ -118,7 +115,6 @@ impl NodeService {
     }
 
     /// Returns the view in which this node orders transactions.
-    #[must_use]
     pub fn view(&self) -> u64 {
         self.inner.executor.replica().view()
     }
@@ -132,7 +128,6 @@ impl NodeService {
     }
 
     /// Returns the counters for token issuer key fetches.
-    #[must_use]
     pub fn jwt_refresh(&self) -> &counters::JwtCounters {
         &self.inner.jwt_refresh
     }
@@ -187,9 +182,6 @@ impl NodeService {
     }
 
     /// Requests a snapshot after the next signature transaction, unless the configuration disables snapshots.
-    ///
-    /// # Errors
-    /// Fails if the request's transaction cannot be committed.
     pub(crate) async fn request_snapshot(&self) -> Result<TransactionOutput> {
         let (output, tx_id) = self.inner.executor.execute(Retries::HANDLER, SnapshotRequest).await?;
         Ok(TransactionOutput { output, tx_id })
@@ -325,7 +317,6 @@ impl NodeService {
         Err(ApiError::new(503, codes::TOO_MANY_REQUESTS, text).with_header("retry-after", "1"))
     }
 
-    #[must_use]
     pub fn tx_status(&self, id: TxId) -> Status {
         self.inner.executor.replica().status(id)
     }
@@ -339,13 +330,11 @@ impl NodeService {
     }
 
     /// Returns the first transaction of each view, starting with view 1.
-    #[must_use]
     pub fn view_history(&self) -> Vec<TxId> {
         self.inner.executor.replica().view_history()
     }
 
     /// Returns the seqno of the last signature transaction.
-    #[must_use]
     pub fn last_signature(&self) -> u64 {
         self.inner.executor.replica().last_signature()
     }

@@ -44,12 +44,10 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    #[must_use]
     pub fn new(set: CertificateSet) -> Arc<Self> {
         Arc::new(Self { current: ArcSwap::from_pointee(set) })
     }
 
-    #[must_use]
     pub fn current(&self) -> Arc<CertificateSet> {
         self.current.load_full()
     }

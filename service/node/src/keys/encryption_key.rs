@@ -23,9 +23,6 @@ struct EncryptionKeyContent {
 impl EncryptionKey {
     /// Persists the key in `keystore` from now on. If no key has been generated yet, loads the key stored there, if
     /// any.
-    ///
-    /// # Errors
-    /// Fails if the keystore cannot be read or written.
     pub(crate) fn persist_in(&self, keystore: Arc<Keystore>) -> Result<(), KeystoreError> {
         let mut content = self.0.lock();
         match &content.pair {

@@ -58,9 +58,6 @@ struct Content {
 impl StoredSecrets {
     /// Writes the initial keystore contents at startup: the known ledger secrets, a new secret prepared for the next
     /// rekey, and the node's encryption key.
-    ///
-    /// # Errors
-    /// Fails if the keystore cannot be written.
     pub(crate) fn store(
         keystore: Keystore,
         encryption_key: &EncryptionKey,
@@ -93,9 +90,6 @@ impl StoredSecrets {
     }
 
     /// Stores the secrets of a new term, which the replica does not know yet.
-    ///
-    /// # Errors
-    /// Fails if the keystore cannot be written.
     pub(crate) fn store_for_term(&self, known: &LedgerSecrets) -> Result<(), KeystoreError> {
         let mut content = self.content.lock();
         // With a spent secret, a concurrent call of `next` would overwrite the file with the replica's secrets.
@@ -110,9 +104,6 @@ impl StoredSecrets {
     /// `known` returns the secrets in use, including secrets from transactions that are still being written. If such a
     /// transaction never commits, nothing is encrypted with its secret. It is called after the prepared secret was seen
     /// to be spent, so that the keystore never loses a secret that a concurrent rekey has just introduced.
-    ///
-    /// # Errors
-    /// Fails if a new secret cannot be stored.
     pub(crate) fn next(&self, known: impl FnOnce() -> LedgerSecrets) -> Result<PreparedSecret, KeystoreError> {
         let mut content = self.content.lock();
         if content.prepared.is_spent() {
@@ -144,9 +135,6 @@ impl LedgerSecretStore {
 
     /// Stores the ledger secrets that a disaster recovery has restored, together with the new secret that it
     /// introduced.
-    ///
-    /// # Errors
-    /// Fails if the keystore cannot be written.
     pub(crate) fn store_recovered(&self, all: &LedgerSecrets) -> Result<(), KeystoreError> {
         let mut content = self.stored.content.lock();
         self.stored.keystore.store_ledger_secrets(all, content.prepared.key())?;

@@ -225,7 +225,6 @@ pub struct Counts {
 }
 
 impl HttpInterface {
-    #[must_use]
     pub fn new(config: &RpcInterface) -> Self {
         Self {
             name: config.name.clone(),
@@ -246,7 +245,6 @@ impl HttpInterface {
         }
     }
 
-    #[must_use]
     pub fn counts(&self) -> Counts {
         Counts {
             active: self.sessions.in_use(),

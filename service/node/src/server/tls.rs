@@ -58,7 +58,6 @@ pub struct CertificateResolver {
 }
 
 impl CertificateResolver {
-    #[must_use]
     pub fn empty() -> Arc<Self> {
         Arc::default()
     }

@@ -42,7 +42,6 @@ pub enum StartEffect {
 
 /// Returns whether the configured directories belong to a node that has its keys and is part of a service with other
 /// voting nodes. Such a node rejoins its cluster regardless of `command.type`.
-#[must_use]
 pub fn returns_to_others(config: &Config) -> bool {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let role = || {
@@ -59,7 +58,6 @@ pub fn returns_to_others(config: &Config) -> bool {
 
 /// Returns whether the keys in `state_directory` are sealed by an SEV-SNP processor, although this machine has no
 /// SEV-SNP guest device.
-#[must_use]
 pub fn lacks_sealing_device(state_directory: &Path) -> bool {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     !GuestDevice.exists() && Keystore::needs_processor(&disk, state_directory).unwrap_or(false)

@@ -168,7 +168,6 @@ impl GroupNode {
 
 /// Returns the Raft ID for a joining node, which is the first 8 bytes of its node ID read as big-endian.
 /// Non-hexadecimal node IDs, which only tests use, are hashed first.
-#[must_use]
 pub fn raft_id(node_id: &str) -> u64 {
     let digits = node_id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok());
     digits.unwrap_or_else(|| {

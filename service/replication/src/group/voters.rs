@@ -30,7 +30,6 @@ pub struct EligibleMember<Id> {
 
 /// Returns the members that should be voters. This is all eligible members, minus the least preferred member if their
 /// number is even. If a majority of the result is unresponsive, the voter set stays as it is.
-#[must_use]
 pub fn choose_voters<Id: Ord + Copy>(leader: Id, eligible: &[EligibleMember<Id>]) -> BTreeSet<Id> {
     let mut ranked: Vec<_> = eligible.iter().collect();
     ranked.sort_by_key(|member| (rank(leader, member), member.id));

@@ -112,7 +112,6 @@ pub struct LogOptions {
 
 impl LogOptions {
     /// Creates options with segments of [`DEFAULT_SEGMENT_BYTES`].
-    #[must_use]
     pub fn new(mac_key: [u8; 32]) -> Self {
         Self { segment_bytes: DEFAULT_SEGMENT_BYTES, mac_key: Zeroizing::new(mac_key) }
     }
@@ -193,17 +192,11 @@ impl SegmentLog {
     }
 
     /// Reads the entries in `dir` without authenticating them, for use when the log's key is lost.
-    ///
-    /// # Errors
-    /// Returns [`LogError::Disk`] on I/O failure.
     pub(crate) fn read_unauthenticated(disk: &dyn Disk, dir: &Path) -> Result<UnauthenticatedLog> {
         open::read_unauthenticated(disk, dir)
     }
 
     /// Durably deletes the log in `dir`.
-    ///
-    /// # Errors
-    /// Returns [`LogError::Disk`] on I/O failure.
     pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> Result {
         if !disk.exists(dir)? {
             return Ok(());
@@ -215,17 +208,11 @@ impl SegmentLog {
     }
 
     /// Initialises a new log so that it continues after `purged`. `vote` is the last vote before the next election.
-    ///
-    /// # Errors
-    /// Returns [`LogError::Disk`] on I/O failure.
     pub(crate) fn continue_after(&mut self, vote: Vote, purged: LogId) -> Result {
         self.write(vec![Record::Vote(vote), Record::Purge { upto: purged }])
     }
 
     /// Durably creates a log in `dir`, which must not contain any segments.
-    ///
-    /// # Errors
-    /// Returns [`LogError::Disk`] on I/O failure.
     pub fn create(disk: Arc<dyn Disk>, dir: PathBuf, options: &LogOptions) -> Result<(Self, RecoveryReport)> {
         let (memory, writer) = open::create(disk, dir, options)?;
         Ok(Self::new(memory, writer, None))
@@ -257,18 +244,15 @@ impl SegmentLog {
     }
 
     /// Returns the ID of the last entry, purged or not.
-    #[must_use]
     pub fn last_log_id(&self) -> Option<LogId> {
         self.memory.read().last()
     }
 
     /// Returns the ID of the last purged entry.
-    #[must_use]
     pub fn purged(&self) -> Option<LogId> {
         self.memory.read().purged()
     }
 
-    #[must_use]
     pub fn vote(&self) -> Option<Vote> {
         self.memory.read().vote()
     }

@@ -86,27 +86,21 @@ impl ScannedLog {
     }
 
     /// Returns the ID of the last entry, purged or not.
-    #[must_use]
     pub fn last_log_id(&self) -> Option<LogId> {
         self.replayed.memory.last()
     }
 
     /// Returns the ID of the last purged entry.
-    #[must_use]
     pub fn purged(&self) -> Option<LogId> {
         self.replayed.memory.purged()
     }
 
     /// Returns the torn frame that a crash left at the end, if any. [`ScannedLog::resume`] removes it.
-    #[must_use]
     pub fn torn_frame(&self) -> Option<&TornFrame> {
         self.replayed.torn_frame.as_ref()
     }
 
     /// Removes any torn frame, makes all entries durable, and opens the log for writing.
-    ///
-    /// # Errors
-    /// Returns [`LogError::Disk`] on I/O failure.
     pub fn resume(self) -> Result<(SegmentLog, RecoveryReport)> {
         let Self { disk, dir, keys, segment_bytes, replayed } = self;
         sync_parent_dir(&*disk, &dir)?;

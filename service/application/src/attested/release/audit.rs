@@ -124,9 +124,6 @@ fn wrong_subject(lineage: &Lineage, release: &RecordedRelease<'_>) -> Option<Str
 }
 
 /// Checks the policy specified in a record against the policies in force, and returns a description of any mismatch.
-///
-/// # Errors
-/// 500 if a policy is invalid.
 pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clock: u64) -> Result<Option<String>> {
     let release = RecordedRelease::new(record);
     let policy = release.policy.unwrap_or_default();
@@ -180,9 +177,6 @@ fn operator_difference(policy: &PolicyVersion, release: &RecordedRelease<'_>) ->
 
 /// Returns the kind of evidence and the claims of the policy version that a record specifies, or `None` if that version
 /// was not in force.
-///
-/// # Errors
-/// 500 if a policy is invalid.
 pub fn policy_of(
     tx: &mut Tx,
     contract: &str,
@@ -211,9 +205,6 @@ fn recorded_policy_version(
 /// Checks evidence claims against the policy that a record specifies, and returns the first unmet claim. Claims that
 /// cannot be derived from the evidence alone (those from signed statements, nonces and dates) are covered by the record
 /// instead.
-///
-/// # Errors
-/// 500 if a policy is invalid.
 pub fn unmet_claim(
     tx: &mut Tx,
     contract: &str,
@@ -240,7 +231,6 @@ pub fn unmet_claim(
 }
 
 /// Returns whether a record was written before policies implied an endorser (D54) and delegates inherited voted claims (D55).
-#[must_use]
 pub fn is_under_earlier_rules(record: &Value) -> bool {
     MatchingRules::from_record(record) == MatchingRules::AsWritten
 }
@@ -248,9 +238,6 @@ pub fn is_under_earlier_rules(record: &Value) -> bool {
 /// For a record written under the matching rules of older cgs versions, describes the additional claims that the
 /// current rules would require of the clean room. Claims that `proven` is known to meet are omitted. Returns `None` if
 /// nothing remains, or if the record was written under the current rules.
-///
-/// # Errors
-/// 500 if a policy is invalid.
 pub fn earlier_rules_gap(
     tx: &mut Tx,
     contract: &str,

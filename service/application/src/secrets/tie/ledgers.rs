@@ -16,9 +16,6 @@ use crate::{
 
 /// Returns whether the release depends on the ledgers, and one of them was set after the transaction `tied` without the
 /// vote of the secret's owner. Removing a ledger only restricts the software. `policy` is the contract's policy in force.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn changed_without_owner(
     tx: &mut Tx,
     release: TiedRelease<'_>,

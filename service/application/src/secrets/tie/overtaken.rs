@@ -33,9 +33,6 @@ const UNKNOWN: &str = "unknown";
 
 /// Removes the policy changes that their voters did not approve from `votes`, which are a contract's votes since a deposit.
 /// `checked` are the digests of the policies that the depositor read. Returns whether a change was overtaken.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn discard(
     tx: &mut Tx,
     contract: &str,

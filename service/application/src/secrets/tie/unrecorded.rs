@@ -12,9 +12,6 @@ use crate::records::{PROPOSAL_STATES, PROPOSALS, PROPOSALS_INFO, ProposalRecord}
 
 /// Returns the accepted changes of a contract's policy that precede all its `recorded` votes, oldest first, each with the
 /// sequence number at which it passed.
-///
-/// # Errors
-/// 500 if a record is invalid.
 pub(super) fn edits(tx: &mut Tx, contract: &str, recorded: &[RecordedVote]) -> Result<Vec<(u64, PolicyEdit)>> {
     // A contract has no policy before it is accepted.
     let is_acceptance = |first: &RecordedVote| first.vote.terms.as_ref().is_some_and(|terms| terms.from.is_none());

@@ -35,7 +35,6 @@ pub enum RouteMatch<'a> {
 }
 
 impl RouteTable {
-    #[must_use]
     pub fn new(routes: impl Iterator<Item = &'static ApiRoute> + Clone) -> Self {
         let of = |actor: Actor| {
             let mut resources = Vec::new();
@@ -59,7 +58,6 @@ impl RouteTable {
 
     /// Looks up `path`, which excludes the actor prefix. If several templates match, the one with the most specific
     /// segments wins.
-    #[must_use]
     pub fn find(&self, actor: Actor, verb: Option<RouteMethod>, path: &str) -> RouteMatch<'_> {
         if !path.starts_with('/') {
             return RouteMatch::Nothing;

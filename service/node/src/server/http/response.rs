@@ -27,21 +27,18 @@ enum ResponseBodyKind {
 }
 
 impl HttpResponseBody {
-    #[must_use]
     pub fn whole(bytes: Bytes) -> Self {
         Self(ResponseBodyKind::Whole(Full::new(bytes)))
     }
 
     /// Creates a streamed body that ends when the channel's sender is dropped. If the client stops reading, the channel
     /// fills up and blocks the sender.
-    #[must_use]
     pub fn streamed(pieces: mpsc::Receiver<Bytes>) -> Self {
         Self(ResponseBodyKind::Pieces { pieces, is_endless: false, _request: None })
     }
 
     /// Creates a streamed body with no natural end. The stream ends as soon as the client closes its side of the
     /// connection.
-    #[must_use]
     pub fn endless(pieces: mpsc::Receiver<Bytes>) -> Self {
         Self(ResponseBodyKind::Pieces { pieces, is_endless: true, _request: None })
     }

@@ -267,7 +267,6 @@ pub(super) fn published_except(state: &State, own: &str) -> Vec<String> {
 }
 
 /// Returns the published client-facing addresses of all nodes in `state`, except for nodes that have left.
-#[must_use]
 pub fn published_addresses(state: &State) -> Vec<String> {
     published_except(state, "")
 }

@@ -65,9 +65,6 @@ impl DownloadSource {
     }
 
     /// Computes the SHA-256 digest of a byte range of the file.
-    ///
-    /// # Errors
-    /// Returns 500 if the file cannot be read.
     pub(super) fn digest(&self, part: Range<u64>) -> Result<Digest> {
         let mut hasher = Hasher::default();
         for piece in split_range(part) {
