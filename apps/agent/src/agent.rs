@@ -203,9 +203,6 @@ pub(crate) struct Inner {
 
 impl Agent {
     /// Opens an agent with the identity from its profile or from the last `POST /configure`. No requests are sent.
-    ///
-    /// # Errors
-    /// See [`AgentError`].
     pub async fn open(settings: Settings) -> Result<Self> {
         let reminding = Notifier::new(settings.reminders, settings.webhook.as_deref(), settings.page)?;
         if let Some((profiles, name)) = &settings.profile {

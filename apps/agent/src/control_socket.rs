@@ -76,9 +76,6 @@ impl LoginSocket {
 
 /// Returns a one-time login link for the web UI of a running agent, or `None` if no agent with a web UI is using the
 /// directory.
-///
-/// # Errors
-/// Fails on socket I/O errors.
 pub async fn login_link(directory: &Path) -> io::Result<Option<String>> {
     let connected = match short_socket_path(directory) {
         Ok((_open, path)) => UnixStream::connect(path).await,

@@ -88,9 +88,6 @@ impl DockerApi {
     }
 
     /// Serves requests until `stop` completes.
-    ///
-    /// # Errors
-    /// Fails if the listener fails.
     pub async fn serve(self, stop: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
         let state = Arc::new(Engine { port: self.port, image: OnceCell::new() });
         let app = Router::new().fallback(handle_request).with_state(state);

@@ -47,9 +47,6 @@ pub(crate) struct ServiceLink {
 
 impl ServiceLink {
     /// Creates a link from an existing profile, without contacting the service.
-    ///
-    /// # Errors
-    /// Fails if the profile cannot be loaded.
     pub(crate) fn new(
         profiles: &Profiles,
         name: &str,

@@ -18,17 +18,11 @@ impl Agent {
     }
 
     /// Writes a note, replacing any existing note with this name.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be written.
     pub fn save_note<T: Serialize>(&self, name: &str, note: &T) -> Result<(), Failure> {
         Ok(self.0.home.write(&note_file_name(name), note)?)
     }
 
     /// Returns the directory for the web UI's encrypted files. Only the agent's owner can read it.
-    ///
-    /// # Errors
-    /// Fails if the directory cannot be created.
     pub fn page_files(&self) -> Result<PathBuf, Failure> {
         let directory = self.0.home.directory().join(FILES);
         create_directory(&directory).map_err(file_error(&directory))?;

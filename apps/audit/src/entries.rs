@@ -23,9 +23,6 @@ pub(crate) struct TimelineExport {
 
 impl TimelineExport {
     /// Creates the output file, replacing any existing file.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be created.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         Ok(Self { file: BufWriter::new(File::create(path)?), pending: Vec::new(), failure: None })
     }

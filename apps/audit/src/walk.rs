@@ -59,9 +59,6 @@ pub(crate) struct AuditWalk<'a> {
 impl<'a> AuditWalk<'a> {
     /// Starts an audit at the beginning of the ledger. `fault` is the error from a previous verification pass, if that
     /// pass failed.
-    ///
-    /// # Errors
-    /// Fails if the JSON Lines timeline file cannot be created.
     pub(crate) fn new(
         input: &AuditInput<'a>,
         engine: &'a dyn Engine,

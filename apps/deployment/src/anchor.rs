@@ -21,9 +21,6 @@ pub struct Consortium {
 
 impl Consortium {
     /// Reads the custody chain and the members.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &client::Service) -> client::Result<Self> {
         Ok(Self { custody: service.custody().await?, members: service.members().await? })
     }

@@ -50,9 +50,6 @@ pub struct PendingChanges {
 
 impl PendingChanges {
     /// Reads the proposals that `status` lists.
-    ///
-    /// # Errors
-    /// See [`client::ClientError`].
     pub async fn read(contract: &str, status: &PolicyStatus, service: &Service) -> client::Result<Self> {
         let mut pending =
             Self { contract: contract.to_owned(), in_force: status.present.claims.clone(), ..Self::default() };

@@ -73,9 +73,6 @@ type OpenProposal = (String, Vec<Action>);
 
 /// Returns a contract's deployments: the accepted deployment, if any, and one for each proposed template combined with
 /// all proposed attestation policies. Competing policies and a scheduled replacement also get their own.
-///
-/// # Errors
-/// See [`ClientError`].
 pub async fn plans(service: &Service, contract: &str) -> client::Result<Vec<Plan>> {
     let mut found = read(service, contract, None).await?;
     found.accepted.caveats.extend(found.pending.any_overlap().map(Caveat::Overlap));
@@ -89,9 +86,6 @@ pub async fn plans(service: &Service, contract: &str) -> client::Result<Vec<Plan
 ///
 /// Azure's tools propose the template and the attestation policy separately, so other open proposals for the same
 /// contract are taken into account.
-///
-/// # Errors
-/// See [`ClientError`].
 pub async fn plans_for_proposal(service: &Service, proposal: &str, actions: &[Action]) -> client::Result<Vec<Plan>> {
     let mut plans = Vec::new();
     for contract in affected_contracts(actions) {

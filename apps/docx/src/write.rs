@@ -27,9 +27,6 @@ const PAGE: &str = r#"<w:sectPr><w:pgSz w:w="11906" w:h="16838"/><w:pgMar w:top=
 
 /// Exports text as a `.docx` file. `mark` lets [`read`](super::read) identify the draft that the file was exported
 /// from.
-///
-/// # Errors
-/// Fails if the in-memory ZIP archive cannot be written.
 pub fn write(title: &str, text: &str, mark: &str) -> Result<Vec<u8>, ZipError> {
     let properties = format!(
         r#"{HEAD}<cp:coreProperties xmlns:cp="http://schemas.openxmlformats.org/package/2006/metadata/core-properties" xmlns:dc="http://purl.org/dc/elements/1.1/"><dc:title>{}</dc:title><dc:identifier>{}</dc:identifier></cp:coreProperties>"#,

@@ -49,9 +49,6 @@ impl SidecarResponse {
 }
 
 /// Sends a request to the sidecar at `address` (`HOST:PORT`).
-///
-/// # Errors
-/// Returns a message that describes why the request failed.
 pub async fn send_request(
     address: &str,
     method: Method,

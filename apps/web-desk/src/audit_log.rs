@@ -323,9 +323,6 @@ impl AuditLog {
 
     /// Returns up to `most` entries that contain all of `words` and are numbered below `before`, newest first. Performs
     /// blocking I/O.
-    ///
-    /// # Errors
-    /// Fails if the log cannot be read.
     pub(crate) fn find(&self, words: &str, before: Option<u64>, most: usize) -> io::Result<Vec<AuditEntry>> {
         let words: Vec<String> = words.split_whitespace().map(str::to_lowercase).collect();
         let mut found = Vec::new();

@@ -130,9 +130,6 @@ fn build_provider(config: &Config) -> Result<IdentityProvider> {
 
 impl Desk {
     /// Opens a portal on top of a member agent, which acts for the member. The member signs the audit log's new key.
-    ///
-    /// # Errors
-    /// See [`DeskError`].
     pub async fn open(config: Config, agent: Agent, tools: Tools) -> Result<Self> {
         let identity = TlsIdentity::read(&config.listen)?;
         if let Some(why) = identity.as_ref().and_then(|identity| host_name_warning(&config, identity)) {

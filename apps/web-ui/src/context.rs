@@ -131,9 +131,6 @@ impl FromRequestParts<Site> for PageContext {
 
 /// Returns the caller's inbox, excluding items that the caller cannot act on yet and items that are waiting for a
 /// second approver. Every page loads the inbox, so it includes only the recently approved results.
-///
-/// # Errors
-/// Fails if the request to the service fails.
 pub(crate) async fn actionable_inbox(service: &Service) -> client::Result<Inbox> {
     service.recent_inbox().await.map(keep_actionable)
 }

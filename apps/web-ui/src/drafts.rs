@@ -181,9 +181,6 @@ impl ProposalObstacle {
 
 /// Returns the IDs of the parties whose signatures an accepted contract or document needed, or `None` if all members at
 /// the time decided.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn signers(now: &CurrentText, visit: &PageContext) -> client::Result<Option<Vec<String>>> {
     let electorate = visit.electorate();
     let has_parties = now.terms.as_ref().is_some_and(|terms| terms.get(key::PARTIES).is_some());
@@ -230,9 +227,6 @@ async fn voters_sentence(now: &CurrentText, visit: &PageContext) -> client::Resu
 }
 
 /// Renders the actions available for a draft. The result is empty in other states, and for a user who cannot propose.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn render_next_steps(
     now: &CurrentText,
     visit: &PageContext,

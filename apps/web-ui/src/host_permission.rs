@@ -40,9 +40,6 @@ pub(crate) struct HostPermission {
 
 impl HostPermission {
     /// Reads a contract's trusted hosts. The permission is not given.
-    ///
-    /// # Errors
-    /// Fails if the request to the service fails.
     pub(crate) async fn read(service: &Service, contract: &str) -> client::Result<Self> {
         TrustedHosts::read(service, contract).await.map(Self::new)
     }

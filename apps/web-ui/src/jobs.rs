@@ -64,9 +64,6 @@ struct JobsSection<'a> {
 }
 
 /// Renders a contract's jobs section. It is empty if the contract has no jobs and the viewer cannot propose any.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn section(
     visit: &PageContext,
     now: &CurrentText,
@@ -101,9 +98,6 @@ pub(crate) async fn section(
 }
 
 /// Returns the name, URL and number of remaining runs of each approved job.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn runs_left(visit: &PageContext, contract: &str) -> Result<Vec<(String, String, u64)>> {
     let jobs = Catalogue::read(visit.service(), contract).await?.jobs().await?;
     let approved = jobs.iter().filter_map(|job| job.approved.as_ref());

@@ -5,9 +5,6 @@ use client::{ClientError, Service};
 use protocol::owner_access::OwnGrant;
 
 /// Describes the member's secret `name`. The description is empty if the secret names no service or does not exist.
-///
-/// # Errors
-/// Fails if the request to the service fails.
 pub(crate) async fn own_grant(service: &Service, contract: &str, name: &str) -> client::Result<OwnGrant> {
     let grants = match service.owner_identity(contract).await {
         // A grant can name an owner's services only under an accepted contract, on nodes that have this route.

@@ -130,9 +130,6 @@ pub(crate) fn raw_actions_response(actions: &[Action]) -> Response {
 }
 
 /// Submits a ballot, including the reason if it is not empty.
-///
-/// # Errors
-/// Fails if the request to the service fails.
 pub(crate) async fn vote(
     service: &Service,
     proposal: &str,
@@ -152,9 +149,6 @@ pub(crate) async fn vote(
 }
 
 /// Returns all proposals, most recently changed first.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn latest_first(service: &Service) -> client::Result<Vec<Proposal>> {
     let (proposals, changes) = tokio::join!(service.proposals(), service.changes(ChangeKind::Decisions));
     let mut proposals = proposals?;

@@ -63,9 +63,6 @@ struct OwnDataSection<'a> {
 }
 
 /// Renders the data sets that the member has provided from this machine. `secrets` are the contract's secret IDs.
-///
-/// # Errors
-/// Fails if a request to the service fails, or the member's journal cannot be read.
 pub(crate) async fn own_data(visit: &PageContext, contract: &str, secrets: &[String]) -> Result<FormSection> {
     let Some(me) = visit.session.member_id() else {
         return Ok(FormSection::default());

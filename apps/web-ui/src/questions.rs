@@ -168,9 +168,6 @@ struct QuestionRows {
 }
 
 /// Renders a contract's questions section, or nothing if the contract has no tables.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<String>> {
     let service = visit.service();
     let tables = catalog::all_tables(service, contract).await?;
@@ -214,9 +211,6 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
 }
 
 /// Returns the title, URL and number of remaining answers of each approved analysis that charges a budget.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn answers_left(visit: &PageContext, contract: &str) -> Result<Vec<(String, String, u64)>> {
     let approved = catalog::analyses(visit.service(), contract).await?;
     if approved.is_empty() {

@@ -140,9 +140,6 @@ impl DraftReadState<'_> {
 
     /// Returns the version that the member last read before `version`. Returns `None` if there is none, or if the
     /// member wrote `version` itself.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub(crate) async fn last_read(&self, past: &DraftHistory, version: &str) -> client::Result<Option<LastRead>> {
         let Ok(now) = version.parse::<TxId>() else {
             return Ok(None);

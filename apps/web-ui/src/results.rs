@@ -97,9 +97,6 @@ impl ResultRows {
 }
 
 /// Renders the latest results as a live fragment, or returns `None` if the contract's terms do not cover results.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn latest(view: ContractContext<'_>) -> Result<Option<Safe<String>>> {
     if result_terms(view).await?.is_none() {
         return Ok(None);
@@ -108,9 +105,6 @@ pub(crate) async fn latest(view: ContractContext<'_>) -> Result<Option<Safe<Stri
 }
 
 /// Renders one page of a contract's results, newest first. The first page is a live fragment.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn list(view: ContractContext<'_>, after: Option<&str>) -> Result<Safe<String>> {
     let rows = ResultRows::load(view, false, after).await?;
     match after {

@@ -22,9 +22,6 @@ use crate::{
 const SECONDS_PER_DAY: i64 = 86_400;
 
 /// Returns a contract's terms, or `None` if it has not been accepted or the service is too old to report them.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn status(service: &Service, contract: &str) -> client::Result<Option<TermsStatus>> {
     match service.contract_terms(contract).await {
         Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
@@ -129,9 +126,6 @@ fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> Str
 }
 
 /// Describes a contract's risks: that any party can stop it, and whether the host may be able to read its keys.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn risks(site: &Site, service: &Service) -> client::Result<Safe<String>> {
     const STOP: &str =
         "Any party can stop this contract at any time, which prevents its clean rooms from receiving keys.";

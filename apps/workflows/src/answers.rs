@@ -77,9 +77,6 @@ impl Answer {
 
 /// Fetches the accepted descriptions of the tables that an analysis can read, keyed by table name, in the versions
 /// that it pins. `data` is the content of the analysis document.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn tables_of_analysis(
     service: &Service,
     contract: &str,

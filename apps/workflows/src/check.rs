@@ -64,9 +64,6 @@ pub(crate) struct ServiceState {
 }
 
 /// Returns the errors, warnings and notes for one proposal's actions.
-///
-/// # Errors
-/// Fails if the service is unreachable or its response is invalid.
 pub async fn check_actions(actions: &[Action], service: &Service) -> client::Result<Vec<ProposalFinding>> {
     let mut findings = ServiceState::read(actions, service).await?.check(actions);
     findings.extend(check_replacements(actions, service).await?);

@@ -55,9 +55,6 @@ impl GeneratedRoom {
 
 /// Checks a deployment against the caller's guest `images`. Without images, a template is checked against its contract,
 /// and a guest's policy as far as its host data.
-///
-/// # Errors
-/// Fails if the service is unreachable or its response is invalid.
 pub async fn check_plan(
     plan: &Plan,
     images: &[MeasuredGuest],
@@ -73,7 +70,7 @@ pub async fn check_plan(
 /// Checks each deployment that an open proposal would create. The result is empty if the proposal affects none.
 ///
 /// # Errors
-/// As for [`check_plan`]. Without `images`, it also fails if the service refuses to show a contract's deployment.
+/// Without `images`, it fails if the service refuses to show a contract's deployment.
 pub async fn check_proposal(
     id: &str,
     actions: &[Action],

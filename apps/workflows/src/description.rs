@@ -79,9 +79,6 @@ impl<'a> CurrentRecords<'a> {
 
 impl ProposalDescription {
     /// Describes `actions` for the member `me`.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn fetch(
         actions: &[Action],
         service: &Service,

@@ -49,9 +49,6 @@ pub struct DraftHistory {
 
 /// Fetches the history of a contract's or document's drafts and proposals. It is empty while the service rebuilds its
 /// index.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn load_history(draft: DraftId<'_>, service: &Service) -> client::Result<DraftHistory> {
     let (contract, document) = match draft {
         DraftId::Contract(id) => (id, None),

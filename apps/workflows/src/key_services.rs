@@ -8,25 +8,16 @@ use owner_services::{Kek, TransitKey};
 const FILE: &str = "key-services.json";
 
 /// Returns the key-encryption key that `cgs data setup` last configured for a contract.
-///
-/// # Errors
-/// Fails if the profile's file cannot be read.
 pub fn remembered(profiles: &Profiles, profile: &str, contract: &str) -> client::Result<Option<Kek>> {
     Ok(load(profiles, profile)?.remove(contract))
 }
 
 /// Returns whether the owner has ever set up a key service, even if it has since printed the script that removes it.
-///
-/// # Errors
-/// Fails if the profile's file cannot be read.
 pub fn has_any(profiles: &Profiles, profile: &str) -> client::Result<bool> {
     Ok(profiles.recall::<BTreeMap<String, Kek>>(profile, FILE)?.is_some())
 }
 
 /// Saves a contract's key-encryption key, in place of any previous key.
-///
-/// # Errors
-/// Fails if the profile's file cannot be read or written.
 pub fn remember(profiles: &Profiles, profile: &str, contract: &str, kek: &Kek) -> client::Result<()> {
     let mut keys = load(profiles, profile)?;
     keys.insert(contract.to_owned(), kek.clone());
@@ -35,9 +26,6 @@ pub fn remember(profiles: &Profiles, profile: &str, contract: &str, kek: &Kek) -
 
 /// Drops a contract's entry if it refers to `kek`. An entry for another key is kept, because the contract's next data
 /// key would otherwise be stored in the service.
-///
-/// # Errors
-/// Fails if the profile's file cannot be read or written.
 pub fn forget(profiles: &Profiles, profile: &str, contract: &str, kek: &Kek) -> client::Result<()> {
     let mut keys = load(profiles, profile)?;
     match keys.remove(contract) {

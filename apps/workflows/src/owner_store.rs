@@ -70,9 +70,6 @@ impl ProfileStore {
     }
 
     /// Removes a profile's store, but none of the files in it.
-    ///
-    /// # Errors
-    /// See [`Profiles::forget`].
     pub fn remove(profiles: &Profiles, profile: &str) -> client::Result<()> {
         profiles.forget(profile, STORE_FILE)
     }
@@ -86,9 +83,6 @@ impl ProfileStore {
     }
 
     /// Returns the size of the object `name`, or `None` if the store has no such object.
-    ///
-    /// # Errors
-    /// Fails if the storage refuses the request.
     pub async fn size_of(&self, name: &str) -> Result<Option<u64>, OwnerError> {
         match self {
             Self::Remote(store) => store.size_of(name).await,
@@ -97,9 +91,6 @@ impl ProfileStore {
     }
 
     /// Deletes the object `name`, if it exists, and the subfolder that this leaves empty.
-    ///
-    /// # Errors
-    /// See [`UploadError`].
     pub async fn delete(&self, name: &str) -> Result<(), UploadError> {
         let folder = match self {
             Self::Remote(store) => return Ok(store.delete(name).await?),
@@ -121,9 +112,6 @@ impl ProfileStore {
 
     /// Uploads an encrypted file as the object `name`, which it replaces, and checks that the whole file arrived.
     /// Returns the size in bytes. `progress` receives the number of bytes sent so far.
-    ///
-    /// # Errors
-    /// See [`UploadError`].
     pub async fn upload(
         &self,
         name: &str,
@@ -299,9 +287,6 @@ pub async fn owner_tokens(
 }
 
 /// Like [`owner_tokens`], but fails if the service lacks anything.
-///
-/// # Errors
-/// See [`OwnerTokenError`].
 pub async fn require_owner_tokens(service: &Service, contract: &str) -> Result<Option<OwnerIdentity>, OwnerTokenError> {
     match owner_tokens(service, contract).await? {
         (identity, missing) if missing.is_empty() => Ok(identity),

@@ -43,9 +43,6 @@ impl Purpose {
     pub const ALL: [Self; 2] = [Self::Jobs, Self::Queries];
 
     /// Returns the purpose that a contract or its draft states, or `None` if its text is sealed from the caller.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &Service, contract: &str) -> client::Result<Option<Self>> {
         let recorded = service.contract(contract).await?.data;
         Ok(StatedPurpose::open(service, contract, &recorded).await?.known())
@@ -115,9 +112,6 @@ impl fmt::Display for Purpose {
 impl StatedPurpose {
     /// Reads the purpose from a contract's data as the ledger records it, for example in a proposal. Sends a request
     /// only if the text is sealed.
-    ///
-    /// # Errors
-    /// Fails if the service is unreachable.
     pub async fn read(service: &Service, contract: &str, recorded: &Value) -> client::Result<Self> {
         match Self::open(service, contract, recorded).await {
             // The draft has changed since the proposal, and the service keeps only its latest text.

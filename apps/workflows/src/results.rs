@@ -27,9 +27,6 @@ impl ResultVerdict {
     }
 
     /// Signs this decision on the result, exactly as the result was announced.
-    ///
-    /// # Errors
-    /// Fails if the request to the service fails.
     pub async fn sign(
         self,
         service: &Service,

@@ -30,9 +30,6 @@ pub fn document(contract: &str, name: &str) -> String {
 }
 
 /// Allows clean rooms to use a previously withdrawn table again, in all its versions.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn allow(contract: &str, name: &str, service: &Service) -> client::Result<()> {
     let wider = PublishedTable::read(service, contract, name).await?.map(|table| table.wider);
     let mut documents: Vec<String> = wider.into_iter().flatten().map(|version| version.document).collect();

@@ -72,26 +72,17 @@ impl Bound {
     }
 
     /// Checks that the evidence binds a public key, given as its PEM bytes.
-    ///
-    /// # Errors
-    /// [`BindingError`]
     pub fn check_key(&self, pem: &[u8]) -> Result<(), BindingError> {
         self.check_key_and_nonce(pem, None)
     }
 
     /// Checks that the evidence binds a public key followed by a nonce (D28), or by zeros if `nonce` is `None`.
-    ///
-    /// # Errors
-    /// [`BindingError`]
     pub fn check_key_and_nonce(&self, pem: &[u8], nonce: Option<&[u8; 32]>) -> Result<(), BindingError> {
         self.check(&hex::encode(report_data_of(pem, nonce)))?;
         if nonce.is_some() { self.check_quote() } else { Ok(()) }
     }
 
     /// Checks that the evidence binds a nonce, regardless of the key.
-    ///
-    /// # Errors
-    /// [`BindingError`]
     pub fn check_nonce(&self, nonce: &[u8; 32]) -> Result<(), BindingError> {
         let (Self::ReportData(found) | Self::UserData { digits: Some(found), .. }) = self else {
             return Err(BindingError::UserDataMissing);

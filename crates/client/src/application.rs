@@ -93,18 +93,12 @@ impl Service {
     }
 
     /// Returns the application's name, version and build (`GET /app/version`).
-    ///
-    /// # Errors
-    /// See [`ClientError`] for the errors that any request can return.
     pub async fn application(&self) -> Result<AppVersion> {
         self.fetch("/app/version", "/app/version").await
     }
 
     /// Returns the sorted IDs of the contracts in `state`, or of all drafts and accepted contracts if `state` is
     /// `None`.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn contracts(&self, state: Option<ContractState>) -> Result<Vec<String>> {
         let query = state.map(|state| format!("?state={state}")).unwrap_or_default();
         let answer = self.connection().get(&format!("/app/contracts{query}")).await?;
@@ -115,9 +109,6 @@ impl Service {
     }
 
     /// Returns a contract in its current state.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn contract(&self, id: &str) -> Result<Contract> {
         self.contract_json(id)
             .await
@@ -125,9 +116,6 @@ impl Service {
     }
 
     /// Returns a contract as the service's raw JSON. A proposal to accept the contract must contain this JSON.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn contract_json(&self, id: &str) -> Result<Value> {
         check_id(id, self.read(&path::contract(id)?, "the contract").await?)
     }
@@ -136,8 +124,7 @@ impl Service {
     /// the draft.
     ///
     /// # Errors
-    /// 409 if the draft already exists, 412 if it is at a different version, and the common request errors (see
-    /// [`Self::application`]).
+    /// 409 if the draft already exists, 412 if it is at a different version.
     pub async fn put_contract(&self, id: &str, data: &Value, version: Option<&str>) -> Result<TxId> {
         let mut draft = Map::from_iter([("data".to_owned(), data.clone())]);
         draft.extend(version.map(|version| ("version".to_owned(), version.into())));
@@ -145,18 +132,12 @@ impl Service {
     }
 
     /// Returns a contract's accepted deployment specification.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn deployment_spec(&self, contract: &str) -> Result<Deployment> {
         let path = path::contract(contract)? + "/deploymentspec";
         self.read(&path, "the deployment spec").await
     }
 
     /// Returns a contract's accepted deployment information.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn deployment_info(&self, contract: &str) -> Result<Deployment> {
         let path = path::contract(contract)? + "/deploymentinfo";
         self.read(&path, "the deployment info").await
@@ -165,8 +146,7 @@ impl Service {
     /// Returns a proposal's state history, oldest first.
     ///
     /// # Errors
-    /// [`ClientError::NotYet`] while the service rebuilds its index, and the common request errors (see
-    /// [`Self::application`]).
+    /// [`ClientError::NotYet`] while the service rebuilds its index.
     pub async fn proposal_history(&self, id: &str) -> Result<Vec<HistoricalState>> {
         let path = format!("/app/proposals/{}/historical", path::segment("proposal", id)?);
         Pages::new(self, path, "the proposal history").all().await

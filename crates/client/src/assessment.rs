@@ -255,9 +255,6 @@ pub async fn assess_for_activation(
 }
 
 /// Determines only the service's protection, from the programs that its profile trusts.
-///
-/// # Errors
-/// Fails if a request fails.
 pub async fn assess_protection(service: &Service) -> Result<ServiceProtection> {
     service.protection_trusting(&service.trusted_programs()?).await
 }

@@ -29,7 +29,7 @@ impl Service {
     /// effect too. The list is empty for a caller that is not a member.
     ///
     /// # Errors
-    /// See [`Self::service_info`] and [`Self::custody`].
+    /// See [`Self::custody`].
     pub async fn ballot_risks(&self, actions: &[Action]) -> Result<Vec<RiskFinding>> {
         let Ok(me) = self.connection().identity() else {
             return Ok(Vec::new());

@@ -111,7 +111,7 @@ impl Service {
     /// author.
     ///
     /// # Errors
-    /// See [`Self::application`]. Returns [`ClientError::Name`] if the contract ID is invalid.
+    /// Returns [`ClientError::Name`] if the contract ID is invalid.
     pub async fn changes(&self, kind: ChangeKind) -> Result<Vec<Change>> {
         match self.change_pages(&kind)?.all().await {
             Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),

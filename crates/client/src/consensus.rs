@@ -124,17 +124,11 @@ struct NodeListEntry {
 impl Service {
     /// Returns the cluster state as seen by the primary. If no primary can be reached within three seconds, returns
     /// another node's view instead.
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub async fn consensus(&self) -> Result<Consensus> {
         self.consensus_within(ELECTION_TIMEOUT).await
     }
 
     /// Like [`Self::consensus`], but looks for a primary for up to `limit`. Every known node is tried at least once.
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub async fn consensus_within(&self, limit: Duration) -> Result<Consensus> {
         let path = "/node/consensus";
         let started = Instant::now();
@@ -157,9 +151,6 @@ impl Service {
 
     /// Returns whether the current node is in contact with a primary that has a quorum. A backup proves this by
     /// forwarding a request, which the primary accepts only from trusted nodes.
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub async fn reaches_primary(&self) -> Result<bool> {
         let consensus = self.consensus_within(Duration::ZERO).await?;
         if consensus.is_from_primary() {
@@ -176,9 +167,6 @@ impl Service {
     }
 
     /// Returns the IDs of retired nodes that have left the cluster, and whose records can therefore be removed.
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub async fn removable_nodes(&self) -> Result<Vec<String>> {
         let path = "/node/network/removable_nodes";
         let nodes: NodeList = self.connection().get(path).await?.json(path)?;
@@ -209,42 +197,27 @@ struct TxStatusResponse {
 
 impl Service {
     /// Returns the service status (`GET /node/network`).
-    ///
-    /// # Errors
-    /// See [`crate::ClientError`], which applies to every method.
     pub async fn network(&self) -> Result<Network> {
         self.connection().get("/node/network").await?.json("/node/network")
     }
 
     /// Returns the node's state and resume mode (`GET /node/state`).
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub async fn node_state(&self) -> Result<NodeState> {
         self.connection().get("/node/state").await?.json("/node/state")
     }
 
     /// Returns the node's attestation evidence (`GET /node/quotes/self`).
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub async fn quote(&self) -> Result<Quote> {
         self.connection().get("/node/quotes/self").await?.json("/node/quotes/self")
     }
 
     /// Returns the ID of the last committed transaction (`GET /node/commit`).
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub async fn commit(&self) -> Result<TxId> {
         let answer: CommitResponse = self.connection().get("/node/commit").await?.json("/node/commit")?;
         answer.transaction_id.parse().map_err(|why| crate::ClientError::malformed("/node/commit", why))
     }
 
     /// Returns a transaction's status: `Committed`, `Invalid`, `Pending` or `Unknown` (`GET /node/tx`).
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub async fn transaction_status(&self, tx_id: TxId) -> Result<String> {
         let path = format!("/node/tx?transaction_id={tx_id}");
         let answer: TxStatusResponse = self.connection().get(&path).await?.json("/node/tx")?;
@@ -252,9 +225,6 @@ impl Service {
     }
 
     /// Returns whether the service is open to users (`GET /node/ready/app`).
-    ///
-    /// # Errors
-    /// Fails on connection errors.
     pub async fn is_open(&self) -> Result<bool> {
         let answer = self.connection().send(http::Method::GET, "/node/ready/app", crate::Body::Empty).await?;
         Ok(answer.status == 204)

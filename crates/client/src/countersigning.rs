@@ -116,9 +116,6 @@ impl Profiles {
 
 impl Service {
     /// Returns the state of each contract that has countersigners. The list is empty if the node is too old for them.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn countersigners(&self) -> Result<Vec<ChainStatus>> {
         Ok(self.chains(&ChainQuery::default()).await?.value)
     }

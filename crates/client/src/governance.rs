@@ -138,25 +138,16 @@ impl Service {
     }
 
     /// Returns the service's certificate, status and settings (`GET /gov/service/info`).
-    ///
-    /// # Errors
-    /// See [`ClientError`], which applies to every method.
     pub async fn service_info(&self) -> Result<ServiceInfo> {
         self.get_governance("service/info").await?.json("/gov/service/info")
     }
 
     /// Returns the constitution's source code, byte for byte (`GET /gov/service/constitution`).
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn constitution(&self) -> Result<String> {
         self.get_governance("service/constitution").await?.text("/gov/service/constitution")
     }
 
     /// Returns the members, sorted by ID (`GET /gov/service/members`).
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn members(&self) -> Result<Vec<Member>> {
         let mut members: Vec<Member> = self.get_governance("service/members").await?.list("/gov/service/members")?;
         members.sort_by(|a, b| a.id.cmp(&b.id));
@@ -164,9 +155,6 @@ impl Service {
     }
 
     /// Requests a new state digest for the caller. The service stores the digest until the caller acknowledges it.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn update_state_digest(&self) -> Result<String> {
         let answer = self.submit(MemberRequest::StateDigest).await?;
         Ok(answer.json::<StateDigestResponse>("the state digest")?.state_digest)
@@ -175,8 +163,8 @@ impl Service {
     /// Acknowledges a state digest, which makes an Accepted member Active.
     ///
     /// # Errors
-    /// See [`Self::service_info`]. Returns [`ClientError::Blocked`] if the profile is strict and the member is not yet
-    /// active, because that requires [`Self::activate`].
+    /// Returns [`ClientError::Blocked`] if the profile is strict and the member is not yet active, because that
+    /// requires [`Self::activate`].
     pub async fn acknowledge(&self, state_digest: &str) -> Result<()> {
         self.check_not_activating().await?;
         let payload = json!({ "stateDigest": state_digest }).to_string();
@@ -195,33 +183,21 @@ impl Service {
     }
 
     /// Submits a proposal.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn propose(&self, actions: &[Action]) -> Result<Proposal> {
         self.propose_text(&json!({ "actions": actions }).to_string()).await
     }
 
     /// Submits a proposal from raw JSON, which is signed byte for byte.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn propose_text(&self, text: &str) -> Result<Proposal> {
         self.submit(MemberRequest::Proposal(text)).await?.json("the proposal")
     }
 
     /// Returns all proposals.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn proposals(&self) -> Result<Vec<Proposal>> {
         self.get_governance("members/proposals").await?.list("/gov/members/proposals")
     }
 
     /// Returns the open proposals, sorted by ID.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn open_proposals(&self) -> Result<Vec<Proposal>> {
         let path = format!("/gov/members/proposals?{API_VERSION}&state=open");
         let mut proposals: Vec<Proposal> = self.connection().get(&path).await?.list("/gov/members/proposals")?;
@@ -232,9 +208,6 @@ impl Service {
 
     /// Returns up to `limit` (1 to 1,000) proposals, most recently changed first. `after` is the cursor from the
     /// previous page.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn newest_proposals(&self, limit: usize, after: Option<&str>) -> Result<ListPage<Proposal>> {
         let list = format!("/gov/members/proposals?{API_VERSION}");
         let mut all: Vec<Proposal> = match self.newest_page(&list, (limit, after), "/gov/members/proposals").await? {
@@ -246,9 +219,6 @@ impl Service {
     }
 
     /// Returns the proposal with the given ID.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn proposal(&self, id: &str) -> Result<Proposal> {
         let proposal: Proposal = self.get_governance(&proposal_path(id)?).await?.json("the proposal")?;
         if proposal.id == id {
@@ -258,9 +228,6 @@ impl Service {
     }
 
     /// Returns a proposal's actions.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn proposal_actions(&self, id: &str) -> Result<Vec<Action>> {
         #[derive(Deserialize)]
         struct Actions {
@@ -272,9 +239,6 @@ impl Service {
     }
 
     /// Returns a member's ballot on a proposal, or `None` if the member has not voted.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn ballot(&self, proposal: &str, member: &str) -> Result<Option<Ballot>> {
         let path = format!("/gov/{}/ballots/{member}?{API_VERSION}", proposal_path(proposal)?);
         let answer = self.connection().send(Method::GET, &path, Body::Empty).await?;
@@ -285,9 +249,6 @@ impl Service {
     }
 
     /// Votes on a proposal.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn vote(&self, proposal: &str, ballot: &Ballot) -> Result<Proposal> {
         self.cast(proposal, ballot, None).await
     }
@@ -296,8 +257,8 @@ impl Service {
     /// the same as for [`Self::vote`].
     ///
     /// # Errors
-    /// See [`Self::service_info`]. Returns [`ClientError::VoteReason`] if the reason is empty, exceeds
-    /// [`MAX_REASON_CHARS`] characters or contains control characters.
+    /// Returns [`ClientError::VoteReason`] if the reason is empty, exceeds [`MAX_REASON_CHARS`] characters or contains
+    /// control characters.
     pub async fn vote_with_reason(&self, proposal: &str, ballot: &Ballot, reason: &str) -> Result<Proposal> {
         let length = reason.chars().count();
         let why = match length {
@@ -318,9 +279,6 @@ impl Service {
     }
 
     /// Withdraws one of the caller's proposals.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn withdraw(&self, proposal: &str) -> Result<Proposal> {
         let answer = self.submit(MemberRequest::Withdrawal(proposal)).await?;
         answer.json("the proposal")
@@ -392,7 +350,7 @@ impl Service {
     /// Previews what an open proposal would change. The caller must be a member.
     ///
     /// # Errors
-    /// See [`Self::service_info`]. Includes `ProposalNotOpen` if the proposal is closed.
+    /// `ProposalNotOpen` if the proposal is closed.
     pub async fn effect(&self, proposal: &str) -> Result<Effect> {
         let path = format!("/gov/{}/effect?{API_VERSION}", proposal_path(proposal)?);
         self.connection().get(&path).await?.json("the proposal's effect")

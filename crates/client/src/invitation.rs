@@ -32,9 +32,6 @@ pub struct Invitation {
 
 impl Invitation {
     /// Creates an invitation from the service's current state.
-    ///
-    /// # Errors
-    /// Fails if a request fails.
     pub async fn of(service: &Service, member_id: &str) -> Result<Self> {
         let constitution = service.constitution().await?;
         let resume = service.node_state().await?.resume.map_or_else(|| "unknown".into(), |resume| resume.mode);
@@ -62,9 +59,6 @@ impl Invitation {
     }
 
     /// Writes the invitation as indented JSON.
-    ///
-    /// # Errors
-    /// [`ClientError::File`](crate::ClientError::File)
     pub fn write(&self, path: &Path) -> Result<()> {
         let text =
             serde_json::to_string_pretty(self).map_err(|why| crate::ClientError::malformed("the invitation", why))?;

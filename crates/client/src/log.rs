@@ -115,8 +115,8 @@ impl Service {
     /// The order comes from the ledger, but the times come from the nodes' clocks, which their hosts control.
     ///
     /// # Errors
-    /// [`ClientError::Name`] or [`ClientError::Id`] if an ID is invalid. Reading a page can fail as described in
-    /// [`Self::application`], or with [`ClientError::NotYet`] while the service is rebuilding its index.
+    /// [`ClientError::Name`] or [`ClientError::Id`] if an ID is invalid. Reading a page can fail with
+    /// [`ClientError::NotYet`] while the service is rebuilding its index.
     pub fn log(&self, filter: &LogFilter) -> Result<Pages<'_, LogEntry>> {
         Ok(Pages::new(self, filter.path(None)?, "the log"))
     }
@@ -125,16 +125,13 @@ impl Service {
     /// empty if the service is too old, is rebuilding its index, or does not know the caller as a member or user.
     ///
     /// # Errors
-    /// See [`Self::application`]. Returns [`ClientError::Id`] if the ID is invalid.
+    /// Returns [`ClientError::Id`] if the ID is invalid.
     pub async fn proposal_log(&self, proposal: &str) -> Result<Vec<LogEntry>> {
         self.log_page(&LogFilter::of_proposal(proposal), MAX_PER_PAGE).await
     }
 
     /// Returns the log entries for one transaction. The list is empty under the same conditions as for
     /// [`Self::proposal_log`].
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn transaction_log(&self, transaction: TxId) -> Result<Vec<LogEntry>> {
         let mut entries = self.log_page(&LogFilter::default().up_to(transaction.seqno), "1").await?;
         entries.retain(|entry| entry.transaction_id == transaction.to_string());

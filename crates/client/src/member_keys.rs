@@ -189,9 +189,6 @@ impl Service {
     }
 
     /// Returns the key state of every member, or `None` if the service is too old to support key renewal.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn members_keys(&self) -> Result<Option<Vec<MemberKeys>>> {
         let path = format!("/gov/members/keys?{API_VERSION}");
         let answer = self.connection().send(Method::GET, &path, Body::Empty).await?;
@@ -240,9 +237,6 @@ impl Service {
 
     /// Registers a replacement for a lost spare key, signed with the caller's identity. The replacement becomes usable
     /// after 30 days, unless the lost key signs a request first.
-    ///
-    /// # Errors
-    /// See [`ClientError`].
     pub async fn replace_lost_spare_key(&self, member_id: &str, new: &SpareKey) -> Result<MemberKeys> {
         let fields = json!({ "spareKey": new.public().to_pem(), "isLost": true });
         self.change_keys(member_id, SPARE_KEY, fields, &new.0, None).await

@@ -45,9 +45,6 @@ struct MemberContractsResponse {
 
 impl Service {
     /// Returns the pending removals, by member ID. Older services report none.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn removals(&self) -> Result<BTreeMap<String, Removal>> {
         let members: Vec<MemberRemovalEntry> =
             self.get_governance("service/members").await?.list("/gov/service/members")?;
@@ -55,9 +52,6 @@ impl Service {
     }
 
     /// Returns the contracts that would stop if a member left. Older services report none.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn contracts_of_member(&self, member: &str) -> Result<MemberContracts> {
         let path = format!("/gov/service/members/{}?{API_VERSION}&contracts=true", segment("member", member)?);
         let answer = self.connection().get(&path).await?;
@@ -66,9 +60,6 @@ impl Service {
 
     /// Cancels the caller's pending removal by voting on the removal proposal. Returns the proposal, or `None` if no
     /// removal is pending.
-    ///
-    /// # Errors
-    /// See [`Self::vote`].
     pub async fn end_own_removal(&self) -> Result<Option<Proposal>> {
         let me = self.connection().identity()?.id().to_owned();
         let Some(removal) = self.removals().await?.remove(&me) else {

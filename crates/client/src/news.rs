@@ -211,9 +211,6 @@ struct NewsCaller<'a> {
 impl NewsReader {
     /// Returns the news from the last 14 days, newest first, and the contracts that expire within 30 days. The list is
     /// empty for users and for members that have not joined yet.
-    ///
-    /// # Errors
-    /// See [`Service::application`].
     pub async fn read(&self, service: &Service) -> Result<Vec<News>> {
         let Ok(identity) = service.connection().identity() else {
             return Ok(Vec::new());

@@ -43,7 +43,7 @@ impl Service {
     /// enclosing [`with_precondition`] or, failing that, the service's latest transaction.
     ///
     /// # Errors
-    /// See [`Self::application`], except that error responses from the service are ignored.
+    /// Error responses from the service are ignored.
     pub async fn precondition(&self, contract: &str) -> Result<Precondition> {
         if let Ok(Some(precondition)) = PRECONDITION.try_with(|precondition| *precondition) {
             return Ok(precondition);

@@ -125,9 +125,6 @@ impl Profiles {
     }
 
     /// Returns the sorted names of all profiles.
-    ///
-    /// # Errors
-    /// [`ClientError::File`]
     pub fn names(&self) -> Result<Vec<String>> {
         let entries = match std::fs::read_dir(&self.directory) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -145,9 +142,6 @@ impl Profiles {
     }
 
     /// Returns the name of the default profile, which is the most recently saved profile.
-    ///
-    /// # Errors
-    /// [`ClientError::File`]
     pub fn current(&self) -> Result<Option<String>> {
         match files::read_text(&self.directory.join(CURRENT_PROFILE_FILE)) {
             Err(ClientError::File { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -277,9 +271,6 @@ impl Profiles {
     }
 
     /// Removes a value stored by [`Self::remember`].
-    ///
-    /// # Errors
-    /// [`ClientError::File`]
     pub fn forget(&self, name: &str, file: &str) -> Result<()> {
         files::remove(&self.profile_dir(name)?.join(file))
     }

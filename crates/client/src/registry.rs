@@ -107,9 +107,6 @@ pub struct ExposedRecord {
 
 impl Service {
     /// Returns the certificate-authenticated users, sorted by ID (`GET /gov/service/users`).
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn users(&self) -> Result<Vec<User>> {
         let mut users: Vec<User> = self.get_governance("service/users").await?.list("/gov/service/users")?;
         users.sort_by(|a, b| a.id.cmp(&b.id));
@@ -120,15 +117,12 @@ impl Service {
     /// member.
     ///
     /// # Errors
-    /// See [`Self::service_info`]. Older services respond with 404.
+    /// Older services respond with 404.
     pub async fn exposed_records(&self) -> Result<Vec<ExposedRecord>> {
         self.get_governance("service/private-keys").await?.list("/gov/service/private-keys")
     }
 
     /// Returns the nodes, sorted by ID (`GET /gov/service/nodes`).
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>> {
         let mut nodes: Vec<NodeRecord> = self.get_governance("service/nodes").await?.list("/gov/service/nodes")?;
         nodes.sort_by(|a, b| a.id.cmp(&b.id));
@@ -136,9 +130,6 @@ impl Service {
     }
 
     /// Returns the token issuers and their keys (`GET /gov/service/jwk`).
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn token_issuers(&self) -> Result<TokenIssuers> {
         self.get_governance("service/jwk").await?.json("/gov/service/jwk")
     }
@@ -159,9 +150,6 @@ struct IssuerAudiences {
 impl Service {
     /// Returns the accepted audiences for each token issuer. A user token must be issued for one of them. An issuer
     /// with no audiences is unrestricted, so tokens that it issues for other services are accepted too.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn token_audiences(&self) -> Result<BTreeMap<String, Vec<String>>> {
         let known: IssuerAudiencesResponse = self.get_governance("service/jwk").await?.json("/gov/service/jwk")?;
         Ok(known.issuers.into_iter().map(|(issuer, known)| (issuer, known.audiences)).collect())
@@ -172,9 +160,6 @@ impl Service {
 
 impl Witnesses {
     /// Reads the active members from a service. The service must already be trusted, so check its pinned receipt first.
-    ///
-    /// # Errors
-    /// See [`Service::members`].
     pub async fn of(service: &Service) -> Result<Self> {
         let (signed, info, members) =
             tokio::join!(SignedWitnesses::of(service), service.service_info(), service.members());

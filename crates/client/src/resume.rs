@@ -152,9 +152,6 @@ impl Statement {
 impl Service {
     /// Returns the latest restart that members must confirm, including which members have yet to sign. Returns `None`
     /// if the service has not restarted, restarted without needing confirmation, or is too old to support confirmation.
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub async fn resume_status(&self) -> Result<Option<Status>> {
         let answer = self.connection().send(Method::GET, RESUME_PATH, Body::Empty).await?;
         match answer.status {

@@ -45,6 +45,8 @@ pub enum PinPolicy {
 }
 
 /// A client for one service, with a typed method for each endpoint.
+///
+/// Any request can fail with a [`ClientError`]. A method documents only the errors that are specific to it.
 #[derive(Debug)]
 pub struct Service {
     connection: Connection,
@@ -393,9 +395,6 @@ impl Service {
     /// Returns the URLs of all trusted nodes (`GET /node/network/nodes`) on the interface through which this client
     /// connected, and adds them to the connection. The list is empty if the client uses neither a published address
     /// nor a DNS name for the whole cluster, for example behind a forwarded port.
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub async fn addresses(&self) -> Result<Vec<String>> {
         let answer = self.connection().get(NODES_PATH).await?;
         Ok(self.learn_addresses(&answer.json(NODES_PATH)?))
@@ -403,9 +402,6 @@ impl Service {
 
     /// Refreshes the node URLs like [`Self::addresses`], but with a short timeout. A slow node is skipped, and later
     /// requests avoid it too.
-    ///
-    /// # Errors
-    /// See [`Self::network`].
     pub(crate) async fn refresh_node_urls(&self) -> Result<()> {
         let answer = self.connection().get_within(NODES_PATH, DISCOVERY_TIMEOUT).await?;
         self.learn_addresses(&answer.json(NODES_PATH)?);

@@ -190,9 +190,6 @@ pub struct GovernanceHeader<'a> {
 impl GovernanceHeader<'_> {
     /// Creates the signed message. The `sign` callback must sign its argument with a key on `curve`, using that curve's
     /// hash function, and return the signature as r ‖ s.
-    ///
-    /// # Errors
-    /// Fails if signing fails.
     pub fn sign(&self, curve: Curve, payload: &[u8], sign: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
         let mut header = HeaderBuilder::new()
             .algorithm(algorithm(curve))
@@ -222,9 +219,6 @@ impl GovernanceHeader<'_> {
 
 /// Signs a member's governance request. `kid` is the member ID, `kind` is the message type (`proposal`, `ballot`,
 /// `ack`, …), and `created_at` is in seconds since the Unix epoch.
-///
-/// # Errors
-/// Fails if signing fails.
 pub fn sign_governance(
     key: &SigningKey,
     kid: &str,
@@ -239,9 +233,6 @@ pub fn sign_governance(
 }
 
 /// Signs a Merkle root with the service key, for use in a signature transaction. The payload is detached.
-///
-/// # Errors
-/// Fails if signing fails.
 pub fn sign_ledger_root(
     key: &SigningKey,
     root: &Digest,
@@ -273,9 +264,6 @@ pub fn sign_ledger_root(
 ///
 /// `epoch_start` is the endorsed identity's first transaction. For a previous identity, `epoch_end` gives its last
 /// transaction and signed Merkle root.
-///
-/// # Errors
-/// Fails if signing fails.
 pub fn endorse_identity(
     key: &SigningKey,
     endorsed: &PublicKey,

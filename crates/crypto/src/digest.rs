@@ -35,9 +35,6 @@ pub fn sha256_parts(parts: &[&[u8]]) -> Digest {
 }
 
 /// Returns the SHA-256 digest of everything read from `source`, without buffering it all in memory.
-///
-/// # Errors
-/// Fails if reading from `source` fails.
 pub fn sha256_of(mut source: impl Read) -> io::Result<Digest> {
     let mut hasher = Hasher::default();
     let mut buffer = vec![0; 1 << 16];

@@ -119,18 +119,12 @@ impl SigningKey {
     }
 
     /// Signs a message using the curve's hash function. Returns a fixed-length r ‖ s signature, as used in COSE.
-    ///
-    /// # Errors
-    /// Fails if the crypto provider fails to sign.
     pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>> {
         let signed = self.fixed.sign(&SystemRandom::new(), message);
         signed.map(|signature| signature.as_ref().to_vec()).map_err(|_| CryptoError::Signing)
     }
 
     /// Signs a 32-byte digest without hashing it again. Returns an ASN.1 DER signature, as used in CCF ledgers.
-    ///
-    /// # Errors
-    /// Fails if the crypto provider fails to sign.
     pub fn sign_digest_der(&self, root: &Digest) -> Result<Vec<u8>> {
         let signed = self.der.sign_digest(&self.curve.prehashed(root)?);
         signed.map(|signature| signature.as_ref().to_vec()).map_err(|_| CryptoError::Signing)

@@ -36,9 +36,6 @@ pub struct Plaintext {
 
 impl Plaintext {
     /// Reads `input` to the end and computes its length and digest.
-    ///
-    /// # Errors
-    /// Propagates errors from the reader.
     pub fn of(mut input: impl Read) -> io::Result<Self> {
         let mut measure = PlaintextHasher::default();
         loop {
@@ -58,9 +55,6 @@ pub fn encrypted_length(plain: u64) -> u64 {
 }
 
 /// Encrypts a file and returns the plaintext's length and digest.
-///
-/// # Errors
-/// Propagates errors from the reader and the writer.
 pub fn encrypt(key: &[u8; 32], input: impl Read, output: impl Write) -> io::Result<Plaintext> {
     let salt = random_bytes().map_err(invalid)?;
     let prefix = random_bytes().map_err(invalid)?;
@@ -69,9 +63,6 @@ pub fn encrypt(key: &[u8; 32], input: impl Read, output: impl Write) -> io::Resu
 
 /// Like [`encrypt`], but deterministic: the same salt produces the same ciphertext. The key must not be used to encrypt
 /// anything else.
-///
-/// # Errors
-/// Fails in the same cases as [`encrypt`].
 pub fn encrypt_once(key: &[u8; 32], salt: &[u8; 32], input: impl Read, output: impl Write) -> io::Result<Plaintext> {
     encrypt_segments(key, (salt, [0; IV_PREFIX_LEN]), SEGMENT_LEN, input, output)
 }

@@ -175,15 +175,9 @@ pub trait DiskFile: Send + Sync {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<()>;
 
     /// Returns the size of the file in bytes.
-    ///
-    /// # Errors
-    /// [`DiskError::Io`].
     fn len(&self) -> Result<u64>;
 
     /// Returns whether the file is empty.
-    ///
-    /// # Errors
-    /// [`DiskError::Io`].
     fn is_empty(&self) -> Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -279,9 +273,6 @@ pub fn write_atomically(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<()
 }
 
 /// Removes a file if it exists. The removal is durable only after the directory is synced.
-///
-/// # Errors
-/// Fails if checking for the file or removing it fails.
 pub fn remove_if_present(disk: &dyn Disk, path: &Path) -> Result<()> {
     if disk.exists(path)? {
         disk.remove(path)?;

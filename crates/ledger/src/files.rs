@@ -49,9 +49,6 @@ fn is_ledger(directory: &Path) -> Result<bool> {
 }
 
 /// Returns the sorted names of the files in a ledger directory that are neither chunks nor snapshots.
-///
-/// # Errors
-/// Fails if the directory cannot be read.
 pub fn others(directory: &Path) -> Result<Vec<String>> {
     let names = names(directory)?;
     let strays = strays(&names.iter().map(String::as_str).collect::<Vec<_>>());
@@ -62,9 +59,6 @@ pub fn others(directory: &Path) -> Result<Vec<String>> {
 }
 
 /// Returns the names of all files in a directory. Non-UTF-8 names are omitted, because no ledger file has such a name.
-///
-/// # Errors
-/// Fails if the directory cannot be read.
 pub fn names(directory: &Path) -> Result<Vec<String>> {
     let io = |error| LedgerError::io(directory.display(), error);
     let mut names = Vec::new();
@@ -75,9 +69,6 @@ pub fn names(directory: &Path) -> Result<Vec<String>> {
 }
 
 /// Returns the snapshots in a directory, oldest first. Files with malformed names are ignored.
-///
-/// # Errors
-/// Fails if the directory cannot be read.
 pub fn snapshots(directory: &Path) -> Result<Vec<SnapshotName>> {
     let names = names(directory)?;
     let names = names.iter().filter(|name| SnapshotName::is_snapshot(name));

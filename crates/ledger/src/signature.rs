@@ -41,9 +41,6 @@ pub struct NodeSignature {
 impl NodeSignature {
     /// Signs `root` with a node's key for the signature transaction `tx_id`. `certificate` is the node's
     /// service-endorsed PEM certificate.
-    ///
-    /// # Errors
-    /// Fails if the signing operation fails.
     pub fn sign(tx_id: TxId, root: &Digest, key: &SigningKey, certificate: &str) -> Result<Self> {
         let sig = key.sign_digest_der(root)?;
         Ok(Self {

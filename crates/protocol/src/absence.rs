@@ -33,9 +33,6 @@ struct RecoveryRecord {
 }
 
 /// Returns, by member ID, the seqno of the first restart or recovery that each absent member has missed.
-///
-/// # Errors
-/// Fails if a record is invalid.
 pub fn first_missed(tx: &mut Tx) -> serde_json::Result<BTreeMap<String, u64>> {
     let mut missed = Vec::new();
     for (member, row) in tx.entries(RESUME_WITNESSES) {

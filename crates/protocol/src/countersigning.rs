@@ -154,9 +154,6 @@ impl Position {
 
 impl Checkpoint {
     /// Signs a position in the chain of the lineage that starts with `contract`.
-    ///
-    /// # Errors
-    /// Fails if the crypto provider fails to sign.
     pub fn sign(key: &SigningKey, contract: &str, position: Position) -> crypto::Result<Self> {
         let signature = hex::encode(key.sign(position.statement(contract).as_bytes())?);
         Ok(Self { position, signature })

@@ -68,9 +68,6 @@ const TRANSACTION_ID: &str = "x-ms-ccf-transaction-id";
 const PREFIX_HEADER: &str = "x-ms-ccr-governance-api-path-prefix";
 
 /// Serves the local API until `stop` completes, then waits for in-flight requests to finish.
-///
-/// # Errors
-/// Fails if the listener fails.
 pub async fn serve(
     listener: TcpListener,
     room: CleanRoom,
@@ -80,9 +77,6 @@ pub async fn serve(
 }
 
 /// Like [`serve`], but also serves the encrypted files in `data_folder`, decrypted, at `GET /data/{owner}/{name}`.
-///
-/// # Errors
-/// Fails if the listener fails.
 pub async fn serve_with_data(
     listener: TcpListener,
     room: CleanRoom,

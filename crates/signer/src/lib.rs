@@ -47,16 +47,10 @@ pub trait ExternalKey: Send + Sync + Debug {
 
     /// Signs a message, using the hash function that matches the key's curve. Blocks until the key store responds. The
     /// signature is r ‖ s, where each half has the byte length of the curve order.
-    ///
-    /// # Errors
-    /// See [`SignerError`].
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>>;
 
     /// Like [`Self::sign`], but waits at most `limit` for an overloaded vault. Use this when the peer will time out, as
     /// a server does during a TLS handshake.
-    ///
-    /// # Errors
-    /// See [`SignerError`].
     fn sign_within(&self, message: &[u8], limit: Duration) -> Result<Vec<u8>> {
         let _ = limit;
         self.sign(message)
@@ -91,9 +85,6 @@ pub struct OpenKey {
 }
 
 /// Opens an external key. Blocks until the token or vault responds.
-///
-/// # Errors
-/// See [`SignerError`].
 pub fn open(reference: &KeyReference, pin: AskPin<'_>) -> Result<OpenKey> {
     match reference {
         KeyReference::Token(reference) => token::open(reference, pin),
@@ -114,9 +105,6 @@ pub fn generate(reference: &KeyReference, pin: AskPin<'_>) -> Result<OpenKey> {
 }
 
 /// Reads a certificate from a token or vault. Does not require a PIN.
-///
-/// # Errors
-/// See [`SignerError`].
 pub fn certificate(reference: &KeyReference) -> Result<Certificate> {
     match reference {
         KeyReference::Token(reference) => token::certificate(reference),
@@ -127,9 +115,6 @@ pub fn certificate(reference: &KeyReference) -> Result<Certificate> {
 /// Returns a stable reference that always identifies the same key or certificate. A vault reference without a version
 /// means the latest version, and vaults create new versions automatically, for example when a certificate expires. Does
 /// not require a PIN.
-///
-/// # Errors
-/// See [`SignerError`].
 pub fn resolve(reference: &KeyReference) -> Result<KeyReference> {
     match reference {
         KeyReference::Token(_) => Ok(reference.clone()),
@@ -139,9 +124,6 @@ pub fn resolve(reference: &KeyReference) -> Result<KeyReference> {
 
 /// Lists up to 16 versions of a key or certificate in a vault, newest first. Returns an empty list for a PKCS#11 token,
 /// which has no versions.
-///
-/// # Errors
-/// See [`SignerError`].
 pub fn versions(reference: &KeyReference) -> Result<Vec<KeyReference>> {
     match reference {
         KeyReference::Token(_) => Ok(Vec::new()),

@@ -10,9 +10,6 @@ use super::{
 };
 
 /// Writes the audit log as CSV (RFC 4180), omitting a final line that is still being written. Performs blocking I/O.
-///
-/// # Errors
-/// Fails if the log cannot be read or `write` fails.
 pub(crate) fn write_csv(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<()> {
     let names = [
         "number",
@@ -54,9 +51,6 @@ pub(crate) fn write_csv(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Resul
 }
 
 /// Writes the audit log's lines verbatim. Performs blocking I/O.
-///
-/// # Errors
-/// See [`write_csv`].
 pub(crate) fn write_lines(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<()> {
     let mut lines = LineReader::open(path)?;
     // Omit a final line that is still being written.

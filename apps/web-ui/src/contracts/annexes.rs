@@ -35,9 +35,6 @@ struct AnnexCacheState {
 
 impl AnnexCache {
     /// Returns a contract's annexes in order of acceptance.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub(super) async fn for_contract(&self, contract: &str, service: &Service) -> client::Result<Vec<Annex>> {
         let (documents, of_users) = tokio::join!(
             service.changes(ChangeKind::AcceptedDocuments),

@@ -40,9 +40,6 @@ pub(super) struct SearchableContract {
 }
 
 /// Returns each contract's searchable content by name, or `None` if there are too many contracts.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(super) async fn read(
     contents: &ContractTextCache,
     service: &Service,

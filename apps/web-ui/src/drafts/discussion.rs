@@ -108,9 +108,6 @@ impl Discussion {
 impl Discussions {
     /// Loads a contract's discussions. `on` is the clause on which the viewer is starting a comment. Sealed contracts
     /// have no comments.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub(crate) async fn load(now: &CurrentText, on: Option<usize>, visit: &PageContext) -> Result<Self> {
         if now.seal != Seal::None {
             return Ok(Self::default());

@@ -74,9 +74,6 @@ pub(super) struct EditConflict {
 }
 
 /// Saves an edit as the draft's next version, merging it with any versions that others have saved in the meantime.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(super) async fn save_draft(
     service: &Service,
     kind: TextKind,

@@ -23,9 +23,6 @@ pub(super) fn is_valid_name(kind: TextKind, name: &str, service: &Service) -> bo
 
 /// Suggests an unused name, based on the title if it can be transliterated to Latin letters and on today's date
 /// otherwise.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn suggest_name(kind: TextKind, title: &str, text: &str, service: &Service) -> client::Result<String> {
     let neutral = || {
         let day = jiff::Timestamp::from_second(client::now()).map(|now| now.strftime("%Y-%m-%d").to_string());

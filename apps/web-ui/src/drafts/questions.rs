@@ -75,9 +75,6 @@ impl BudgetFields {
     }
 
     /// Takes the unit from the contracts that the draft replaces.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub(super) async fn inherit_unit(&mut self, replaces: &str, service: &Service) -> client::Result<()> {
         if !self.is_chosen || replaces.is_empty() {
             return Ok(());

@@ -56,9 +56,6 @@ fn parties(terms: Option<&Value>) -> Vec<&str> {
 
 /// Returns whether a contract's text is sealed. A contract's documents are never sealed, and a nonexistent contract
 /// counts as unsealed.
-///
-/// # Errors
-/// Fails if the request to the service fails.
 pub(super) async fn has_sealed_text(contract: &str, service: &Service) -> client::Result<bool> {
     match service.contract_json(contract).await {
         Ok(contract) => Ok(is_sealed(contract.get("terms"))),

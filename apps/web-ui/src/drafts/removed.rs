@@ -46,9 +46,6 @@ impl ApprovalPage for DraftsRemovedPage<'_> {
 }
 
 /// Returns the last version of a removed draft with its purpose, or `None` if the draft never existed.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(super) async fn last_version(
     kind: TextKind,
     id: &str,

@@ -41,9 +41,6 @@ struct DraftsTermsPage<'a> {
 pub(super) type Voters<'a> = Vec<(&'a String, &'a str)>;
 
 /// Reads an accepted contract with the terms currently in force, which the parties may have extended since acceptance.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(super) async fn read_with_current_terms(service: &Service, id: &str) -> client::Result<CurrentText> {
     let mut contract = TextKind::Contract.read(service, id).await?;
     let terms = match service.contract_terms(id).await {
@@ -60,9 +57,6 @@ pub(super) async fn read_with_current_terms(service: &Service, id: &str) -> clie
 }
 
 /// Returns the reason, if any, why the service would reject these terms, for checks that depend on service state.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(super) async fn obstacle(terms: Option<&Value>, id: &str, service: &Service) -> client::Result<Option<String>> {
     let Some(replaced) = terms.and_then(|terms| terms.text(key::REPLACES)) else {
         return Ok(None);

@@ -56,9 +56,6 @@ struct ApprovalStatus<'a> {
 }
 
 /// Returns the job version in a document, or `None` if the document is not a job that this version of cgs can read.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn version_in(service: &Service, now: &CurrentText) -> client::Result<Option<JobVersion>> {
     match &now.user_document {
         Some(document) => JobVersion::from_document(service, document.clone()).await,
@@ -67,9 +64,6 @@ pub(crate) async fn version_in(service: &Service, now: &CurrentText) -> client::
 }
 
 /// Shows the approval page for `version`, which is the job in the document `now`.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn show(visit: &PageContext, now: &CurrentText, version: &JobVersion) -> Result {
     let (facts, changes, next) = tokio::join!(
         ApprovalFacts::read(visit.service(), version, &visit.names),

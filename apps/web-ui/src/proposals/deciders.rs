@@ -29,9 +29,6 @@ impl<'a> Electorate<'a> {
     }
 
     /// Returns an accepted contract's parties, including any extensions, or `None` if all members decide.
-    ///
-    /// # Errors
-    /// Fails if the request to the service fails.
     pub(crate) async fn parties_of(&self, contract: &str) -> client::Result<Parties> {
         let read = || self.service.parties_in_force(contract);
         self.entry(contract).get_or_try_init(read).await.cloned()
@@ -44,9 +41,6 @@ impl<'a> Electorate<'a> {
 }
 
 /// Returns the sorted IDs of the members that must approve `actions`.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn required_approvers(actions: &[Action], electorate: &Electorate<'_>) -> client::Result<Vec<String>> {
     let proposal = Matter::new(actions);
     let mut in_force = BTreeMap::new();

@@ -59,9 +59,6 @@ fn poll_url(contract: &str, document: &str) -> String {
 }
 
 /// Renders an analysis's approval status as a live fragment.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(super) async fn html(context: &PartContext, contract: &str, document: &str) -> Result<Safe<String>> {
     polling::part(&poll_url(contract, document), &ApprovalStatus::read(context, document).await?)
 }

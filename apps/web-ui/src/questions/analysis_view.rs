@@ -131,9 +131,6 @@ pub(crate) struct AnalysisSections {
 
 /// Renders the analysis sections for a document's page. Returns `None` if the document is not an analysis for the query
 /// engine.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<Option<AnalysisSections>> {
     // Treat only user documents as analyses. The service runs no other kind of document, and checks parameters only for
     // user documents.

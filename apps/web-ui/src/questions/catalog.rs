@@ -58,9 +58,6 @@ struct DocumentCache {
 static DOCUMENT_CACHE: LazyLock<Mutex<DocumentCache>> = LazyLock::new(Mutex::default);
 
 /// Returns a contract's tables, sorted by name.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<Vec<DescribedTable>> {
     let (published, mut tables): (Vec<_>, Vec<_>) = published_tables(service, contract).await?.into_iter().unzip();
     let states: Vec<_> = published.iter().map(|table| TableState::read(service, contract, table)).collect();
@@ -111,9 +108,6 @@ async fn published_tables(service: &Service, contract: &str) -> client::Result<V
 
 /// Returns whether a clean room has recently answered a question about a table, and started on that question after
 /// `time`, in Unix seconds.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn was_read_since(service: &Service, contract: &str, table: &str, time: i64) -> client::Result<bool> {
     let mut questions = service.newest_questions(contract, MAX_RECENT_QUESTIONS, None).await?.items;
     questions.retain(|question| {
@@ -197,9 +191,6 @@ async fn accepted_documents(service: &Service, contract: &str) -> client::Result
 }
 
 /// Returns the accepted user documents of all contracts.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn all_accepted(service: &Service) -> client::Result<Vec<AcceptedDocument>> {
     fetch_accepted(service, service.changes(ChangeKind::AcceptedUserDocuments).await?).await
 }

@@ -106,9 +106,6 @@ impl QuestionRow {
 }
 
 /// Returns the title of each result in `ids` that comes from a query or a run.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn result_titles(view: ContractContext<'_>, ids: &[&str]) -> Result<BTreeMap<String, RichText>> {
     if ids.is_empty() {
         return Ok(BTreeMap::new());
@@ -301,9 +298,6 @@ pub(crate) struct AnsweredQuestion {
 }
 
 /// Returns the question that a result answers, or `None` if the result is not an answer.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn question_for_result(
     context: &PartContext,
     contract: &str,

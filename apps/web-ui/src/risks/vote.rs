@@ -19,9 +19,6 @@ pub(crate) struct VoteRisks {
 
 impl VoteRisks {
     /// Determines the risks of approving `actions`.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub(crate) async fn read(service: &Service, actions: &[Action]) -> client::Result<Self> {
         Ok(Self { findings: Box::pin(service.ballot_risks(actions)).await?, is_strict: service.is_strict()? })
     }

@@ -29,9 +29,6 @@ struct CachedVerifiers {
 impl VerifierCache {
     /// Returns a finding that lists the trusted verifiers. The policies are fetched again after each decision by the
     /// members, and whenever a scheduled policy takes effect.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub(super) async fn get_or_fetch(&self, service: &Service) -> client::Result<Option<Finding>> {
         let url = service.connection().url();
         let last = service.last_change(ChangeKind::Decisions).await;

@@ -44,9 +44,6 @@ fn content(plan: &CarryOver) -> impl serde::Serialize {
 }
 
 /// Renders the form, or nothing if the member has nothing to carry over.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(super) async fn form(visit: &PageContext, contract: &str) -> Result<FormSection> {
     let plan = read(visit, contract).await?;
     if plan.is_empty() && plan.left_behind.is_empty() {

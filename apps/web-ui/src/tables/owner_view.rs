@@ -44,9 +44,6 @@ pub(super) struct OwnerView {
 
 impl OwnerView {
     /// Reads the state of the table `name`, whose key has the ID `secret`.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub(super) async fn read(visit: &PageContext, contract: &str, name: &str, secret: &str) -> Result<Self> {
         let service = visit.service();
         let agent = visit.site.agent();
@@ -98,9 +95,6 @@ pub(super) fn needs_new_key(visit: &PageContext, name: &str) -> bool {
 }
 
 /// Returns whether the owner must deliver a table's file and no clean room is known to have read it.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(super) async fn is_undelivered(
     visit: &PageContext,
     contract: &str,
@@ -120,9 +114,6 @@ pub(super) async fn is_undelivered(
 }
 
 /// Returns the names of the member's tables for which [`is_undelivered`] holds.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn undelivered_tables(visit: &PageContext, contract: &str) -> Result<Vec<String>> {
     let service = visit.service();
     let tables = catalog::tables(service, contract).await?;

@@ -71,9 +71,6 @@ enum Usage {
 }
 
 /// Renders the list of tables and the form that adds one.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub(crate) async fn sections(
     visit: &PageContext,
     contract: &str,

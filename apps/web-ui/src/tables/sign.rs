@@ -75,9 +75,6 @@ impl NewVersion<'_> {
 }
 
 /// Checks the rows of a file against a description.
-///
-/// # Errors
-/// Fails on disk I/O errors.
 pub(super) async fn check_file(
     table: Table,
     file: &Arc<PendingUpload>,

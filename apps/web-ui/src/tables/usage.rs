@@ -43,9 +43,6 @@ impl OpenedFiles {
     }
 
     /// Returns whether one of the contract's own clean rooms has read any file of `table`.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub(super) async fn has_any(&self, service: &Service, contract: &str, table: &str) -> client::Result<bool> {
         Ok(self.own.contains_key(table) || catalog::was_read_since(service, contract, table, 0).await?)
     }

@@ -25,9 +25,6 @@ pub struct ProposedAnalysis {
 
 impl NewAnalysis {
     /// Prepares an analysis for the document `id`. Returns `None` if that document exists with other content.
-    ///
-    /// # Errors
-    /// Fails if the request to the service fails.
     pub async fn with_id(
         service: &Service,
         contract: &str,

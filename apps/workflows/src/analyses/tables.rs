@@ -84,9 +84,6 @@ impl DescribedTable {
 
 impl AvailableTables {
     /// Fetches a contract's tables.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &Service, contract: &str) -> client::Result<Self> {
         let terms = read_terms(service, contract).await?;
         let published = PublishedTable::read_all(service, contract, &terms).await?;
@@ -94,9 +91,6 @@ impl AvailableTables {
     }
 
     /// Like [`Self::read`], for a caller that has already fetched the descriptions.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn new(service: &Service, contract: &str, all: Vec<DescribedTable>) -> client::Result<Self> {
         let (budgets, engine) = tokio::join!(service.budgets(contract), read_engine(service, contract));
         let mut budgets = match budgets {
@@ -157,9 +151,6 @@ impl AvailableTables {
 }
 
 /// Returns whether both the service and the contract's query engine support `people_3`.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn supports_people_3(service: &Service, contract: &str) -> client::Result<bool> {
     Ok(read_engine(service, contract).await?.0 == Language::People3)
 }

@@ -59,9 +59,6 @@ async fn check_earlier_contracts(
 
 /// Returns a warning for each paid answer that a contract with these terms would make unavailable. The answers that nobody can
 /// have saved yet come first.
-///
-/// # Errors
-/// Fails if the service is unreachable or its response is invalid.
 pub async fn check_replacement(terms: &Terms, service: &Service) -> client::Result<Vec<ProposalFinding>> {
     let Some(contract) = terms.replaces.as_deref() else {
         return Ok(Vec::new());

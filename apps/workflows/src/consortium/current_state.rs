@@ -105,9 +105,6 @@ impl CurrentContract {
 impl CurrentState {
     /// Fetches a service's state, with full details for the contracts listed in `wanted`, or for all contracts if
     /// `wanted` is `None`.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(wanted: Option<&Consortium>, service: &Service) -> client::Result<Self> {
         let (info, members, issuers, audiences, proposals) = tokio::try_join!(
             service.service_info(),
@@ -160,9 +157,6 @@ impl CurrentState {
 
     /// Returns whether an accepted proposal has set the recovery threshold. Until then, the threshold is either the
     /// founders' setting or tracks a majority of the share holders.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn is_threshold_voted(service: &Service) -> client::Result<bool> {
         let proposals = service.proposals().await?;
         let accepted = proposals.iter().filter(|proposal| proposal.state == "Accepted");

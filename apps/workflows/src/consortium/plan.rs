@@ -166,9 +166,6 @@ pub struct Difference {
 impl Plan {
     /// Fetches the service state, compares it with a consortium file and has the service check the resulting proposals.
     /// Entries listed in `again` are proposed even if members have rejected or undone them. Also returns the state.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(
         wanted: &Consortium,
         again: &[String],

@@ -27,9 +27,6 @@ pub struct DocumentDecision {
 
 impl DocumentDecision {
     /// An approver that cannot read the contract's budgets sees the amounts without a unit.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &Service, contract: &str, data: &Value) -> client::Result<Self> {
         let amounts = amounts_of(data).filter(|amounts| !amounts.is_empty());
         let budgets = async {

@@ -61,8 +61,6 @@ pub struct ProposedContract {
 }
 
 impl ProposalDecision {
-    /// # Errors
-    /// Fails if the service is unreachable or its response is invalid.
     pub async fn read(actions: &[Action], service: &Service, members: &[Member]) -> client::Result<Self> {
         let names = Names::new(members);
         let (changes, contracts, findings, constitution) = tokio::try_join!(
@@ -95,9 +93,6 @@ impl ProposalDecision {
 
 impl ProposalChanges {
     /// Makes no request unless the actions admit a member or replace a contract.
-    ///
-    /// # Errors
-    /// Fails if the service is unreachable or its response is invalid.
     pub async fn read(actions: &[Action], service: &Service) -> client::Result<Self> {
         let replaces = |(_, contract): &(&str, &Value)| {
             contract.get("terms").is_some_and(|terms| terms.get(key::REPLACES).is_some())

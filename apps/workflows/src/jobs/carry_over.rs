@@ -19,9 +19,6 @@ pub struct CarriedJob {
 
 impl CarriedJob {
     /// Returns the jobs that can be copied to `contract` from the contract that it has replaced.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read_all(service: &Service, contract: &str) -> client::Result<Vec<Self>> {
         let terms = read_terms(service, contract).await?;
         let (Some(from), Some(results)) = (&terms.replaces, &terms.results) else {

@@ -53,9 +53,6 @@ impl Baseline {
 
 impl<'a> Catalogue<'a> {
     /// Lists the jobs of a contract.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &'a Service, contract: &str) -> client::Result<Self> {
         let mut numbers: BTreeMap<String, BTreeSet<u32>> = BTreeMap::new();
         for id in service.user_documents(None).await?.keys() {
@@ -68,9 +65,6 @@ impl<'a> Catalogue<'a> {
     }
 
     /// Returns the jobs, sorted by name.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn jobs(&self) -> client::Result<Vec<JobSummary>> {
         let names: Vec<&str> = self.numbers.keys().map(String::as_str).collect();
         let mut jobs = Vec::new();
@@ -93,9 +87,6 @@ impl<'a> Catalogue<'a> {
     }
 
     /// Returns a job's versions, oldest first.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn versions(&self, name: &str) -> client::Result<Vec<JobVersion>> {
         let numbers: Vec<u32> = self.numbers_of(name).collect();
         let mut versions = Vec::new();
@@ -109,7 +100,7 @@ impl<'a> Catalogue<'a> {
     /// Returns the version with this number, or else the newest.
     ///
     /// # Errors
-    /// 404 `JobNotFound`, or a failed request to the service.
+    /// 404 `JobNotFound`.
     pub async fn version(&self, name: &str, number: Option<u32>) -> client::Result<JobVersion> {
         let found = match number {
             Some(number) => self.find(name, number).await?,
@@ -162,9 +153,6 @@ impl<'a> Catalogue<'a> {
     }
 
     /// Returns the newest earlier version that `viewer` signed, or else the newest earlier version that was approved.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn baseline(&self, version: &JobVersion, viewer: Option<&str>) -> client::Result<Option<Baseline>> {
         let mut unsigned = None;
         for number in self.numbers_of(&version.name).rev() {
@@ -188,9 +176,6 @@ impl<'a> Catalogue<'a> {
     }
 
     /// Returns the proposed and approved versions that read a table's rows without charging its budget.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn readers_of(&self, table: &PublishedTable) -> client::Result<Vec<JobVersion>> {
         self.versions_where(|version| {
             let mut inputs = version.definition.job.inputs.values();

@@ -41,9 +41,6 @@ pub struct InferredInputs {
 
 impl ContractInputs {
     /// Reads the grants and the purpose of a contract.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &Service, contract: &str) -> client::Result<Self> {
         let members = service.members().await?;
         let described = service.described_inputs(contract).await?;

@@ -37,9 +37,6 @@ pub enum StopReason {
 
 /// Returns the approved or proposed versions with runs left that can read an owner's data set now, and that a new
 /// version in `new_format` would stop. Call it before the grant is replaced.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn stopped_by(
     service: &Service,
     contract: &str,
@@ -73,9 +70,6 @@ pub async fn stopped_by(
 }
 
 /// Returns a contract's grants, or `None` if the viewer is not allowed to list them.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn visible_grants(service: &Service, contract: &str) -> client::Result<Option<Vec<GrantedInput>>> {
     match service.granted_inputs(contract).await {
         Err(ClientError::Refused { status: 403..=405, .. }) => Ok(None),

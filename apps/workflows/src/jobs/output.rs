@@ -142,9 +142,6 @@ impl RunAnswer {
     }
 
     /// Records that the member has been given the run's whole output, without which it cannot approve a pending run.
-    ///
-    /// # Errors
-    /// Fails if the record cannot be written.
     pub fn record_review(&self, service: &Service, contract: &str) -> client::Result<()> {
         record_review(service, contract, &self.result)
     }

@@ -87,7 +87,7 @@ impl PreparedJob {
     ///
     /// # Errors
     /// 400 `InvalidJob` or `UpgradeIncomplete`, 403 `PrivateOutputsNotAllowed` or `SparkNotAllowed`, 404
-    /// `UnknownInput`, 409 `InputNotVersioned` or `OutputKeyMismatch`, or a failed request to the service.
+    /// `UnknownInput`, 409 `InputNotVersioned` or `OutputKeyMismatch`.
     pub async fn without_code_check(
         service: &Service,
         contract: &str,

@@ -159,9 +159,6 @@ impl JobVersion {
 
 impl Run {
     /// Reads the current state of a run. Returns `None` if there is no such question, or if it is not a job's.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &Service, contract: &str, id: &str) -> client::Result<Option<Self>> {
         let Some(question) = service.question(contract, id).await? else {
             return Ok(None);
@@ -177,16 +174,13 @@ impl Run {
     /// Like [`Self::read`], for a run that must exist.
     ///
     /// # Errors
-    /// 404 `RunNotFound`, or a failed request to the service.
+    /// 404 `RunNotFound`.
     pub async fn find(service: &Service, contract: &str, id: &str) -> client::Result<Self> {
         let run = Self::read(service, contract, id).await?;
         run.ok_or_else(|| refusal(404, "RunNotFound", &format!("the contract {contract} has no run {id:?}")))
     }
 
     /// Lists the runs of one job or of all the contract's jobs, newest first.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn list(service: &Service, contract: &str, name: Option<&str>) -> client::Result<Vec<Self>> {
         let mut questions = service.questions(contract).await?;
         questions.retain(|question| {
@@ -197,9 +191,6 @@ impl Run {
     }
 
     /// Lists a contract's blocked runs, newest first.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn list_blocked(service: &Service, contract: &str) -> client::Result<Vec<Self>> {
         let mut questions = service.open_questions(contract).await?;
         questions.retain(|question| is_run(contract, question));

@@ -55,9 +55,6 @@ impl VersionState {
 
 impl JobVersion {
     /// Reads the version with this document ID. Returns `None` unless the document is a job of `contract`.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &Service, contract: &str, document_id: &str) -> client::Result<Option<Self>> {
         match Self::fetch(service, contract, document_id).await? {
             Some(version) => version.with_current_status(service).await.map(Some),
@@ -66,9 +63,6 @@ impl JobVersion {
     }
 
     /// Reads the status of a document that the caller already has. Returns `None` unless the document is a job.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn from_document(service: &Service, document: UserDocument) -> client::Result<Option<Self>> {
         match Self::parse(document) {
             Some(version) => version.with_current_status(service).await.map(Some),
@@ -77,9 +71,6 @@ impl JobVersion {
     }
 
     /// Fetches only the document. Open ballots, runs and consent are missing.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn fetch(service: &Service, contract: &str, document_id: &str) -> client::Result<Option<Self>> {
         if parse_document_id(contract, document_id).is_none() {
             return Ok(None);
@@ -190,7 +181,7 @@ impl JobVersion {
     /// approval changes nothing.
     ///
     /// # Errors
-    /// 409 `JobChanged` or `JobNotProposed`, [`client::ClientError::NoIdentity`], or a failed request to the service.
+    /// 409 `JobChanged` or `JobNotProposed`, [`client::ClientError::NoIdentity`].
     pub async fn decide(
         &self,
         service: &Service,

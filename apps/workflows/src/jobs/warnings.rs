@@ -184,17 +184,11 @@ impl ApprovalFacts {
         self.facts.iter().filter(is_essential).cloned().collect()
     }
     /// Describes a version of a job.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &Service, version: &JobVersion, names: &Names) -> client::Result<Self> {
         Self::of_definition(service, &version.contract, &version.definition, names).await
     }
 
     /// Describes a job that need not have been proposed.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn of_definition(
         service: &Service,
         contract: &str,

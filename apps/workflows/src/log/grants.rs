@@ -17,9 +17,6 @@ pub struct Grants(Vec<LogEntry>);
 
 impl Grants {
     /// Fetches the grants that match the filter's contract and start time.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &Service, filter: &LogFilter, names: &Names) -> client::Result<Self> {
         let contracts = match &filter.contract {
             Some(contract) => vec![contract.clone()],

@@ -122,9 +122,6 @@ impl UnlockedResult {
 
 impl VerifiedResult {
     /// Opens an answer, a run's answer or an inline result, whose content the service stores.
-    ///
-    /// # Errors
-    /// See [`OpenError`].
     pub async fn fetch(
         service: &Service,
         contract: &str,
@@ -140,9 +137,6 @@ impl VerifiedResult {
 
     /// Records that the member has been given the content, without which it cannot approve a pending result. The content
     /// of a run only wraps its output, so this does not count for a run. See [`crate::jobs::output::RunAnswer`].
-    ///
-    /// # Errors
-    /// Fails if the record cannot be written.
     pub fn record_review(&self, service: &Service) -> client::Result<()> {
         match self.description.manifest {
             Some(_) => Ok(()),

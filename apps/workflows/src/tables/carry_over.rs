@@ -76,9 +76,6 @@ const NAME_TAKEN: &str = "another document in the new contract has its name";
 impl CarryOver {
     /// Determines what `member` can carry over to `contract`. `accepted` must include the accepted documents of that
     /// contract and of the contracts that it replaced.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(
         service: &Service,
         contract: &str,
@@ -141,9 +138,6 @@ impl CarryOver {
     }
 
     /// Like [`Self::read`], but omits the copies that an approver has rejected, which are drafts again.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read_undecided(
         service: &Service,
         contract: &str,

@@ -7,9 +7,6 @@ use super::published::{PublishedTable, find_document, read_terms};
 
 /// Returns the key of the first table that a party has published and not withdrawn, or `None` if there is no such
 /// table.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn contract_key(service: &Service, contract: &str) -> client::Result<Option<ContractKey>> {
     let prefix = format!("{contract}.");
     let mut accepted = service.changes(ChangeKind::AcceptedUserDocuments).await?;

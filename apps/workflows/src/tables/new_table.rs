@@ -71,9 +71,6 @@ impl NewTable {
 
     /// Checks the service for an existing description or key with this table's name. If the owner has already published
     /// a table with this name, the description must be a wider version of it.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn progress(&self, service: &Service) -> client::Result<Progress> {
         let taken = |why: &str| Ok(Progress::Taken(why.to_owned()));
         let Some(published) = PublishedTable::read(service, &self.contract, &self.name).await? else {
@@ -154,9 +151,6 @@ impl NewTable {
     ///
     /// Once this succeeds, the name is reserved for the table. Store the data key next, then [accept](Self::accept) the
     /// proposal.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn propose(&self, progress: Progress, service: &Service) -> client::Result<Option<String>> {
         let (id, version) = match progress {
             Progress::Signed { .. } | Progress::Taken(_) => return Ok(None),
@@ -186,9 +180,6 @@ impl NewTable {
     }
 
     /// Signs the proposed table description.
-    ///
-    /// # Errors
-    /// Fails if the request to the service fails.
     pub async fn accept(&self, proposal: &str, service: &Service) -> client::Result<()> {
         let decided = service.decide_user_proposal(proposal, UserBallot::Accepted).await;
         decided.map(drop)
@@ -196,9 +187,6 @@ impl NewTable {
 }
 
 /// Returns the table `name` of the most recent replaced contract that has it, if that table belongs to `owner`.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn inherited_table(
     service: &Service,
     contract: &str,

@@ -69,9 +69,6 @@ impl PublishedTable {
     }
 
     /// Reads one of a contract's tables.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &Service, contract: &str, name: &str) -> client::Result<Option<Self>> {
         if !is_name(name) {
             return Ok(None);
@@ -92,9 +89,6 @@ impl PublishedTable {
     }
 
     /// Reads a contract's tables, without fetching other contracts' documents or this contract's jobs.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read_all(service: &Service, contract: &str, terms: &Terms) -> client::Result<Vec<Self>> {
         Ok(Self::all_in(contract, terms, &contract_documents(service, contract).await?))
     }
@@ -154,9 +148,6 @@ impl PublishedTable {
     }
 
     /// Returns whether questions may use the table. Withdrawing consent to any version stops all of them.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn is_allowed(&self, service: &Service, contract: &str) -> client::Result<bool> {
         for version in self.versions() {
             if service.document_consent(contract, &version.document).await?.status.status != Switch::Enabled {
@@ -190,9 +181,6 @@ pub(crate) async fn contract_documents(service: &Service, contract: &str) -> cli
 }
 
 /// Fetches the accepted user documents of all contracts.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn accepted_documents(service: &Service) -> client::Result<Vec<UserDocument>> {
     let mut documents = Vec::new();
     let accepted = service.changes(client::ChangeKind::AcceptedUserDocuments).await?;
@@ -204,9 +192,6 @@ pub async fn accepted_documents(service: &Service) -> client::Result<Vec<UserDoc
 }
 
 /// Returns the contracts that `contract` has replaced, most recent first.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn replaced_contracts(service: &Service, contract: &str) -> client::Result<Vec<String>> {
     let mut replaced: Vec<String> = Vec::new();
     let mut next = read_terms(service, contract).await?.replaces;
@@ -219,9 +204,6 @@ pub async fn replaced_contracts(service: &Service, contract: &str) -> client::Re
 }
 
 /// Returns a contract's terms in force, which are empty unless the contract is accepted.
-///
-/// # Errors
-/// Fails if the request to the service fails.
 pub async fn read_terms(service: &Service, contract: &str) -> client::Result<Terms> {
     match service.contract_terms(contract).await {
         Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(Terms::default()),

@@ -21,9 +21,6 @@ pub enum TableState {
 
 impl TableState {
     /// Reads the state of a table. A key that the contract has inherited counts as the contract's own.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn read(service: &Service, contract: &str, table: &PublishedTable) -> client::Result<Self> {
         let has_consent = table.is_allowed(service, contract).await?;
         let has_key = find_key(table, &service.secrets(contract).await?).is_some();
@@ -76,9 +73,6 @@ fn find_key<'a>(table: &PublishedTable, secrets: &'a [String]) -> Option<&'a Str
 }
 
 /// Returns the last contract in the chain that has replaced the accepted contract `contract`.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn latest_successor(service: &Service, contract: &str) -> client::Result<Option<String>> {
     let mut successors: Vec<String> = Vec::new();
     let mut next = service.contract_terms(contract).await?.replaced_by;
@@ -91,9 +85,6 @@ pub async fn latest_successor(service: &Service, contract: &str) -> client::Resu
 }
 
 /// Says whether the clean rooms of `successor` can read a table of a contract that it has replaced.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn successor_note(service: &Service, successor: &str, table: &PublishedTable) -> client::Result<String> {
     let name = &table.name;
     let secrets = service.secrets(successor).await?;
@@ -112,9 +103,6 @@ pub async fn successor_note(service: &Service, successor: &str, table: &Publishe
 }
 
 /// Describes each key that `contract` has inherited from an earlier table, and that none of its own `tables` uses.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn inherited_key_notes(
     service: &Service,
     contract: &str,
@@ -155,9 +143,6 @@ fn removal_command(contract: &str, table: &PublishedTable, is_name_reused: bool)
 
 /// Describes the state of the table that has `document` among its descriptions, for an owner who has changed its consent
 /// to that document. Returns `None` for an available table and for any other document.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn consent_note(service: &Service, contract: &str, document: &str) -> client::Result<Option<String>> {
     let name =
         document.strip_prefix(&format!("{contract}.")).and_then(|rest| rest.split('.').next()).unwrap_or_default();

@@ -36,9 +36,6 @@ pub struct TermChange {
 
 impl Replacement {
     /// Compares a contract with the one that it replaces. Returns `None` if `terms` replace no contract.
-    ///
-    /// # Errors
-    /// Fails if the service is unreachable or its response is invalid.
     pub async fn fetch(
         service: &Service,
         terms: &Value,

@@ -18,9 +18,6 @@ pub fn with_total(total: &str, is_epsilon: bool) -> Option<Budget> {
 
 /// Returns whether `replaced` or one of its predecessors measures this budget in epsilon, or `None` if none of them has
 /// the budget. Charges carry over to a budget with the same name, so the budget must keep its unit.
-///
-/// # Errors
-/// Fails if a request to the service fails.
 pub async fn is_in_epsilon(service: &Service, replaced: &str) -> client::Result<Option<bool>> {
     let earlier = match replaced_contracts(service, replaced).await {
         // A contract that cannot be replaced is reported when the draft is proposed.

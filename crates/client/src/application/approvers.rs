@@ -11,9 +11,6 @@ impl Service {
     /// Returns the default approvers for a user document that does not list any. For an analysis, these are the owners
     /// of the budgets that it charges, and for a job the owners of its inputs. For other documents, they are the
     /// contract's parties, or all Active voting members if the contract lists no parties.
-    ///
-    /// # Errors
-    /// Any error from [`Self::members`].
     pub async fn usual_approvers(&self, contract: &str, data: &Value) -> Result<Vec<Approver>> {
         let terms = match self.contract_terms(contract).await {
             // Continue without terms if the service refuses to return them: the contract has not been accepted yet, or

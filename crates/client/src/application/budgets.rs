@@ -151,7 +151,7 @@ impl Service {
     /// Returns an accepted contract's budgets with their remaining amounts.
     ///
     /// # Errors
-    /// 404 `ContractNotAccepted`, and the common request errors (see [`Self::application`]).
+    /// 404 `ContractNotAccepted`.
     pub async fn budgets(&self, contract: &str) -> Result<Vec<BudgetStatus>> {
         let path = path::contract(contract)? + "/budgets";
         let answer = self.connection().post_idempotent(&path, Body::Empty).await?;
@@ -170,8 +170,7 @@ impl Service {
     /// Returns up to `count` of the most recent entries of [`Self::charges`].
     ///
     /// # Errors
-    /// [`ClientError::NotYet`](crate::ClientError::NotYet) while the service rebuilds its index, and the common request
-    /// errors (see [`Self::application`]).
+    /// [`ClientError::NotYet`](crate::ClientError::NotYet) while the service rebuilds its index.
     pub async fn last_charges(&self, contract: &str, count: usize) -> Result<Vec<Charge>> {
         let path = format!("{}/charges?limit={count}", path::contract(contract)?);
         let page = Pages::new(self, path, CHARGES).next().await?;

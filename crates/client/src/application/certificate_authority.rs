@@ -30,9 +30,6 @@ struct GeneratedCaKey {
 
 impl Service {
     /// Returns the status of a contract's certificate authority.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn authority(&self, contract: &str) -> Result<Authority> {
         let path = path::contract(contract)? + "/ca/status";
         self.read(&path, "the certificate authority").await
@@ -42,7 +39,7 @@ impl Service {
     /// key generation request.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 405 `CANotEnabled`.
+    /// 405 `CANotEnabled`.
     pub async fn generate_authority_key(&self, contract: &str) -> Result<String> {
         let path = path::contract(contract)? + "/ca/generateSigningKey";
         Ok(self.connection().post_change(&path, Body::Empty).await?.json::<GeneratedCaKey>("the new key")?.request_id)

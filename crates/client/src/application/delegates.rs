@@ -29,9 +29,6 @@ struct DelegateList {
 
 impl Service {
     /// Returns a contract's stored delegates that grant no access, sorted by type and ID.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn inactive_delegates(&self, contract: &str) -> Result<Vec<InactiveDelegate>> {
         let path = path::contract(contract)? + "/cleanroompolicy/delegates?inactive=true";
         let mut list: DelegateList = self.connection().get(&path).await?.json("the list of delegates")?;

@@ -44,9 +44,6 @@ pub struct MemberDocument {
 
 impl Service {
     /// Returns the sorted IDs of all member documents, across all contracts.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn member_documents(&self) -> Result<Vec<String>> {
         let list: Vec<NamedItem> = self.fetch("/app/memberdocuments", "the list of documents").await?;
         let mut ids: Vec<String> = list.into_iter().map(|entry| entry.id).collect();
@@ -55,18 +52,12 @@ impl Service {
     }
 
     /// Returns a member document in its current state.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn member_document(&self, id: &str) -> Result<MemberDocument> {
         let value = self.member_document_json(id).await?;
         serde_json::from_value(value).map_err(|why| ClientError::malformed("the document", why))
     }
 
     /// Returns a member document as the service's raw JSON. A proposal to accept the document must contain this JSON.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn member_document_json(&self, id: &str) -> Result<Value> {
         let path = format!("/app/memberdocuments/{}", path::segment("document", id)?);
         check_id(id, self.fetch(&path, "the document").await?)
@@ -200,7 +191,7 @@ impl Service {
     /// documents with all of its labels are returned.
     ///
     /// # Errors
-    /// 400 `InvalidParameter` for a malformed selector, and the common request errors (see [`Self::application`]).
+    /// 400 `InvalidParameter` for a malformed selector.
     pub async fn user_documents(&self, selector: Option<&str>) -> Result<BTreeMap<String, BTreeMap<String, Value>>> {
         let query = path::query(&[("labelSelector", selector), ("limit", Some(FULL_PAGE))])?;
         let pages = Pages::new(self, format!("/app/userdocuments{query}"), "the list of documents");
@@ -209,18 +200,12 @@ impl Service {
     }
 
     /// Returns the IDs in `ids` that belong to a user document.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn existing_user_documents(&self, ids: &[&str]) -> Result<Vec<String>> {
         let found = self.select_ids("/app/userdocuments", ids, |entry: &NamedItem| &entry.id, "the list of documents");
         Ok(found.await?.into_iter().map(|entry| entry.id).collect())
     }
 
     /// Returns a user document in its current state.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn user_document(&self, id: &str) -> Result<UserDocument> {
         let document = check_id(id, self.fetch(&document_path(id)?, "the document").await?)?;
         serde_json::from_value(document).map_err(|why| ClientError::malformed("the document", why))
@@ -243,8 +228,7 @@ impl Service {
     /// `approvers` must match them.
     ///
     /// # Errors
-    /// 409 `UserDocumentAlreadyProposed`, 412 if the draft has changed, and the common request errors (see
-    /// [`Self::application`]).
+    /// 409 `UserDocumentAlreadyProposed`, 412 if the draft has changed.
     pub async fn propose_user_document(&self, document: &UserDocument, approvers: &[Approver]) -> Result<String> {
         let id = hex::encode(crypto::random_bytes::<16>()?);
         let labels = &document.labels;
@@ -262,9 +246,6 @@ impl Service {
     }
 
     /// Returns the status of a user document proposal.
-    ///
-    /// # Errors
-    /// The common request errors (see [`Self::application`]).
     pub async fn user_proposal(&self, id: &str) -> Result<UserProposal> {
         let path = user_proposal_path(id, "status")?;
         self.read(&path, "the proposal").await
@@ -273,7 +254,7 @@ impl Service {
     /// Withdraws one of the caller's user document proposals.
     ///
     /// # Errors
-    /// 403 `NotProposalOwner`, and the common request errors (see [`Self::application`]).
+    /// 403 `NotProposalOwner`.
     pub async fn withdraw_user_proposal(&self, id: &str) -> Result<UserProposal> {
         self.post_to_user_proposal(id, "withdraw", Body::Empty).await
     }

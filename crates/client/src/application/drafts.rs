@@ -117,8 +117,7 @@ impl Service {
     /// Returns a previous version of a draft.
     ///
     /// # Errors
-    /// 404 `VersionNotFound`, [`ClientError::NotYet`] while the service rebuilds its index, and the common request
-    /// errors (see [`Self::application`]).
+    /// 404 `VersionNotFound`, [`ClientError::NotYet`] while the service rebuilds its index.
     pub async fn draft_version(&self, draft: DraftId<'_>, version: TxId) -> Result<EarlierDraft> {
         let path = format!("{}/versions/{version}", draft.path()?);
         let answer = self.get_when_available(&path, "the previous version").await?;
@@ -137,7 +136,7 @@ impl Service {
     ///
     /// # Errors
     /// 405 for an accepted contract or document, 409 if the draft is proposed or in use, 412 if it is at a different
-    /// version, and the common request errors (see [`Self::application`]).
+    /// version.
     pub async fn delete_draft(&self, draft: DraftId<'_>, version: Option<TxId>) -> Result<()> {
         let query = version.map(|version| format!("?version={version}")).unwrap_or_default();
         self.connection()

@@ -50,7 +50,7 @@ impl Service {
     /// from the first step that would fail, or `None` if every step would succeed.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 400 `TooManySteps`, and 404 if the service does not support dry runs.
+    /// 400 `TooManySteps`, and 404 if the service does not support dry runs.
     pub async fn dry_run(&self, steps: &[DryRunStep]) -> Result<Option<Reason>> {
         #[derive(Deserialize)]
         struct DryRunResult {

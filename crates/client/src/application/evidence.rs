@@ -26,7 +26,7 @@ impl Service {
     /// refer to evidence by these digests.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 403 `NotParty`.
+    /// 403 `NotParty`.
     pub async fn evidence_digests(&self, contract: &str) -> Result<Vec<String>> {
         let path = path::contract(contract)? + "/evidence";
         let kept: Vec<StoredEvidenceEntry> = self.connection().get(&path).await?.list("the list of evidence")?;
@@ -36,7 +36,7 @@ impl Service {
     /// Returns the clean room evidence with the given digest.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 403 `NotParty` and 404 `EvidenceNotFound`.
+    /// 403 `NotParty` and 404 `EvidenceNotFound`.
     pub async fn evidence(&self, contract: &str, digest: &str) -> Result<CleanRoomEvidence> {
         let path = format!("{}/evidence/{}", path::contract(contract)?, path::segment("the digest", digest)?);
         self.fetch(&path, "the evidence").await

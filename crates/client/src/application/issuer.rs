@@ -59,9 +59,6 @@ pub struct IssuerSettings {
 
 impl Service {
     /// Returns the approved token and key settings, along with the upcoming signing key.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn issuer_settings(&self) -> Result<IssuerSettings> {
         self.read("/app/oidc/issuerInfo", "the issuer settings").await
     }
@@ -75,9 +72,6 @@ impl Service {
     }
 
     /// Returns the token issuer's configuration.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn issuer(&self) -> Result<Issuer> {
         self.read("/app/oidc/issuerInfo", "the issuer").await
     }
@@ -86,8 +80,8 @@ impl Service {
     /// key service and storage.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 404 `ContractNotFound` if the contract has not been accepted, and 404
-    /// `ResourceNotFound` if the node runs a cgs version without owner tokens.
+    /// 404 `ContractNotFound` if the contract has not been accepted, and 404 `ResourceNotFound` if the node runs a cgs
+    /// version without owner tokens.
     pub async fn owner_identity(&self, contract: &str) -> Result<OwnerIdentity> {
         let path = format!("{}/ownerIdentity", path::contract(contract)?);
         self.connection().get(&path).await?.json("the owner's identity")
@@ -96,7 +90,7 @@ impl Service {
     /// Generates the token signing key that the members approved, or returns the key if it already exists.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 405 `OidcIssuerNotEnabled`.
+    /// 405 `OidcIssuerNotEnabled`.
     pub async fn generate_issuer_key(&self) -> Result<GeneratedKey> {
         self.connection().post_change("/app/oidc/generateSigningKey", Body::Empty).await?.json("the new key")
     }
@@ -104,15 +98,12 @@ impl Service {
     /// Sets the issuer URL for the caller's tenant.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 400 `InvalidUrl` and `NoTenantId`.
+    /// 400 `InvalidUrl` and `NoTenantId`.
     pub async fn set_tenant_issuer(&self, url: &str) -> Result<()> {
         self.connection().post_change("/app/oidc/setIssuerUrl", Body::Json(json!({ "url": url }))).await.map(drop)
     }
 
     /// Returns the discovery document (OpenID Connect Discovery 1.0, section 3).
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn issuer_discovery(&self) -> Result<Value> {
         self.fetch("/app/oidc/.well-known/openid-configuration", "the discovery document").await
     }
@@ -120,7 +111,7 @@ impl Service {
     /// Returns the issuer's public keys as a JSON Web Key Set (RFC 7517).
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 405 `SigningKeyNotAvailable`.
+    /// 405 `SigningKeyNotAvailable`.
     pub async fn issuer_keys(&self) -> Result<Value> {
         self.fetch("/app/oidc/keys", "the issuer's keys").await
     }

@@ -46,42 +46,27 @@ impl Service {
     }
 
     /// Returns whether all nodes support jobs in the language `job_2`, cancellation and reasons for rejecting a job.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn supports_job_projects(&self) -> Result<bool> {
         self.has_format_level(LEVEL).await
     }
 
     /// Returns whether all nodes support jobs on Spark, in the language `job_3`.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn supports_spark(&self) -> Result<bool> {
         self.has_format_level(SPARK_LEVEL).await
     }
 
     /// Returns whether all nodes support jobs that specify what a failed run shows.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn supports_job_errors(&self) -> Result<bool> {
         self.has_format_level(ERRORS_LEVEL).await
     }
 
     /// Returns whether all nodes keep the approved results of a replaced contract.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn retains_results(&self) -> Result<bool> {
         self.has_format_level(protocol::results::LEDGER_LEVEL).await
     }
 
     /// Returns whether the service says that it accepts evidence from simulated processors, or `None` if it is too old
     /// to say.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn accepts_simulated_evidence(&self) -> Result<Option<bool>> {
         let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
         Ok(features.accepts_simulated)
@@ -91,8 +76,7 @@ impl Service {
     /// towards the approved number of runs. The call is idempotent and requires a member key.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 400 `UpgradeIncomplete`, 403 `CancellationNotAllowed`, and 409 if the run has
-    /// already ended.
+    /// 400 `UpgradeIncomplete`, 403 `CancellationNotAllowed`, and 409 if the run has already ended.
     pub async fn cancel_run(&self, contract: &str, id: &str) -> Result<Question> {
         let path = format!("{}/questions/{}/cancel", path::contract(contract)?, path::segment("question", id)?);
         self.require_job_projects("cancelling a run").await?;
@@ -118,9 +102,6 @@ impl Service {
 
     /// Returns the rejection of the job with this document ID, unless its draft has since been changed or proposed
     /// again.
-    ///
-    /// # Errors
-    /// See [`Self::user_document`].
     pub async fn job_rejection(&self, document: &str) -> Result<Option<JobRejection>> {
         let path = format!("/app/userdocuments/{}", path::segment("document", document)?);
         Ok(self.fetch::<JobDraft>(&path, "the document").await?.rejection)

@@ -153,8 +153,7 @@ impl<'a, T: DeserializeOwned> Pages<'a, T> {
     /// Fetches the entries of the next page, which may be empty. Returns `None` after the last page.
     ///
     /// # Errors
-    /// [`ClientError::NotYet`] while the service rebuilds its index, and the common request errors (see
-    /// [`Service::application`]).
+    /// [`ClientError::NotYet`] while the service rebuilds its index.
     pub async fn next(&mut self) -> Result<Option<Vec<T>>> {
         let Some(path) = self.next.take() else { return Ok(None) };
         let answer = match self.service.get_when_available(&path, self.what).await {

@@ -18,9 +18,6 @@ pub struct Signing {
 
 impl Service {
     /// Returns whether payload signing is enabled, and its public key.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn signing(&self) -> Result<Signing> {
         self.read("/app/signing/info", "the signing key").await
     }
@@ -28,7 +25,7 @@ impl Service {
     /// Generates the payload signing key that the members approved, or returns the key if it already exists.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 405 `SigningNotEnabled`.
+    /// 405 `SigningNotEnabled`.
     pub async fn generate_signing_key(&self) -> Result<GeneratedKey> {
         self.connection().post_change("/app/signing/generateSigningKey", Body::Empty).await?.json("the new key")
     }

@@ -188,7 +188,7 @@ impl Service {
     /// Submits a proposal without writing its personal values to the ledger.
     ///
     /// # Errors
-    /// See [`Self::propose`]. Returns [`ClientError::PersonalDataNotSupported`] if the service is too old.
+    /// Returns [`ClientError::PersonalDataNotSupported`] if the service is too old.
     pub async fn propose_privately(&self, actions: &PrivateActions) -> Result<Proposal> {
         if actions.values.is_empty() {
             return self.propose(&actions.actions).await;
@@ -208,9 +208,6 @@ impl Service {
 
     /// Fetches a proposal's personal values as a member, and verifies them against the digests in `actions`. Sends no
     /// request if there are no digests.
-    ///
-    /// # Errors
-    /// See [`Self::service_info`].
     pub async fn personal_data(&self, proposal: &str, actions: &[Action]) -> Result<Vec<PersonalValue>> {
         let without_values = verify(actions, Vec::new())?;
         if without_values.is_empty() {

@@ -87,26 +87,17 @@ struct DelegateClaims {
 
 impl Service {
     /// Returns a contract's attestation policy.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn policy(&self, contract: &str) -> Result<Policy> {
         self.policy_status(contract).await.map(|status| status.present)
     }
 
     /// Returns a contract's current attestation policy and any scheduled replacement.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn policy_status(&self, contract: &str) -> Result<PolicyStatus> {
         let path = path::contract(contract)? + "/cleanroompolicy";
         self.read(&path, "the clean room policy").await
     }
 
     /// Returns a contract's delegates in sorted order.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn delegates(&self, contract: &str) -> Result<Vec<Delegate>> {
         let path = path::contract(contract)? + "/cleanroompolicy/delegates";
         let mut delegates: Vec<Delegate> = self.connection().get(&path).await?.list("the list of delegates")?;
@@ -116,9 +107,6 @@ impl Service {
 
     /// Returns the claims required of a delegate, each with its accepted values. The map is empty if the delegate does
     /// not exist.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn delegate_claims(&self, contract: &str, delegate: &Delegate) -> Result<Map<String, Value>> {
         let kind = path::stored_segment("delegate", &delegate.kind)?;
         let id = path::stored_segment("delegate", &delegate.id)?;
@@ -130,8 +118,7 @@ impl Service {
     /// and `platform` fields of a clean room's request.
     ///
     /// # Errors
-    /// See [`Self::application`]. Evidence that fails verification is not an error, and is reported in
-    /// [`Judgement::failed`].
+    /// Evidence that fails verification is not an error, and is reported in [`Judgement::failed`].
     pub async fn explain_policy(&self, contract: &str, evidence: Value) -> Result<Judgement> {
         let path = path::contract(contract)? + "/cleanroompolicy/explain";
         self.connection().post_idempotent(&path, Body::Json(evidence)).await?.json("the policy comparison")

@@ -127,9 +127,8 @@ impl Service {
     /// key.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes [`ClientError::NoIdentity`]; 403 with a reason if the caller may not ask the
-    /// question, a value is not approved or a budget is insufficient; and 409 `QuestionAlreadyAsked` if the ID is
-    /// taken.
+    /// [`ClientError::NoIdentity`]; 403 with a reason if the caller may not ask the question, a value is not approved
+    /// or a budget is insufficient; and 409 `QuestionAlreadyAsked` if the ID is taken.
     pub async fn ask(
         &self,
         contract: &str,
@@ -167,36 +166,24 @@ impl Service {
     }
 
     /// Returns a contract's questions, sorted by ID.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn questions(&self, contract: &str) -> Result<Vec<Question>> {
         let first = format!("{}?limit={FULL_PAGE}", list_path(contract)?);
         Pages::new(self, first, LIST).all().await
     }
 
     /// Returns a question, or `None` if the contract has no question with this ID.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn question(&self, contract: &str, id: &str) -> Result<Option<Question>> {
         // Older services have no route for a single question, but all services answer a request for the list.
         Ok(self.questions_with_ids(contract, &[id]).await?.pop())
     }
 
     /// Returns the contract's questions that have one of the given IDs.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn questions_with_ids(&self, contract: &str, ids: &[&str]) -> Result<Vec<Question>> {
         self.select_ids(&list_path(contract)?, ids, |question: &Question| &question.id, LIST).await
     }
 
     /// Returns up to `limit` (1 to 1,000) of a contract's questions, newest first. `after` is the cursor from the
     /// previous page.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn newest_questions(
         &self,
         contract: &str,
@@ -213,9 +200,6 @@ impl Service {
     }
 
     /// Returns the contract's questions that may still be answered, sorted by ID.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn open_questions(&self, contract: &str) -> Result<Vec<Question>> {
         let path = format!("{}?state=open", list_path(contract)?);
         let mut questions: Vec<Question> = self.connection().get(&path).await?.list(LIST)?;
@@ -225,9 +209,6 @@ impl Service {
 
     /// Returns the earliest question with this analysis and these parameter values that is answered or still open.
     /// Questions are matched by content, because the asker chooses the ID and it proves nothing.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn first_identical_question(
         &self,
         contract: &str,
@@ -239,9 +220,6 @@ impl Service {
     }
 
     /// Like [`Self::first_identical_question`], but returns the most recent question.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn last_identical_question(
         &self,
         contract: &str,
@@ -272,9 +250,6 @@ impl Service {
     }
 
     /// Returns how many questions each member has charged to the contract's budgets with each analysis.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn charged_questions(&self, contract: &str) -> Result<Vec<ChargedQuestions>> {
         let path = format!("{}?limit=1&charged=true", list_path(contract)?);
         let list: ListWithCharges = self.fetch(&path, LIST).await?;

@@ -139,27 +139,18 @@ struct CommittedResult {
 
 impl Service {
     /// Returns a contract's results.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn results(&self, contract: &str) -> Result<Vec<CleanRoomResult>> {
         let first = format!("{}/results?limit={FULL_PAGE}", path::contract(contract)?);
         Pages::new(self, first, LIST).all().await
     }
 
     /// Returns the contract's results that have one of the given IDs.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn results_with_ids(&self, contract: &str, ids: &[&str]) -> Result<Vec<CleanRoomResult>> {
         let list = format!("{}/results", path::contract(contract)?);
         self.select_ids(&list, ids, |result: &CleanRoomResult| &result.id, LIST).await
     }
 
     /// Returns the contract's results that await review.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn pending_results(&self, contract: &str) -> Result<Vec<CleanRoomResult>> {
         let path = format!("{}/results?state=open", path::contract(contract)?);
         let mut results: Vec<CleanRoomResult> = self.connection().get(&path).await?.list(LIST)?;
@@ -169,9 +160,6 @@ impl Service {
 
     /// Returns up to `limit` (1 to 1,000) of a contract's results, most recently changed first. `after` is the cursor
     /// from the previous page.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn newest_results(
         &self,
         contract: &str,
@@ -182,9 +170,6 @@ impl Service {
     }
 
     /// Like [`Self::newest_results`], but returns only the first page, and omits the answers to questions.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn newest_files(&self, contract: &str, limit: usize) -> Result<ListPage<CleanRoomResult>> {
         self.result_page(contract, false, (limit, None)).await
     }
@@ -209,7 +194,7 @@ impl Service {
     /// Returns a result. If the caller may read the description, it is verified against the commitment.
     ///
     /// # Errors
-    /// See [`Self::application`]. Returns [`ClientError::Malformed`] if the description does not match the commitment.
+    /// Returns [`ClientError::Malformed`] if the description does not match the commitment.
     pub async fn result(&self, contract: &str, id: &str) -> Result<CleanRoomResult> {
         let answer = self.connection().post(&result_path(contract, id, "")?, Body::Empty).await?;
         let CommittedResult { result, description, salt } = answer.json("the result")?;
@@ -233,9 +218,6 @@ impl Service {
 
     /// Records in the profile that the caller has opened the currently announced version of a result. Does nothing if
     /// there is no profile.
-    ///
-    /// # Errors
-    /// [`ClientError::File`]
     pub fn remember_review(&self, contract: &str, result: &CleanRoomResult) -> Result<()> {
         let Some((profiles, name)) = self.profile() else {
             return Ok(());
@@ -259,8 +241,8 @@ impl Service {
     /// Approves the version of a result that was shown to the reviewer. Requires a member key.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes [`ClientError::NoIdentity`], and [`ClientError::Refused`] if the clean room
-    /// has since announced the result again.
+    /// [`ClientError::NoIdentity`], and [`ClientError::Refused`] if the clean room has since announced the result
+    /// again.
     pub async fn approve_result(
         &self,
         contract: &str,
@@ -310,7 +292,7 @@ impl Service {
     /// afterwards. A reviewer that is also a recipient can obtain it once its own approval is the only one missing.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 403 if the caller is not (yet) allowed to open the result.
+    /// 403 if the caller is not (yet) allowed to open the result.
     pub async fn result_key(&self, contract: &str, result: &CleanRoomResult) -> Result<Zeroizing<[u8; 32]>> {
         let share = if result.state == ResultState::Pending && self.connection().identity().is_ok() {
             match self.fetch_reviewer_share(contract, &result.id).await {
@@ -344,8 +326,8 @@ impl Service {
     /// always fetch the file, and recipients can once the result is approved.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 403 if the caller is not (yet) allowed to read the result, and 404
-    /// `ResultContentNotFound` if the result is not the answer to a question.
+    /// 403 if the caller is not (yet) allowed to read the result, and 404 `ResultContentNotFound` if the result is not
+    /// the answer to a question.
     pub async fn result_content(&self, contract: &str, id: &str) -> Result<Vec<u8>> {
         #[derive(Deserialize)]
         struct EncryptedContent {

@@ -73,18 +73,12 @@ impl Consent {
 
 impl Service {
     /// Returns whether all parties consent to a contract's execution, and which parties have withdrawn consent.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn contract_consent(&self, contract: &str) -> Result<Consent> {
         let path = option_path(&path::stored_contract(contract)?, "execution", "status")?;
         Ok(self.read_option::<Consent>(&path).await?.with_ids_from_reason())
     }
 
     /// Returns whether all approvers consent to the use of a user document, and which approvers have withdrawn consent.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn document_consent(&self, contract: &str, document: &str) -> Result<Consent> {
         let path = option_path(&document_path(contract, document)?, "execution", "status")?;
         Ok(self.read_option::<Consent>(&path).await?.with_ids_from_reason())
@@ -92,9 +86,6 @@ impl Service {
 
     /// Returns the status of a contract's runtime option: `execution` (the consent of all members), `logging` or
     /// `telemetry`.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn contract_option(&self, contract: &str, option: &str) -> Result<Status> {
         self.read_option(&option_path(&path::stored_contract(contract)?, option, "status")?).await
     }
@@ -102,8 +93,8 @@ impl Service {
     /// Withdraws or restores the caller's consent to execute a contract.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 400 `ContractNotAccepted`, and 412 if the caller has withdrawn consent since
-    /// the [precondition](Self::precondition) was read.
+    /// 400 `ContractNotAccepted`, and 412 if the caller has withdrawn consent since the
+    /// [precondition](Self::precondition) was read.
     pub async fn set_consent(&self, contract: &str, to: Switch) -> Result<()> {
         let answer = self.send_consent(contract, None, "execution", to).await?;
         answer.success().map(drop)
@@ -112,15 +103,12 @@ impl Service {
     /// Returns the status of a service-wide runtime option, such as `autoapprove-cleanroompolicy-proposal`.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 400 `InvalidOption`.
+    /// 400 `InvalidOption`.
     pub async fn service_option(&self, option: &str) -> Result<Status> {
         self.read_option(&option_path("/app", option, "status")?).await
     }
 
     /// Returns the status of a user document's runtime option: `execution` or `telemetry`.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn document_option(&self, contract: &str, document: &str, option: &str) -> Result<Status> {
         self.read_option(&option_path(&document_path(contract, document)?, option, "status")?).await
     }
@@ -128,7 +116,7 @@ impl Service {
     /// Sets a user document's runtime option on behalf of the caller, who must be one of the document's approvers.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 403 `NotUserDocumentApprover`, and 412 as for [`Self::set_consent`].
+    /// 403 `NotUserDocumentApprover`, and 412 as for [`Self::set_consent`].
     pub async fn set_document_option(&self, contract: &str, document: &str, option: &str, to: Switch) -> Result<()> {
         let answer = self.send_consent(contract, Some(document), option, to).await?;
         answer.success().map(drop)

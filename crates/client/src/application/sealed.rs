@@ -99,8 +99,7 @@ impl Service {
     /// Fetches a contract's sealed text as one of its parties. Use [`SealedText::open`] to verify it.
     ///
     /// # Errors
-    /// 403 if the caller is not a party, 404 if the text is not sealed, and the common request errors (see
-    /// [`Self::application`]).
+    /// 403 if the caller is not a party, 404 if the text is not sealed.
     pub async fn sealed_text(&self, id: &str) -> Result<SealedText> {
         self.read(&(path::contract(id)? + "/text"), TEXT).await
     }

@@ -55,9 +55,9 @@ impl Service {
     /// Stores a secret, replacing any previous value, and returns the ID by which clean rooms request it.
     ///
     /// # Errors
-    /// See [`Self::application`] and [`Self::check_secret`]. Includes 400 `ValueTooLarge` above 25600 characters, and
-    /// 412 if the secret was replaced or deleted since the [precondition](Self::precondition) was read. Nothing is sent
-    /// if the [deposit gate](Self::check_deposit) refuses.
+    /// See [`Self::check_secret`]. Includes 400 `ValueTooLarge` above 25600 characters, and 412 if the secret was
+    /// replaced or deleted since the [precondition](Self::precondition) was read. Nothing is sent if the
+    /// [deposit gate](Self::check_deposit) refuses.
     pub async fn put_secret(&self, contract: &str, name: &str, value: &str) -> Result<String> {
         let options = SecretOptions::default().replace(true);
         self.put_secret_with(contract, name, value, options).await
@@ -235,24 +235,18 @@ impl Service {
     /// [sends it again](Self::resend_withdrawals).
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 404 `SecretNotFound`.
+    /// 404 `SecretNotFound`.
     pub async fn delete_secret(&self, contract: &str, name: &str) -> Result<String> {
         let answer = self.send_withdrawal(&AccessWithdrawal::secret(contract, name)).await?;
         Ok(answer.success()?.json::<SecretIdResponse>("the response to the deletion request")?.secret_id)
     }
 
     /// Returns the IDs of a contract's secrets in sorted order.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn secrets(&self, contract: &str) -> Result<Vec<String>> {
         self.secret_ids(contract, |_| true).await
     }
 
     /// Returns the IDs of the secrets that their owners allow trusted hosts to receive, in sorted order.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn trusted_host_secrets(&self, contract: &str) -> Result<Vec<String>> {
         self.secret_ids(contract, |secret| secret.allow_trusted_host).await
     }
@@ -261,8 +255,8 @@ impl Service {
     /// are sorted by secret ID.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 403 `NotParty`, 404 `ContractNotFound` if the contract has not been accepted,
-    /// and 404 `ResourceNotFound` if the node runs a cgs version without jobs.
+    /// 403 `NotParty`, 404 `ContractNotFound` if the contract has not been accepted, and 404 `ResourceNotFound` if the
+    /// node runs a cgs version without jobs.
     pub async fn granted_inputs(&self, contract: &str) -> Result<Vec<GrantedInput>> {
         let inputs = self.described_inputs(contract).await?;
         Ok(inputs.into_iter().map(|described| described.input).collect())

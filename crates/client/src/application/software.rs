@@ -83,7 +83,7 @@ impl Service {
     /// parties have withdrawn.
     ///
     /// # Errors
-    /// See [`Self::application`]. Older services respond with 404.
+    /// Older services respond with 404.
     pub async fn software(&self, contract: &str) -> Result<SoftwareStatus> {
         let path = path::contract(contract)? + "/software";
         self.fetch(&path, "the software versions").await

@@ -29,9 +29,6 @@ pub struct StatementEntry {
 
 impl Service {
     /// Returns the service's statement, with receipt, that the members accepted a proposal.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn decision_statement(&self, proposal: &str) -> Result<Vec<u8>> {
         let path = format!("/app/proposals/{}/statement", path::segment("proposal", proposal)?);
         let answer = self.connection().post_change(&path, Body::Empty).await?;
@@ -45,7 +42,7 @@ impl Service {
     /// call is idempotent.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 400 with the check that failed.
+    /// 400 with the check that failed.
     pub async fn register_statement(&self, statement: Vec<u8>) -> Result<TxId> {
         let path = "/app/entries?waitForCommit=true";
         let answer = self.connection().post_change(path, Body::Cose(statement)).await?;
@@ -55,7 +52,7 @@ impl Service {
     /// Returns a registered statement with its receipt.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 404 if the transaction did not register a statement.
+    /// 404 if the transaction did not register a statement.
     pub async fn registered_statement(&self, transaction: TxId) -> Result<Vec<u8>> {
         let path = format!("/app/entries/{transaction}/statement");
         let answer = self.get_when_available(&path, &format!("the statement in transaction {transaction}")).await?;
@@ -65,8 +62,7 @@ impl Service {
     /// Returns the registered statements, newest first, optionally filtered by `subject`.
     ///
     /// # Errors
-    /// [`ClientError::Id`] if the subject contains `&` or `=`. For errors while reading a page, see
-    /// [`Self::application`].
+    /// [`ClientError::Id`] if the subject contains `&` or `=`.
     pub fn statements(&self, subject: Option<&str>) -> Result<Pages<'_, StatementEntry>> {
         let path = format!("/app/entries{}", path::query(&[("subject", subject)])?);
         Ok(Pages::new(self, path, "the list of statements"))

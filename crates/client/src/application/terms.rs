@@ -140,16 +140,13 @@ impl Service {
     /// Returns the terms in force for an accepted contract.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 404 `ContractNotAccepted`.
+    /// 404 `ContractNotAccepted`.
     pub async fn contract_terms(&self, contract: &str) -> Result<TermsStatus> {
         let path = path::contract(contract)? + "/terms";
         self.fetch(&path, "the contract terms").await
     }
 
     /// Returns a contract's current parties, or `None` if the contract lists no parties or has not been accepted.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn parties_in_force(&self, contract: &str) -> Result<Parties> {
         match self.contract_terms(contract).await {
             // Missing terms are not an error: a policy can be proposed together with its contract, a draft can replace
@@ -161,9 +158,6 @@ impl Service {
 
     /// Returns the members that must approve a proposal under the built-in constitution. Each contract's terms are
     /// fetched only once.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn deciders(&self, actions: &[Action]) -> Result<Deciders> {
         let matter = Matter::new(actions);
         let contracts = matter.contracts();
@@ -177,9 +171,6 @@ impl Service {
 
     /// Returns the amount spent from each budget, by name, across all contracts that a contract with these terms
     /// replaces. Amounts are in thousandths, rounded up. Use [`Self::spending_before`] for exact amounts.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn spent_before(&self, terms: &Terms) -> Result<Option<BTreeMap<String, u64>>> {
         let spent = self.carried_over_spending(terms).await?;
         let rounded = |(name, sum): (String, Amount)| (name, sum.thousandths_up());
@@ -189,9 +180,6 @@ impl Service {
     /// Returns the amount spent from each budget (such as `6.000`), by name, across all contracts that a contract with
     /// these terms replaces. Budgets with the same name carry this spending over, and other budgets start from zero.
     /// Returns `None` if the terms have no budgets or do not replace an accepted contract.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn spending_before(&self, terms: &Terms) -> Result<Option<BTreeMap<String, String>>> {
         let spent = self.carried_over_spending(terms).await?;
         Ok(spent.map(|spent| spent.into_iter().map(|(name, sum)| (name, sum.to_string())).collect()))
@@ -206,9 +194,6 @@ impl Service {
     /// Returns the budgets of all contracts that a contract with these terms replaces, sorted by name. A budget that
     /// several of them have is returned once, with its highest spending. Returns `None` in the same cases as
     /// [`Self::spending_before`].
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn budgets_before(&self, terms: &Terms) -> Result<Option<Vec<BudgetStatus>>> {
         let mut replaced = terms.replaces.clone().filter(|_| !terms.budgets.is_empty());
         if replaced.is_none() {

@@ -56,8 +56,7 @@ impl Service {
     /// read the document, use [`Self::decide_user_document`] instead.
     ///
     /// # Errors
-    /// 403 `NotProposalApprover`, 409 `BallotAlreadySubmitted`, and the common request errors (see
-    /// [`Self::application`]).
+    /// 403 `NotProposalApprover`, 409 `BallotAlreadySubmitted`.
     pub async fn decide_user_proposal(&self, id: &str, ballot: UserBallot) -> Result<UserProposal> {
         let signed = self.sign_user_ballot(id, ballot).await?;
         self.submit_user_ballot(id, ballot_body(ballot, None, signed)).await
@@ -113,7 +112,7 @@ impl Service {
     /// field, or `None` if the caller has no signing key.
     ///
     /// # Errors
-    /// 404 `ProposalNotFound`, [`ClientError::Signer`], and the common request errors (see [`Self::application`]).
+    /// 404 `ProposalNotFound`, [`ClientError::Signer`].
     pub async fn sign_user_ballot(&self, id: &str, ballot: UserBallot) -> Result<Option<String>> {
         if self.connection().identity().is_err() {
             return Ok(None);
@@ -125,7 +124,7 @@ impl Service {
     /// unsigned.
     ///
     /// # Errors
-    /// 404 `ProposalNotFound`, and the common request errors (see [`Self::application`]).
+    /// 404 `ProposalNotFound`.
     pub async fn user_proposal_signers(&self, id: &str) -> Result<Vec<String>> {
         let signers: Signers = self.read(&user_proposal_path(id, "status")?, PROPOSAL).await?;
         Ok(signers.signed_by)

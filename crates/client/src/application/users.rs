@@ -70,9 +70,6 @@ pub struct UserInfo {
 
 impl Service {
     /// Returns the token-authenticated users, sorted by ID.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn user_identities(&self) -> Result<Vec<UserIdentity>> {
         let answer = self.connection().get("/app/users/identities").await?;
         let mut users: Vec<UserIdentity> = answer.list("the list of users")?;
@@ -82,9 +79,6 @@ impl Service {
 
     /// Returns the user invitations, sorted by ID. A caller that is not yet a user sees only the invitations that its
     /// token can accept.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn user_invitations(&self) -> Result<Vec<UserInvitation>> {
         let answer = self.connection().get("/app/users/invitations").await?;
         let mut invitations: Vec<UserInvitation> = answer.list("the list of invitations")?;
@@ -93,9 +87,6 @@ impl Service {
     }
 
     /// Returns the user invitation with the given ID.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn user_invitation(&self, id: &str) -> Result<UserInvitation> {
         let path = format!("/app/users/invitations/{}", path::segment("invitation", id)?);
         self.read(&path, "the invitation").await
@@ -104,7 +95,7 @@ impl Service {
     /// Accepts an invitation using the caller's token.
     ///
     /// # Errors
-    /// See [`Self::application`]. Includes 403 `TokenClaimMismatch` and 409 `InvitationNotOpen`.
+    /// 403 `TokenClaimMismatch` and 409 `InvitationNotOpen`.
     pub async fn accept_invitation(&self, id: &str) -> Result<()> {
         let path = format!("/app/users/invitations/{}/accept", path::segment("invitation", id)?);
         self.connection().post(&path, Body::Empty).await.map(drop)

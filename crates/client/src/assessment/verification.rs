@@ -63,9 +63,6 @@ impl Service {
     /// `invitation` is the invitation that the caller supplied for the assessment, which replaces the profile's. Unless
     /// the service contradicts the expectations, the `accepted` risks apply to the member's activation and to the
     /// profile's deposits.
-    ///
-    /// # Errors
-    /// Fails if the profile cannot be written or a request fails.
     pub async fn record_verification(
         &self,
         assessment: &Assessment,

@@ -24,9 +24,6 @@ pub struct TrustedVerifiers {
 
 impl TrustedVerifiers {
     /// Reads the attestation policies of all accepted contracts.
-    ///
-    /// # Errors
-    /// Fails on connection errors.
     pub async fn of(service: &Service) -> Result<Self> {
         let mut contracts = match service.contracts(Some(ContractState::Accepted)).await {
             Err(ClientError::Refused { .. }) => return Ok(Self::default()),
@@ -55,9 +52,6 @@ impl TrustedVerifiers {
 }
 
 /// Returns the finding that lists the [`TrustedVerifiers`].
-///
-/// # Errors
-/// Fails on connection errors.
 pub async fn trusted_verifiers(service: &Service) -> Result<Option<Finding>> {
     Ok(TrustedVerifiers::of(service).await?.finding)
 }

@@ -17,9 +17,6 @@ const ABUSE: &str = "could use a copy of the service to exceed your budget and i
 impl Service {
     /// Returns who could use a copy of the service to exceed the caller's budget and ignore its withdrawal, under a
     /// contract with these terms. The finding never blocks a request.
-    ///
-    /// # Errors
-    /// Fails if a request fails.
     pub async fn copy_exposure(&self, contract: &str, terms: Option<&Value>) -> Result<Option<RiskFinding>> {
         self.copy_exposure_under(contract, terms.map(Terms::from_json_lossy)).await
     }

@@ -56,18 +56,12 @@ impl Service {
     /// Returns the items that await the caller: membership activation, a restart to [confirm](crate::resume), proposals
     /// that need its vote under the bundled constitution, documents to approve, and clean room results. For a token
     /// holder that is not yet a user, returns the invitations that the token can accept.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn inbox(&self) -> Result<Inbox> {
         self.read_inbox("/app/inbox").await
     }
 
     /// Like [`Self::inbox`], but lists an unopened result only if it is among its contract's 50 most recently approved
     /// results. The cost therefore does not grow with the number of results.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn recent_inbox(&self) -> Result<Inbox> {
         self.read_inbox("/app/inbox?recent=true").await
     }

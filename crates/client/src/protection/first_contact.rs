@@ -45,9 +45,6 @@ pub struct ReportedSoftware {
 }
 
 /// Asks the node at `url` which software it runs, without authenticating either side.
-///
-/// # Errors
-/// Fails if a request fails.
 pub async fn reported_software(url: &str) -> Result<ReportedSoftware> {
     let anonymous = Endpoint::for_unknown_service(url, None)?;
     let quote: Quote = anonymous.get_unattested_json(QUOTE_PATH).await?;

@@ -110,9 +110,6 @@ pub enum VerifyError {
 }
 
 /// Verifies a JSON receipt, COSE receipt or transparent statement against the service certificate.
-///
-/// # Errors
-/// [`VerifyError`]
 pub fn verify(file: Vec<u8>, service: &Certificate) -> Result<Proven, VerifyError> {
     if file.first() == Some(&COSE_TAG) {
         let is_statement = statement::is_statement(&file);

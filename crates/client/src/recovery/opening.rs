@@ -25,9 +25,6 @@ impl Service {
     /// Signing is safe because a `Service` can be opened only if it has the last transaction that the profile has seen.
     /// A caller that accepted a rollback must use [`Self::confirm_permissions`] instead, and this method then returns
     /// `false`.
-    ///
-    /// # Errors
-    /// See [`Self::inbox`].
     pub async fn confirm_recovery(&self) -> Result<bool> {
         self.report_rollback().await?;
         self.deliver_withdrawals_before_ack().await?;

@@ -157,9 +157,6 @@ impl Recovering {
     }
 
     /// Returns the service's recoveries, the last of which is in progress.
-    ///
-    /// # Errors
-    /// Fails if the request fails.
     pub async fn recoveries(&self) -> Result<Recoveries> {
         fetch_recoveries(self.service.connection()).await
     }
@@ -297,9 +294,6 @@ impl Recovering {
 
     /// Removes the pinned receipt, once the caller has accepted that the recovered ledger lacks that transaction.
     /// Otherwise the profile would reject the service after it opens.
-    ///
-    /// # Errors
-    /// [`ClientError::File`].
     pub fn forget_pin(&self) -> Result<()> {
         self.rollback_file.record_in_recovery()?;
         if let Some(pin) = &self.pin {

@@ -31,9 +31,6 @@ impl Service {
     }
 
     /// Returns the service's recoveries and each member's last recovery drill.
-    ///
-    /// # Errors
-    /// Fails if the request fails.
     pub async fn recoveries(&self) -> Result<Recoveries> {
         fetch_recoveries(self.connection()).await
     }

@@ -46,7 +46,7 @@ impl Service {
     /// Returns the caller's current consents and stored secrets.
     ///
     /// # Errors
-    /// See [`Self::application`]. Older nodes respond with 404.
+    /// Older nodes respond with 404.
     pub async fn permissions(&self) -> Result<BTreeSet<Permission>> {
         let unsupported = || ClientError::Refused {
             status: 404,
@@ -60,9 +60,6 @@ impl Service {
     }
 
     /// Returns whether the service is withholding the caller's data until the caller confirms its consents.
-    ///
-    /// # Errors
-    /// See [`Self::application`].
     pub async fn awaits_consent_review(&self) -> Result<bool> {
         let list = self.permission_list().await?;
         Ok(list.is_some_and(|list| list.awaits_confirmation))

@@ -43,9 +43,6 @@ pub enum RollbackReport {
 impl Profiles {
     /// Records that a profile cannot tell whether a recovery lost transactions. The profile then
     /// [reports a rollback](Service::report_rollback) before it signs anything.
-    ///
-    /// # Errors
-    /// [`ClientError::File`].
     pub fn record_unchecked_recovery(&self, name: &str) -> Result<()> {
         self.rollback_file(name)?.record(true)
     }

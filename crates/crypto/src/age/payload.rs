@@ -63,9 +63,6 @@ impl<W: Write> Encryptor<W> {
     }
 
     /// Writes the final chunk and returns the underlying writer.
-    ///
-    /// # Errors
-    /// Propagates errors from the writer.
     pub fn finish(mut self) -> io::Result<W> {
         self.seal(true)?;
         self.output.flush()?;

@@ -49,9 +49,6 @@ pub struct StatementHeader<'a> {
 impl StatementHeader<'_> {
     /// Signs a payload. The `sign` callback must sign its argument with a key on `curve`, using that curve's hash
     /// function, and return the signature as r ‖ s.
-    ///
-    /// # Errors
-    /// Fails if signing fails.
     pub fn sign(&self, curve: Curve, payload: &[u8], sign: impl FnOnce(&[u8]) -> Result<Vec<u8>>) -> Result<Vec<u8>> {
         let signer = self.chain.first().ok_or(CryptoError::Signing)?;
         let mut claims = vec![

@@ -114,9 +114,6 @@ impl Sealed<'_> {
 
     /// Runs the second serialisation pass, which writes the entry in 64 KiB blocks. Returns the entry's SHA-256 digest,
     /// computed while writing rather than by reading the file back.
-    ///
-    /// # Errors
-    /// Fails if writing to `out` fails.
     pub fn write(&self, out: &mut impl Write) -> Result<Digest> {
         let mut hasher = Hasher::default();
         let mut put = |piece: &[u8]| {

@@ -67,9 +67,6 @@ pub fn entry(tx: &mut Tx, number: u64) -> Result<CustodyEvent, CustodyError> {
 }
 
 /// Returns whether the chain contains `head`, and has recorded nothing but elections since.
-///
-/// # Errors
-/// Fails if a record of the chain is invalid.
 pub fn is_current_but_for_terms(tx: &mut Tx, mut head: CustodyHead) -> Result<bool, CustodyError> {
     let last = tip(tx)?.head;
     while head.length < last.length && entry(tx, head.length)? == CustodyEvent::Term {
@@ -79,9 +76,6 @@ pub fn is_current_but_for_terms(tx: &mut Tx, mut head: CustodyHead) -> Result<bo
 }
 
 /// Returns whether the service is strict (D63). Only a strict service has origins, and a handover records one.
-///
-/// # Errors
-/// Fails if a record of the chain is invalid.
 pub fn is_strict(tx: &mut Tx) -> Result<bool, CustodyError> {
     if !tx.is_empty(ORIGINS) {
         return Ok(true);
@@ -91,9 +85,6 @@ pub fn is_strict(tx: &mut Tx) -> Result<bool, CustodyError> {
 }
 
 /// Returns the origin of the service key with the ID `key`, if it has one.
-///
-/// # Errors
-/// Fails if a record of the chain is invalid.
 pub fn origin_of(tx: &mut Tx, key: &str) -> Result<Option<AttestedOrigin>, CustodyError> {
     let Some(number) = tx.get(ORIGINS, key.as_bytes()) else {
         return Ok(None);
@@ -151,9 +142,6 @@ fn append_text(tx: &mut Tx, record: &CustodyRecord, text: String) -> Result<(), 
 
 /// Returns the page that starts at the entry `from`, without the members' confirmations. `tx` must not have extended the
 /// chain.
-///
-/// # Errors
-/// Fails if a record of the chain is invalid.
 pub fn page(tx: &mut Tx, from: u64) -> Result<CustodyPage, CustodyError> {
     let head = tip(tx)?.head;
     let entries = (from..head.length).take(PAGE_ENTRIES);
@@ -177,9 +165,6 @@ fn page_entry(tx: &mut Tx, number: u64) -> Result<PageEntry, CustodyError> {
 
 impl CustodyChain {
     /// Reads the whole chain from the state. `tx` must not have extended the chain.
-    ///
-    /// # Errors
-    /// Fails if a record of the chain is invalid.
     pub fn load(tx: &mut Tx) -> Result<Self, CustodyError> {
         let mut chain = Self::default();
         for number in 0..tip(tx)?.head.length {

@@ -25,9 +25,6 @@ impl<'p> EquivalentProposals<'p> {
     ///
     /// An accepted proposal comes first, and otherwise the oldest. Every member therefore picks the same proposal, and
     /// the member who creates a duplicate can always see that it is one.
-    ///
-    /// # Errors
-    /// Fails if a request to the service fails.
     pub async fn find(&mut self, entry: &PlannedEntry, service: &Service) -> client::Result<Vec<Proposal>> {
         let mut found = Vec::new();
         for proposal in service.proposals().await? {
