@@ -38,7 +38,8 @@ def check(sandbox: Sandbox) -> None:
     if record.outcome is Outcome.RUNNER_ERROR:
         raise SandboxError(
             f"the sandbox does not start: {record.notes[0].removesuffix('.')}. It needs user namespaces, in which "
-            "seccomp and AppArmor must allow it to mount file systems"
+            "seccomp and AppArmor must allow it to mount file systems. On Ubuntu 24.04 and later, install the "
+            'AppArmor profile cgs-bwrap (see "Ubuntu and AppArmor" in docs/reference/jobs.md)'
         )
     problems = read_log(archive, "stdout.txt").splitlines()
     if problems[-1:] != ["checked"]:
