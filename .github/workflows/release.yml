@@ -16,13 +16,20 @@ jobs:
     container:
       # The container images take their libraries, Python and Java from Debian 12's packages.
       image: rust:1.95.0-bookworm
+      volumes: ["/usr/local/lib/android:/unused/android", "/usr/share/dotnet:/unused/dotnet"]
     steps:
-      - uses: actions/checkout@v4
+      # GitHub guarantees only 14 GB for the builds, the images and their unpacked file systems.
+      - name: Free disk space
+        run: |
+          find /unused -mindepth 2 -delete
+          df -h .
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 20
+          package-manager-cache: false
       - name: Install the prerequisites
         run: |
           apt-get update
@@ -44,7 +51,7 @@ jobs:
           python3 -m venv target/wheel-demo
           target/wheel-demo/bin/pip install --no-index target/dist/packages/cgs_cli-*.whl
           target/wheel-demo/bin/cgs demo --fast
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages
           path: target/dist/packages
@@ -59,7 +66,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: packages
           path: packages
