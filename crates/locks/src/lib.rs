@@ -96,12 +96,23 @@ impl Condvar {
 
 #[cfg(test)]
 mod tests {
-    use std::panic::catch_unwind;
+    use std::panic::{AssertUnwindSafe, catch_unwind};
 
     use super::*;
 
     #[test]
-    fn locks_can_be_acquired_after_panic() {
+    fn mutex_can_be_locked_after_panic() {
+        let shared = Mutex::new(1);
+        let panics = AssertUnwindSafe(|| {
+            let _locked = shared.lock();
+            panic!("as the test wants it");
+        });
+        assert!(catch_unwind(panics).is_err());
+        assert_eq!(*shared.lock(), 1);
+    }
+
+    #[test]
+    fn every_operation_ignores_poisoning() {
         let (mutex, shared) = (Mutex::new(1), RwLock::new(1));
         let panicked = catch_unwind(|| {
             let _guards = (mutex.lock(), shared.write());

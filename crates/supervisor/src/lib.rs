@@ -1,4 +1,4 @@
-//! Panic handling for background tasks and their shared state.
+//! Panic handling for background tasks.
 //!
 //! A panic terminates only the task in which it occurs. A task that runs for the lifetime of its process is never
 //! joined, so the process would silently continue without it. [`restart_on_panic`] restarts such a task.
@@ -6,7 +6,6 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     pin::pin,
-    sync::{MutexGuard, PoisonError},
     task::Poll,
     time::Duration,
 };
@@ -15,21 +14,6 @@ use tokio::time::{Instant, sleep};
 
 /// Minimum and maximum delay before a task is restarted.
 const RESTART_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-
-/// A mutex that ignores poisoning. After a panic, it can still be locked, and its value is whatever the panicking code
-/// left.
-#[derive(Debug, Default)]
-pub struct Mutex<T>(std::sync::Mutex<T>);
-
-impl<T> Mutex<T> {
-    pub const fn new(value: T) -> Self {
-        Self(std::sync::Mutex::new(value))
-    }
-
-    pub fn lock(&self) -> MutexGuard<'_, T> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// A task panicked. The panic hook has already logged the location and message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -86,17 +70,6 @@ mod tests {
             panic!("as the test wants it");
         };
         assert_eq!(catch_panic(panics).await, Err::<(), _>(TaskPanicError));
-    }
-
-    #[test]
-    fn mutex_can_be_locked_after_panic() {
-        let shared = Mutex::new(1);
-        let panics = AssertUnwindSafe(|| {
-            let _locked = shared.lock();
-            panic!("as the test wants it");
-        });
-        assert!(catch_unwind(panics).is_err());
-        assert_eq!(*shared.lock(), 1);
     }
 
     #[tokio::test(start_paused = true)]
