@@ -279,7 +279,7 @@ fn version(api: &str) -> Value {
 fn container(name: &str, image: &Digest, port: u16) -> Value {
     let reference = format!("{REPOSITORY}:{}", env!("CARGO_PKG_VERSION"));
     json!({
-        "Id": hex::encode(crypto::sha256(name.as_bytes())),
+        "Id": crypto::sha256_hex(name),
         "Name": format!("/{name}"),
         "Image": format!("sha256:{}", image.0),
         "State": { "Status": "running", "Running": true, "Paused": false, "Restarting": false, "Dead": false },

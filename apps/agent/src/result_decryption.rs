@@ -166,7 +166,7 @@ mod tests {
     use crypto::{
         Curve, SigningKey,
         issue::{Validity, self_signed},
-        sha256,
+        sha256_hex,
         streaming_aead::{PIECE, encrypt},
     };
     use serde_json::json;
@@ -185,7 +185,7 @@ mod tests {
         let service = Arc::new(Service::without_pin(connection));
         let listed = json!({"id": "r", "state": "Pending", "commitment": "ab", "needs": 1, "approvals": []});
         let mut result: client::CleanRoomResult = serde_json::from_value(listed).unwrap();
-        let digest = hex::encode(sha256(announced));
+        let digest = sha256_hex(announced);
         let about = json!({"name": "weights", "digest": digest, "size": announced.len(), "summary": ""});
         result.description = serde_json::from_value(about).unwrap();
         let mut sealed = Vec::new();

@@ -84,7 +84,7 @@ impl CustodyHistory {
     }
 
     fn record_constitution(&mut self, source: &str, transaction: String) {
-        let digest = hex::encode(crypto::sha256(source.as_bytes()));
+        let digest = crypto::sha256_hex(source);
         if self.0.constitutions.last().is_none_or(|last| last.digest != digest) {
             self.0.constitutions.push(ConstitutionSummary {
                 transaction,

@@ -188,7 +188,7 @@ pub(crate) fn contract_of(document: &[u8]) -> String {
 /// serialises it.
 pub(crate) fn digest(data: &Value) -> String {
     let text = data.as_str().map_or_else(|| handler::to_js_text(data), str::to_owned);
-    hex::encode(crypto::sha256(text.as_bytes()))
+    crypto::sha256_hex(&text)
 }
 
 #[cfg(test)]

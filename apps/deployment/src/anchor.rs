@@ -96,7 +96,7 @@ mod tests {
             json!({"kind": "epoch", "threshold": 1, "holders": [], "voters": [voter]}),
         ] {
             let record = json!({"event": event, "nonce": ""}).to_string();
-            let entry = json!({"digest": hex::encode(crypto::sha256(record.as_bytes())), "seqno": 1, "record": record});
+            let entry = json!({"digest": crypto::sha256_hex(&record), "seqno": 1, "record": record});
             custody.chain.push(&serde_json::from_value(entry).unwrap()).unwrap();
         }
         let member = json!({"memberId": voter, "status": "Active", "certificate": member.to_pem(), "memberData": null, "recoveryRole": "Participant"});

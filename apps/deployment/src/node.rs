@@ -92,7 +92,7 @@ impl NodeImage {
             ..Container::default()
         };
         let policy = container_policy::write(&[policy_entry(&container, &image)?], INFRASTRUCTURE_VERSION);
-        let host_data = hex::encode(crypto::sha256(policy.as_bytes()));
+        let host_data = crypto::sha256_hex(&policy);
         let security_context = json!({"runAsUser": USER, "runAsGroup": USER, "capabilities": {"add": [CAPABILITY]}});
         let template = render_template(
             include_str!("node/node_template.json"),

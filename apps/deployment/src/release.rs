@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crypto::sha256;
+use crypto::sha256_hex;
 use serde_json::Value;
 
 use crate::{finding::quote, standalone::EVIDENCE, yaml};
@@ -154,7 +154,7 @@ impl Release {
         Ok(Self {
             version,
             registry: REGISTRY.into(),
-            digest: hex::encode(sha256(index)),
+            digest: sha256_hex(index),
             sidecars,
             governance_digest: governance_digest.ok_or_else(|| format!("{INDEX} lacks {GOVERNANCE_BUNDLE}"))?,
         })
@@ -186,7 +186,7 @@ fn blob<'a>(files: &'a Files, digest: &str) -> Result<Option<&'a [u8]>, String> 
     let digits = check_digest(digest)?;
     let path = format!("blobs/sha256/{digits}");
     match files.get(&path) {
-        Some(bytes) if hex::encode(sha256(bytes)) != digits => Err(format!("{path} does not match its digest")),
+        Some(bytes) if sha256_hex(bytes) != digits => Err(format!("{path} does not match its digest")),
         bytes => Ok(bytes.map(Vec::as_slice)),
     }
 }
@@ -200,7 +200,7 @@ fn artifact<'a>(files: &'a Files, name: &str, digest: &str) -> Result<Option<&'a
     let Some(bytes) = files.get(&format!("{name}.yaml")) else {
         return Ok(None);
     };
-    let found = format!("sha256:{}", hex::encode(sha256(bytes)));
+    let found = format!("sha256:{}", sha256_hex(bytes));
     if found == digest {
         return Ok(Some(bytes));
     }
@@ -262,7 +262,7 @@ pub(crate) mod tests {
 
     /// Returns a release that contains only the attestation agent, with synthetic digests.
     pub(crate) fn with_agent() -> Release {
-        let digest = |text: &str| hex::encode(sha256(text.as_bytes()));
+        let digest = |text: &str| sha256_hex(text);
         let rule = |pattern: &str| json!({"pattern": pattern, "strategy": "string", "required": false});
         let entry = json!({
             "layers": [digest("first"), digest("second")],
@@ -286,7 +286,7 @@ pub(crate) mod tests {
     fn layout(files: &Files) -> Files {
         let mut layout = Files::new();
         let mut add = |bytes: Vec<u8>| {
-            let digits = hex::encode(sha256(&bytes));
+            let digits = sha256_hex(&bytes);
             layout.insert(format!("blobs/sha256/{digits}"), bytes);
             format!("sha256:{digits}")
         };
@@ -296,7 +296,7 @@ pub(crate) mod tests {
         };
         let mut list = String::from_utf8(files[INDEX].clone()).unwrap();
         for (name, bytes) in files.iter().filter(|(name, _)| *name != INDEX) {
-            let old = format!("sha256:{}", hex::encode(sha256(bytes)));
+            let old = format!("sha256:{}", sha256_hex(bytes));
             assert!(list.contains(&old), "{name}");
             list = list.replace(&old, &artifact(bytes));
         }
@@ -312,7 +312,7 @@ pub(crate) mod tests {
         let files = synthetic::generate_release();
         let flat = Release::read(&files, None).unwrap();
         assert_eq!((flat.version.as_str(), flat.sidecars.len()), ("8.0.0", 10));
-        assert_eq!(flat.digest, hex::encode(sha256(&files[INDEX])));
+        assert_eq!(flat.digest, sha256_hex(&files[INDEX]));
         let packed = Release::read(&layout(&files), None).unwrap();
         assert_eq!((packed.version.as_str(), packed.sidecars.len()), ("8.1.0", 10));
         let missing = |files: &Files, version| match Release::read(files, version) {
@@ -322,7 +322,7 @@ pub(crate) mod tests {
         assert_eq!(missing(&layout(&files), Some("8.0.0")), ["sidecar-digests:8.0.0"]);
         assert_eq!(missing(&Files::new(), Some("9.0.0")), ["sidecar-digests:9.0.0"]);
         let mut fewer = files.clone();
-        let digest = hex::encode(sha256(&fewer.remove("identity-policy.yaml").unwrap()));
+        let digest = sha256_hex(&fewer.remove("identity-policy.yaml").unwrap());
         assert_eq!(missing(&fewer, None), [format!("policies/identity-policy@sha256:{digest}")]);
         let agent = Release::read_agent(&fewer, None).unwrap();
         assert!(agent.sidecars.keys().eq([EVIDENCE]), "others may be missing");

@@ -45,7 +45,7 @@ impl GeneratedDeployment {
 
     /// Like [`Self::new`], for a sidecar that may be able to supply fresh evidence.
     pub(crate) fn with_freshness(template: &Value, container_policy: String, has_fresh_evidence: bool) -> Self {
-        let host_data = hex::encode(crypto::sha256(container_policy.as_bytes()));
+        let host_data = crypto::sha256_hex(&container_policy);
         let mut claims = json!({"x-ms-sevsnpvm-is-debuggable": false, "x-ms-sevsnpvm-hostdata": host_data});
         if let Some(claims) = claims.as_object_mut().filter(|_| has_fresh_evidence) {
             claims.insert(NONCE_BOUND.into(), true.into());

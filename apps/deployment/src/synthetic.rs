@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crypto::sha256_hex;
 use serde_json::{Value, json};
 
 use crate::{
@@ -24,7 +25,7 @@ const UNMEASURED_VARIABLES: [&str; 3] = ["CCR_FQDN", "CLIENT_ID", "IdentitySideC
 pub(crate) fn generate_release() -> Files {
     let mut files = Files::new();
     let mut index =
-        format!("- image: policies/ccr-governance-opa-policy\n  digest: sha256:{}\n", hash("governance bundle"));
+        format!("- image: policies/ccr-governance-opa-policy\n  digest: sha256:{}\n", sha256_hex("governance bundle"));
     for sidecar in SIDECARS.iter() {
         let name = sidecar.name;
         let container = build_container(sidecar);
@@ -32,8 +33,8 @@ pub(crate) fn generate_release() -> Files {
         let document = format!("image: {name}\ntemplateJson: {container}\npolicy: {policy}\n");
         let listing = format!(
             "- image: {name}\n  digest: sha256:{}\n  policyDocument: {name}-policy\n  policyDocumentDigest: sha256:{}\n",
-            hash(&format!("{name} image")),
-            hash(&document)
+            sha256_hex(format!("{name} image")),
+            sha256_hex(&document)
         );
         index += &listing;
         files.insert(format!("{name}-policy.yaml"), document.into_bytes());
@@ -44,11 +45,7 @@ pub(crate) fn generate_release() -> Files {
 
 /// Returns the hash of the only layer in a sidecar's image.
 pub(crate) fn hash_layer(sidecar: &str) -> String {
-    hash(&format!("{sidecar} layer"))
-}
-
-fn hash(text: &str) -> String {
-    hex::encode(crypto::sha256(text.as_bytes()))
+    sha256_hex(format!("{sidecar} layer"))
 }
 
 fn format_image(sidecar: &Sidecar) -> String {

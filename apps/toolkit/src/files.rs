@@ -200,11 +200,6 @@ pub fn display_or_location(file: Option<&Path>, document: &Value) -> String {
     }
 }
 
-/// Returns the hex-encoded SHA-256 digest of a string.
-pub fn digest(text: &str) -> String {
-    hex::encode(crypto::sha256(text.as_bytes()))
-}
-
 // Input file formats, and diagnostics for invalid JSON.
 
 /// Explains a JSON syntax error, with hints for typographic characters from word processors and for syntax from related

@@ -22,7 +22,7 @@ use std::{
 
 use agent::Agent;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{Curve, SigningKey, sha256};
+use crypto::{Curve, SigningKey, sha256_hex};
 use locks::Mutex;
 use serde::{Deserialize, Serialize};
 use web_ui::FormPermission;
@@ -378,7 +378,7 @@ impl LogWriter {
                 }
             };
             end.number = entry.number;
-            end.previous = hex::encode(sha256(line));
+            end.previous = sha256_hex(line);
             end.length += line.len() as u64 + 1;
             introducing = Some(entry).filter(|entry| entry.key.is_some()).or(introducing);
             if !is_whole {
@@ -436,7 +436,7 @@ impl LogWriter {
         }
         self.length += line.len() as u64 + 1;
         self.number = entry.number;
-        self.previous = hex::encode(sha256(line.as_bytes()));
+        self.previous = sha256_hex(&line);
         Ok(())
     }
 }

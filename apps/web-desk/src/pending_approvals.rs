@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crypto::{random_bytes, sha256};
+use crypto::{random_bytes, sha256_hex};
 use locks::Mutex;
 use serde::{Deserialize, Serialize};
 use strict_input::text::Access;
@@ -141,7 +141,7 @@ impl ApprovalRequest {
     /// Returns the digest that binds an approval to this exact request.
     pub(crate) fn digest(&self) -> String {
         let text = serde_json::to_vec(self).unwrap_or_default();
-        hex::encode(sha256(&text))
+        sha256_hex(&text)
     }
 }
 

@@ -87,7 +87,7 @@ impl LiveFragment {
     /// Returns a 500 refusal if the template fails to render.
     pub(crate) fn new(address: &str, template: &impl Template) -> Result<Self> {
         let content = render(template)?;
-        let digest = hex::encode(crypto::sha256(content.as_bytes()));
+        let digest = crypto::sha256_hex(&content);
         let digest = digest.get(..16).unwrap_or_default().to_owned();
         Ok(Self { address: address.to_owned(), content, digest, announcer: None, beside: String::new() })
     }

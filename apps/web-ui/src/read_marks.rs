@@ -204,6 +204,6 @@ fn caller_member_id(service: &Service) -> &str {
 fn viewer_key(service: &Service) -> String {
     let person = crate::user::current_user().map(|person| person.id.clone());
     let whose = service.connection().service().id() + caller_member_id(service) + &person.unwrap_or_default();
-    let whose = hex::encode(crypto::sha256(whose.as_bytes()));
+    let whose = crypto::sha256_hex(&whose);
     whose.get(..16).unwrap_or_default().to_owned()
 }

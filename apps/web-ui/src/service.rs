@@ -145,7 +145,7 @@ fn describe_state(
     issuers: &Issuers,
     settings: &Settings,
 ) -> BTreeSet<String> {
-    let rules = hex::encode(crypto::sha256(assessment.constitution.as_bytes()));
+    let rules = crypto::sha256_hex(&assessment.constitution);
     let shares = settings.info.configuration.recovery_threshold;
     let mut all = BTreeSet::from([
         format!("Rules with digest {}…", short(&rules)),

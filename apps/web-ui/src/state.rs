@@ -313,7 +313,7 @@ struct CachedActions {
 impl ActionCache {
     /// Caches an action list and returns its digest. If the user has reached the limit, their oldest list is evicted.
     fn keep(&mut self, person: String, text: String) -> String {
-        let digest = hex::encode(crypto::sha256(text.as_bytes()));
+        let digest = crypto::sha256_hex(&text);
         self.0.retain(|entry| entry.person != person || entry.digest != digest);
         let mut own = self.0.iter().enumerate().filter(|(_, one)| one.person == person);
         let oldest = own.next().map(|(place, _)| place);

@@ -92,7 +92,7 @@ impl fmt::Display for CarriedKind {
 
 /// Returns the hex-encoded SHA-256 of a value, as the service would write it.
 pub fn digest(signed: &Value) -> String {
-    hex::encode(crypto::sha256(handler::to_js_text(signed).as_bytes()))
+    crypto::sha256_hex(handler::to_js_text(signed))
 }
 
 /// Returns the digest of everything that an approval of a user document accepts.

@@ -254,16 +254,15 @@ pub fn check_actions(actions: &[Action]) -> Vec<String> {
 /// match the node's host data.
 fn check_node_policy(args: &Value) -> Option<String> {
     let text = args.get("security_policy")?.as_str()?;
-    let digest = |policy: &[u8]| hex::encode(crypto::sha256(policy));
     if let Some(policy) = decode_base64_policy(text) {
-        let digest = digest(&policy);
+        let digest = crypto::sha256_hex(policy);
         return Some(format!(
             "security_policy is base64-encoded, so no node will match this host_data. Use the decoded text with \
              host_data {digest}"
         ));
     }
     let policy = restore_printed_policies(text).into_iter().next()?;
-    let digest = digest(policy.as_bytes());
+    let digest = crypto::sha256_hex(policy);
     Some(format!(
         "security_policy was copied from the output of az, whose line breaks differ from the policy that a node \
          receives. Use the exact text that the node receives, with host_data {digest}"
@@ -345,7 +344,7 @@ fn mistake(value: &Value, form: ClaimForm) -> Option<String> {
         Some(meant) => Some(format!("expected {wanted}, written as {meant}")),
         None => match decode_base64_policy(text).filter(|_| in_hex && bytes == 32) {
             Some(policy) => {
-                let digest = hex::encode(crypto::sha256(&policy));
+                let digest = crypto::sha256_hex(&policy);
                 Some(format!("this is a full container policy, but evidence contains only its SHA-256 hash: {digest}"))
             }
             None => Some(format!("expected {wanted}")),
@@ -406,7 +405,7 @@ mod tests {
             assert!(of(wrong).ends_with("expected 64 hexadecimal digits"), "{wrong}: {}", of(wrong));
         }
         let policy = "package policy\n";
-        assert!(of(&BASE64_STANDARD.encode(policy)).ends_with(&hex::encode(crypto::sha256(policy.as_bytes()))));
+        assert!(of(&BASE64_STANDARD.encode(policy)).ends_with(&crypto::sha256_hex(&policy)));
         assert_eq!(mistakes(json!({"uvm_endorsements-feed": ["x"], "sub": "x"})), "");
         assert_eq!(check_claim("pcr7", &json!([base64])), [""; 0]);
         assert!(check_claim("pcr7", &json!([right])).concat().ends_with(&base64));
@@ -514,14 +513,14 @@ mod tests {
     fn node_policy_in_wrong_form_is_reported() {
         let policy = "package policy\n";
         let of = |text: &str| {
-            let host_data = hex::encode(crypto::sha256(text.as_bytes()));
+            let host_data = crypto::sha256_hex(text);
             check_actions(&[Action::new("add_snp_host_data", json!({"host_data": host_data, "security_policy": text}))])
         };
         assert!(of(policy).is_empty() && of("").is_empty());
         let text = of(&format!("{policy}\n\n\n")).join("\n");
-        assert!(text.ends_with(&hex::encode(crypto::sha256(policy.trim_end().as_bytes()))), "{text}");
+        assert!(text.ends_with(&crypto::sha256_hex(policy.trim_end())), "{text}");
         let text = of(&BASE64_STANDARD.encode(policy)).join("\n");
-        assert!(text.ends_with(&hex::encode(crypto::sha256(policy.as_bytes()))), "{text}");
+        assert!(text.ends_with(&crypto::sha256_hex(&policy)), "{text}");
     }
 
     #[test]

@@ -270,7 +270,7 @@ impl CurrentText {
     pub fn digest(&self) -> String {
         let recorded = self.recorded();
         let text = recorded.as_str().map_or_else(|| handler::to_js_text(recorded), str::to_owned);
-        hex::encode(crypto::sha256(text.as_bytes()))
+        crypto::sha256_hex(&text)
     }
 
     /// Returns the fields that a proposal of this contract or document would sign: its version, data, purpose,

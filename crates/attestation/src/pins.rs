@@ -28,7 +28,7 @@ pub fn measurement(kind: &EvidenceKind, claims: &Claims) -> Option<String> {
     match values.collect::<Option<Vec<_>>>()?.as_slice() {
         [] => None,
         [only] => Some((*only).to_owned()),
-        several => Some(hex::encode(crypto::sha256(several.join(" ").as_bytes()))),
+        several => Some(crypto::sha256_hex(several.join(" "))),
     }
 }
 

@@ -15,7 +15,7 @@ mod transparency;
 #[cfg(feature = "simulated-roots")]
 mod verifier;
 
-use crypto::{Certificate, sha256};
+use crypto::{Certificate, sha256_hex};
 #[cfg(feature = "simulated-roots")]
 use locks::RwLock;
 
@@ -60,7 +60,7 @@ pub fn are_accepted() -> bool {
 
 /// Returns whether `certificate` has this SHA-256 fingerprint, or is a simulated root that this process accepts.
 pub(crate) fn is_root(certificate: &Certificate, fingerprint: &str) -> bool {
-    let found = hex::encode(sha256(certificate.der()));
+    let found = sha256_hex(certificate.der());
     found == fingerprint || any_accepted_root(|root| root == found)
 }
 

@@ -6,7 +6,7 @@
 //! of its issue time.
 
 use base64::prelude::*;
-use crypto::{Certificate, Curve, Digest, Hash, PeerPublicKey, Scheme, sha256};
+use crypto::{Certificate, Curve, Digest, Hash, PeerPublicKey, Scheme, sha256, sha256_hex};
 use serde_json::{Map, Value};
 use strict_input::json::from_unique_json;
 
@@ -171,7 +171,7 @@ fn key_from_jwk(jwk: &Value, time: i64) -> Result<VerifierKey, String> {
         return key_from_x5c(chain, time);
     }
     let key = PeerPublicKey::from_jwk(jwk).map_err(|_| "an unsupported key type")?;
-    Ok((format!("key:{}", hex::encode(sha256(key.spki_der()))), key))
+    Ok((format!("key:{}", sha256_hex(key.spki_der())), key))
 }
 
 /// Validates an `x5c` chain (RFC 7515 section 4.1.6), and returns the verifier that owns the root together with the

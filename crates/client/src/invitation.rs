@@ -42,7 +42,7 @@ impl Invitation {
         Ok(Self {
             url: service.connection().url().to_owned(),
             service_certificate: service.connection().service().to_pem(),
-            constitution_digest: hex::encode(crypto::sha256(constitution.as_bytes())),
+            constitution_digest: crypto::sha256_hex(&constitution),
             application: service.application().await?,
             resume,
             member_id: member_id.to_owned(),

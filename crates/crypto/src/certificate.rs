@@ -13,7 +13,7 @@ use crate::{
     CryptoError, PeerPublicKey, PublicKey, Result, Scheme, peer_key,
     pem_file::{self, encode_pem},
     public_key::public_key_error,
-    sha256,
+    sha256_hex,
 };
 
 /// Maximum size of a DER certificate, in bytes. TLS does not accept larger certificates either.
@@ -77,7 +77,7 @@ impl Certificate {
 
     /// Returns the hex-encoded SHA-256 hash of the DER, which serves as a member or user ID.
     pub fn id(&self) -> String {
-        hex::encode(sha256(&self.der))
+        sha256_hex(&self.der)
     }
 
     /// Returns the member ID that the certificate claims. For a renewed certificate, this is the digest of the member's

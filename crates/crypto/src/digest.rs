@@ -19,6 +19,11 @@ pub fn sha256(data: &[u8]) -> Digest {
     to_array(digest::digest(&SHA256, data).as_ref())
 }
 
+/// Returns the SHA-256 digest of `data` in lowercase hexadecimal digits.
+pub fn sha256_hex(data: impl AsRef<[u8]>) -> String {
+    hex::encode(sha256(data.as_ref()))
+}
+
 /// Returns whether `text` consists of 64 hexadecimal digits, the format of a SHA-256 digest. Member and proposal IDs
 /// use this format too.
 pub fn is_sha256(text: &str) -> bool {

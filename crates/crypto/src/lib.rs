@@ -69,7 +69,9 @@ pub use zeroize::Zeroizing;
 pub use aes::{AesKey, GcmOpened, GcmStream};
 pub use certificate::{Certificate, MAX_CERTIFICATE_BYTES, MAX_CERTIFICATES, MAX_PEM_BYTES, certificates_from_pem};
 pub use curve::Curve;
-pub use digest::{Digest, Hash, Hasher, hkdf_sha256, hmac_sha256, is_sha256, sha256, sha256_of, sha256_parts};
+pub use digest::{
+    Digest, Hash, Hasher, hkdf_sha256, hmac_sha256, is_sha256, sha256, sha256_hex, sha256_of, sha256_parts,
+};
 pub use ecdsa::SigningKey;
 pub use jwe::JweRecipient;
 pub use key_file::{AskPassphrase, KeyFile, KeyFileError, SIGNING_CURVES, check_member_key, shell_path, shell_word};

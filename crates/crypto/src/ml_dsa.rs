@@ -1,7 +1,7 @@
 use aws_lc_rs::signature::{ML_DSA_44, ML_DSA_65, ML_DSA_87, PqdsaVerificationAlgorithm, UnparsedPublicKey};
 use coset::cbor::{Value, de::from_reader_with_recursion_limit};
 
-use crate::{CryptoError, Result, sha256};
+use crate::{CryptoError, Result, sha256_hex};
 
 const KEY_DESCRIPTION: &str = "ML-DSA public key";
 /// COSE key labels (RFC 9052, RFC 9964) for the key type, the algorithm and the public key bytes.
@@ -85,7 +85,7 @@ impl MlDsaKey {
 
     /// Returns the key ID, which is the hex-encoded SHA-256 hash of the DER key, as for other key types.
     pub fn id(&self) -> String {
-        hex::encode(sha256(&self.spki_der()))
+        sha256_hex(&self.spki_der())
     }
 
     /// Returns this key's COSE algorithm ID as a one-element slice.
@@ -123,7 +123,7 @@ mod tests {
             let pair = KeyPair::generate_for(algorithm).unwrap();
             let der = pair.subject_public_key_info();
             let key = MlDsaKey::from_spki_der(&der).unwrap();
-            assert_eq!((key.spki_der(), key.id()), (der.clone(), hex::encode(sha256(&der))));
+            assert_eq!((key.spki_der(), key.id()), (der.clone(), sha256_hex(&der)));
             assert_eq!(MlDsaKey::from_cose_key(&cose_key(cose, pair.der_bytes())), Ok(key.clone()));
             let signature = pair.sign(b"message").unwrap();
             key.verify(b"message", &signature).unwrap();

@@ -12,7 +12,7 @@ use crate::{
     CryptoError, Curve, Digest, Hash, Result,
     curve::fixed_signature_to_der,
     pem_file::{self, encode_pem},
-    sha256,
+    sha256_hex,
 };
 
 // SubjectPublicKeyInfo prefixes (RFC 5480) for each curve. The uncompressed point follows the prefix.
@@ -135,7 +135,7 @@ impl PublicKey {
     /// Returns the hex-encoded SHA-256 hash of the SPKI DER, which serves as a node ID and as the `kid` in ledger
     /// signatures.
     pub fn id(&self) -> String {
-        hex::encode(sha256(&self.spki))
+        sha256_hex(&self.spki)
     }
 
     /// Returns whether `id` identifies this key, either as [`Self::id`] or in the `did:key:z…` form that newer CCF

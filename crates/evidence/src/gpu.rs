@@ -312,7 +312,7 @@ mod tests {
         let gpu = Gpu::new(NOW).unwrap();
         let machine = TdxMachine::new(NOW).unwrap();
         for root in [gpu.root(), machine.root()] {
-            simulated::accept_root(&hex::encode(crypto::sha256(root.der())));
+            simulated::accept_root(&crypto::sha256_hex(root.der()));
         }
         let report_data = report_data_of(b"key", Some(&[5; 32]));
         let evidence = machine.evidence(&report_data).unwrap();

@@ -172,7 +172,7 @@ impl CleanRoom {
         let given: Vec<(&str, &str)> =
             [("id", id), ("scope", scope)].into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
         let path = self.path(&format!("events{}", query(&given)?))?;
-        let item = format!("{path} {}", hex::encode(crypto::sha256(data.to_string().as_bytes())));
+        let item = format!("{path} {}", crypto::sha256_hex(data.to_string()));
         let body = self.credentials.signed_body(data, unix_time().as_millis()).await?;
         match self.send_once(&item, path.clone(), body.clone(), request).await {
             Err(SidecarError::Service(ClientError::Refused { status: METHOD_NOT_ALLOWED, .. })) => {
@@ -224,7 +224,7 @@ impl CleanRoom {
         let mut body = self.credentials.body_with_key().await?;
         body.insert("payload".into(), BASE64_STANDARD.encode(payload).into());
         let path = self.path("signing/sign")?;
-        let item = format!("{path} {}", hex::encode(crypto::sha256(payload)));
+        let item = format!("{path} {}", crypto::sha256_hex(payload));
         let answer = self.send_counted(&item, path, body, DEDUPLICATION_WINDOW).await?;
         self.unwrap(&answer)
     }
@@ -317,7 +317,7 @@ impl CleanRoom {
             return Err(SidecarError::input("InvalidInput", message));
         }
         // Hash the workload's ID, because the service accepts only hex digits.
-        let id = hex::encode(crypto::sha256(id.as_bytes()));
+        let id = crypto::sha256_hex(&id);
         let item = format!("{item} {id}");
         let pending = self.unanswered.next_with_id(&item, path, DEDUPLICATION_WINDOW, id);
         self.send_pending(pending, body).await

@@ -8,7 +8,7 @@ use sandbox::{Budget, DEFAULT_CONSTITUTION_FILES, Pool, check_constitution};
 use serde_json::{Map, json};
 use toolkit::{
     error::{CliError, Result, bail, usage},
-    files::{self, digest},
+    files,
 };
 
 use crate::{
@@ -102,7 +102,7 @@ async fn show(args: &ShowArgs, session: &Session, context: &Context) -> Result {
     let text = if args.shipped { sandbox::DEFAULT_CONSTITUTION.to_owned() } else { session.constitution().await? };
     let shipped = text == sandbox::DEFAULT_CONSTITUTION;
     let Some(file) = args.to.as_ref().or(args.file.as_ref()) else {
-        let value = json!({ "digest": digest(&text), "shipped": shipped, "constitution": text });
+        let value = json!({ "digest": crypto::sha256_hex(&text), "shipped": shipped, "constitution": text });
         return context.show(&value, || text.clone());
     };
     if args.to.is_some() && !args.force && has_other_content(file, &text) {
@@ -114,10 +114,10 @@ async fn show(args: &ShowArgs, session: &Session, context: &Context) -> Result {
         );
     }
     files::save(file, &text)?;
-    let value = json!({ "digest": digest(&text), "shipped": shipped, "file": file });
+    let value = json!({ "digest": crypto::sha256_hex(&text), "shipped": shipped, "file": file });
     context.show(&value, || {
         let whose = if shipped { "matches the default constitution" } else { "DIFFERS from the default constitution" };
-        format!("wrote the constitution to {}; it {whose}, {}", file.display(), digest(&text))
+        format!("wrote the constitution to {}; it {whose}, {}", file.display(), crypto::sha256_hex(&text))
     })
 }
 
@@ -131,10 +131,10 @@ async fn difference(args: &DiffArgs, session: &Session, context: &Context) -> Re
     let (new, name) = load_constitution(&args.paths)?;
     let current = session.constitution().await?;
     let difference = difference_between(&current, &new, &name);
-    let value = json!({ "equal": current == new, "digest": digest(&new), "diff": difference });
+    let value = json!({ "equal": current == new, "digest": crypto::sha256_hex(&new), "diff": difference });
     context.show(&value, || match difference.as_str() {
-        "" => format!("no differences: {}", digest(&new)),
-        difference => format!("{difference}\ndigest: {}", digest(&new)),
+        "" => format!("no differences: {}", crypto::sha256_hex(&new)),
+        difference => format!("{difference}\ndigest: {}", crypto::sha256_hex(&new)),
     })
 }
 
@@ -159,18 +159,18 @@ async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Re
     check(&new)?;
     let current = session.constitution().await?;
     if current == new {
-        bail!("nothing to propose: this is already the current constitution ({})", digest(&new));
+        bail!("nothing to propose: this is already the current constitution ({})", crypto::sha256_hex(&new));
     }
     let difference = difference_between(&current, &new, &name);
     if !context.output.is_json() {
-        context.show(&(), || format!("{difference}\ndigest: {}\n", digest(&new)))?;
+        context.show(&(), || format!("{difference}\ndigest: {}\n", crypto::sha256_hex(&new)))?;
     }
     let actions = [Action::new("set_constitution", json!({ "constitution": new }))];
     args.proposing.check_vote(&actions, session).await?;
     let made = session.propose(&actions).await?;
     ReviewText::for_proposal(&made.id, &json!(actions)).record_made(session, context)?;
     let outcome = args.proposing.vote_if_asked(session, made, &actions).await?;
-    let more = [("digest".to_owned(), digest(&new).into()), ("diff".to_owned(), difference.into())];
+    let more = [("digest".to_owned(), crypto::sha256_hex(&new).into()), ("diff".to_owned(), difference.into())];
     outcome.show(Map::from_iter(more), context)?;
     outcome.check()
 }

@@ -342,7 +342,7 @@ fn derive_question_id(document: &str, parameters: &Map<String, Value>) -> String
         "" => "question",
         name => name,
     };
-    let digest = hex::encode(crypto::sha256(json!([document, parameters]).to_string().as_bytes()));
+    let digest = crypto::sha256_hex(json!([document, parameters]).to_string());
     format!("{name}-{}", digest.get(..12).unwrap_or(&digest))
 }
 

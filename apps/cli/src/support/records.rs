@@ -2,6 +2,6 @@
 
 /// Returns a file name for a record about a subject, which can be any text.
 pub(crate) fn record_file(kind: &str, subject: &str) -> String {
-    let digest = hex::encode(crypto::sha256(subject.as_bytes()));
+    let digest = crypto::sha256_hex(subject);
     format!("{kind}-{}.json", digest.get(..32).unwrap_or_default())
 }

@@ -9,7 +9,7 @@ use attestation::{
     policy::Kind,
     uvm,
 };
-use crypto::sha256;
+use crypto::sha256_hex;
 use serde_json::{Map, Value};
 
 use crate::{
@@ -47,7 +47,7 @@ pub(super) fn check_attestation_policy(
         }
         return;
     };
-    let deployed: BTreeSet<String> = policies.iter().map(|text| digest_of(text)).collect();
+    let deployed: BTreeSet<String> = policies.iter().map(sha256_hex).collect();
     let mistaken: BTreeSet<String> = policies.iter().flat_map(|text| mistaken_host_data(text)).collect();
     let mistaken: Vec<&Value> = accepted
         .iter()
@@ -137,10 +137,6 @@ pub(super) fn list(values: &[&Value]) -> String {
     shown.join(", ")
 }
 
-fn digest_of(text: &str) -> String {
-    hex::encode(sha256(text.as_bytes()))
-}
-
 /// Returns digests that are commonly mistaken for a container policy's host data: the hash of its base64 encoding, and
 /// hashes of the policy with different line breaks.
 fn mistaken_host_data(policy: &str) -> Vec<String> {
@@ -153,7 +149,7 @@ fn mistaken_host_data(policy: &str) -> Vec<String> {
         forms.push(printed.replace('\n', "\r\n"));
         forms.push(printed);
     }
-    forms.iter().map(|form| digest_of(form)).collect()
+    forms.iter().map(sha256_hex).collect()
 }
 
 /// Reports any kinds of attestation evidence, other than Azure confidential containers, that the attestation policy
@@ -263,7 +259,7 @@ mod tests {
             (json!({UVM_FEED: ["other"]}), Level::Wrong),
         ] {
             let mut claims = more.as_object().unwrap().clone();
-            claims.insert(HOST_DATA.into(), json!([digest_of("policy")]));
+            claims.insert(HOST_DATA.into(), json!([sha256_hex("policy")]));
             claims.insert(IS_DEBUGGABLE.into(), json!([false]));
             let mut findings = Findings::default();
             check_attestation_policy(&["policy".into()], &claims, None, &mut findings);

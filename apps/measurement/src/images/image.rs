@@ -11,7 +11,7 @@ use std::{
     thread,
 };
 
-use crypto::sha256;
+use crypto::sha256_hex;
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 
 use crate::images::{
@@ -298,7 +298,7 @@ impl Store {
             return Err(Error::image(name, format!("the file is larger than {} MiB", MAX_JSON_BYTES >> 20)));
         }
         if let Some(digest) = name.strip_prefix("blobs/sha256/")
-            && digest != hex::encode(sha256(&text))
+            && digest != sha256_hex(&text)
         {
             return Err(Error::image(name, "the content does not match its digest"));
         }

@@ -129,7 +129,7 @@ impl GuestImage {
             programs: parsed.programs,
             environment: parsed.environment,
             unpacked_mib: parsed.unpacked_mib.unwrap_or_default(),
-            manifest_digest: hex::encode(crypto::sha256(&bytes)),
+            manifest_digest: crypto::sha256_hex(&bytes),
         })
     }
 

@@ -70,7 +70,7 @@ struct KeyGrant<'a> {
 
 /// Returns the digest that binds encrypted files and grants to a description.
 pub fn description_digest(table: &Table) -> String {
-    hex::encode(crypto::sha256(table.file_schema().as_bytes()))
+    crypto::sha256_hex(table.file_schema())
 }
 
 /// Returns the newest description that the caller has signed for the data called `name`.

@@ -332,7 +332,7 @@ pub fn file_time(number: u64) -> String {
 
 /// Identifies keys by the digests of their public keys.
 pub fn fingerprints(keys: &[Identity]) -> BTreeSet<String> {
-    let fingerprint = |key: &Identity| hex::encode(crypto::sha256(key.recipient().to_string().as_bytes()));
+    let fingerprint = |key: &Identity| crypto::sha256_hex(key.recipient().to_string());
     keys.iter().map(fingerprint).collect()
 }
 

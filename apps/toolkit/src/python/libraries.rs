@@ -174,7 +174,7 @@ impl Libraries {
             return Ok(folder);
         }
         // A party can vary its lock until a short digest equals that of another environment.
-        let digest = hex::encode(crypto::sha256(content.as_bytes()));
+        let digest = crypto::sha256_hex(&content);
         Ok(folder.with_file_name(format!("{}-{digest:.32}", reuse::FOLDER_NAME)))
     }
 
@@ -388,7 +388,7 @@ pub fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
     let own = variable("XDG_DATA_HOME").map(PathBuf::from);
     let base = own.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/share")));
     let base = base.ok_or_else(|| CliError::usage("cannot locate the data directory. Set XDG_DATA_HOME or HOME"))?;
-    let digest = hex::encode(crypto::sha256(content.as_bytes()));
+    let digest = crypto::sha256_hex(content);
     let digest = digest.get(..12).unwrap_or(&digest);
     Ok(base.join("cgs").join(format!("{name}-{digest}")))
 }

@@ -3,7 +3,7 @@
 use std::{fmt, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{Certificate, PublicKey, cose::Sign1, sha256};
+use crypto::{Certificate, PublicKey, cose::Sign1, sha256_hex};
 
 use super::{
     AuditEntry, AuditLogKey, KeyStatement, STATEMENT_MESSAGE_TYPE,
@@ -110,7 +110,7 @@ fn verify_entries(path: &Path, mut each: impl FnMut(&AuditEntry)) -> Result<Veri
         }
         verified.until = entry.time;
         verified.entries = entry.number;
-        verified.digest = hex::encode(sha256(line));
+        verified.digest = sha256_hex(line);
     }
     if verified.entries == 0 {
         return Err(DeskError::Record {

@@ -37,7 +37,7 @@ const MAX_QUOTE_CHARS: usize = 80;
 
 /// Returns the ID prefix shared by all comments on a contract.
 pub(super) fn prefix_of(contract: &str) -> String {
-    let digest = hex::encode(crypto::sha256(contract.as_bytes()));
+    let digest = crypto::sha256_hex(contract);
     format!("{PREFIX}{}-", digest.get(..12).unwrap_or_default())
 }
 
@@ -235,7 +235,7 @@ pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new):
     let stored = StoredComment { comment: comment.to_owned(), settled, ..about };
     // Derive the ID from the content, so that submitting the form twice creates only one comment.
     let content = json!([visit.session.member_id(), stored, new.after]).to_string();
-    let digest = hex::encode(crypto::sha256(content.as_bytes()));
+    let digest = crypto::sha256_hex(&content);
     let document = prefix_of(&id) + digest.get(..12).unwrap_or_default();
     let clauses = now.data.as_str().map(text_diff::clauses).unwrap_or_default();
     let place = stored.locate_clause(&clauses).map_or_else(|| "comments".to_owned(), |(at, _)| clause_id(at));

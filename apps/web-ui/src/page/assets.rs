@@ -46,7 +46,7 @@ pub(crate) fn routes() -> Routes {
 }
 
 fn hashed_url(path: &str, content: &str) -> String {
-    let digest = hex::encode(crypto::sha256(content.as_bytes()));
+    let digest = crypto::sha256_hex(content);
     format!("{path}?{}", digest.get(..16).unwrap_or_default())
 }
 

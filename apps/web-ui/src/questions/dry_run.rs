@@ -123,7 +123,7 @@ async fn run(site: &Site, command: Command, request: Value) -> Outcome {
     let unavailable =
         || AnalysisDryRunError::Unavailable("Previews with synthetic data are not available in this web UI.".into());
     let trial = site.trial().ok_or_else(unavailable)?;
-    let digest = hex::encode(crypto::sha256(format!("{command:?} {request}").as_bytes()));
+    let digest = crypto::sha256_hex(format!("{command:?} {request}"));
     if let Some(outcome) = cached_outcome(&digest) {
         return outcome;
     }

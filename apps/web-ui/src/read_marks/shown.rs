@@ -21,7 +21,7 @@ struct ShownState<T> {
 
 /// Returns the name of the agent note for an item such as `sealed/trial`.
 fn note_name(service: &Service, thing: &str) -> String {
-    let digest = hex::encode(crypto::sha256(format!("{}/{thing}", viewer_key(service)).as_bytes()));
+    let digest = crypto::sha256_hex(format!("{}/{thing}", viewer_key(service)));
     format!("shown-{}", digest.get(..32).unwrap_or_default())
 }
 

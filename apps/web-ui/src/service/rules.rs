@@ -39,7 +39,7 @@ impl Rules {
     pub(super) fn new(constitution: &str) -> Self {
         let shipped = sandbox::DEFAULT_CONSTITUTION;
         Self {
-            digest: hex::encode(crypto::sha256(constitution.as_bytes())),
+            digest: crypto::sha256_hex(constitution),
             difference: (constitution != shipped).then(|| Difference::new(shipped, constitution)),
         }
     }

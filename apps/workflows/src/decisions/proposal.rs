@@ -77,7 +77,7 @@ impl ProposalDecision {
             _ => trusted_host(action).is_some(),
         };
         // Custom rules can give an action any meaning.
-        let has_known_rules = is_released_constitution(&hex::encode(crypto::sha256(constitution.as_bytes())));
+        let has_known_rules = is_released_constitution(&crypto::sha256_hex(&constitution));
         Ok(Self {
             request: crate::request(actions, &names),
             digest: super::digest(&json!(actions)),

@@ -97,7 +97,7 @@ impl Lock {
         if packages.is_empty() {
             return Err(format!("the lock file lists no packages. {ADVICE}"));
         }
-        let digest = hex::encode(crypto::sha256(text.as_bytes()));
+        let digest = crypto::sha256_hex(&text);
         let environment = JobEnvironment { digest, packages };
         environment.check()?;
         Ok(Self { text, environment })

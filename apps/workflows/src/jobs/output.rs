@@ -20,7 +20,7 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{CleanRoomResult, ClientError, Names, Question, Service};
 use crypto::{
-    Zeroizing, age,
+    Zeroizing, age, sha256_hex,
     streaming_aead::{Decryption, PIECE},
 };
 use protocol::jobs::{Job, OutputStore};
@@ -160,14 +160,14 @@ impl RunAnswer {
     pub fn verify(content: &[u8], result: CleanRoomResult, question: Question, job: Job) -> Result<Self, OutputError> {
         let description = result.description.as_ref();
         let description = description.ok_or_else(|| mismatch("the service did not return the result's description"))?;
-        if description.digest != hex_digest(content) || description.size != content.len() as u64 {
+        if description.digest != sha256_hex(content) || description.size != content.len() as u64 {
             return Err(mismatch("the answer differs from the one that the runner announced"));
         }
         let fields: AnswerFields = parse_json("the answer", content)?;
         if fields.space.bytes().any(|byte| byte != b' ') || !crypto::is_sha256(&fields.nonce) {
             return Err(mismatch("the answer's padding or nonce is invalid"));
         }
-        if description.manifest != Some(hex_digest(fields.manifest.as_bytes())) {
+        if description.manifest != Some(sha256_hex(&fields.manifest)) {
             return Err(mismatch("the manifest differs from the one that the runner announced"));
         }
         let manifest = Manifest::parse(&fields.manifest)?;
@@ -403,10 +403,6 @@ fn read_piece(source: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
 fn parse_json<T: DeserializeOwned>(what: &str, text: &[u8]) -> Result<T, OutputError> {
     let value = strict_input::json::from_unique_json(text).and_then(serde_json::from_value);
     value.map_err(|why| mismatch(format!("{what} is malformed, or comes from a newer runner: {why}")))
-}
-
-fn hex_digest(data: &[u8]) -> String {
-    hex::encode(crypto::sha256(data))
 }
 
 fn mismatch(why: impl Into<String>) -> OutputError {

@@ -100,7 +100,7 @@ impl JobVersion {
             contract: document.contract_id.clone(),
             name: name.to_owned(),
             number,
-            digest: hex::encode(crypto::sha256(handler::to_js_text(&document.data).as_bytes())),
+            digest: crypto::sha256_hex(handler::to_js_text(&document.data)),
             state,
             definition,
             signed_by: accepting(document.final_votes.as_deref().unwrap_or_default()),

@@ -54,8 +54,7 @@ impl ContainerPolicy {
             return match restore_printed_policies(&text).as_slice() {
                 [] => Ok(Self::from_policy_text(text.as_bytes(), form)),
                 [policy] => {
-                    let of_file =
-                        std::str::from_utf8(bytes).ok().map(|text| hex::encode(crypto::sha256(text.as_bytes())));
+                    let of_file = std::str::from_utf8(bytes).ok().map(|text| crypto::sha256_hex(&text));
                     Ok(Self {
                         of_file,
                         ..Self::from_policy_text(
@@ -85,7 +84,7 @@ impl ContainerPolicy {
 
     fn from_policy_text(policy: &[u8], form: &'static str) -> Self {
         let is_open = deployment::allows_all(&String::from_utf8_lossy(policy));
-        Self { host_data: hex::encode(crypto::sha256(policy)), form, is_open, of_file: None }
+        Self { host_data: crypto::sha256_hex(policy), form, is_open, of_file: None }
     }
 }
 
@@ -241,7 +240,7 @@ mod tests {
     }
 
     fn digest(policy: &str) -> Result<String, String> {
-        Ok(hex::encode(crypto::sha256(policy.as_bytes())))
+        Ok(crypto::sha256_hex(policy))
     }
 
     #[test]

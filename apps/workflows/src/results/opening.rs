@@ -172,8 +172,7 @@ mod tests {
         let open = |content: &[u8], size: u64, encrypted: &[u8]| {
             let result = json!({"id": "r", "state": "Pending", "commitment": "", "needs": 1, "approvals": []});
             let mut result: CleanRoomResult = serde_json::from_value(result).unwrap();
-            let description =
-                json!({"name": "n", "digest": hex::encode(crypto::sha256(content)), "size": size, "summary": ""});
+            let description = json!({"name": "n", "digest": crypto::sha256_hex(content), "size": size, "summary": ""});
             result.description = serde_json::from_value(description).unwrap();
             UnlockedResult::new("c", result, key.clone()).unwrap().decrypt(encrypted, io::sink())
         };

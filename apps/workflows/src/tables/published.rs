@@ -163,7 +163,7 @@ impl PublishedTable {
 pub fn digest(description: &Value) -> String {
     let mut sorted = description.clone();
     sorted.sort_all_objects();
-    hex::encode(crypto::sha256(sorted.to_string().as_bytes()))
+    crypto::sha256_hex(sorted.to_string())
 }
 
 /// Fetches the user documents whose IDs start with their contract's, apart from its jobs.

@@ -1,6 +1,6 @@
 //! Verifies the certificate chain from an AMD root to the chip key that signs reports, including AMD's extensions.
 
-use crypto::{Certificate, certificates_from_pem, sha256};
+use crypto::{Certificate, certificates_from_pem, sha256_hex};
 use x509_parser::{
     certificate::X509Certificate,
     der_parser::{asn1_rs::Integer, ber::BerObjectContent, der},
@@ -181,7 +181,7 @@ fn is_base64(byte: u8) -> bool {
 }
 
 fn family_of_pinned_root(root: &Certificate) -> Result<Family> {
-    let digest = hex::encode(sha256(root.spki_der()));
+    let digest = sha256_hex(root.spki_der());
     let family = Family::ALL
         .into_iter()
         .find(|family| family.root() == digest)

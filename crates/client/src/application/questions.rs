@@ -162,7 +162,7 @@ impl Service {
                 message: format!("The analysis {document} must be accepted by its approvers before it can run."),
             });
         }
-        Ok(hex::encode(crypto::sha256(found.data.get().as_bytes())))
+        Ok(crypto::sha256_hex(found.data.get()))
     }
 
     /// Returns a contract's questions, sorted by ID.
@@ -241,7 +241,7 @@ impl Service {
         // Read the open questions first, so that a question that is answered between the requests is not missed.
         let mut questions = self.open_questions(contract).await?;
         let text = protocol::canonical_question(analysis, parameters);
-        let fingerprint = hex::encode(crypto::sha256(text.as_bytes()));
+        let fingerprint = crypto::sha256_hex(&text);
         let path = format!("{}?limit=1&order={order}&fingerprint={fingerprint}", list_path(contract)?);
         let answered: Vec<Question> = self.connection().get(&path).await?.list(LIST)?;
         questions.retain(|open| answered.iter().all(|other| other.id != open.id));

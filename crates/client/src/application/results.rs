@@ -374,7 +374,7 @@ impl Service {
 /// Returns the name of the profile file that records a review. The IDs are hashed because they can contain any
 /// character.
 fn review_file(contract: &str, id: &str) -> String {
-    let digest = hex::encode(crypto::sha256(format!("{contract} {id}").as_bytes()));
+    let digest = crypto::sha256_hex(format!("{contract} {id}"));
     format!("result-{}.json", digest.get(..32).unwrap_or_default())
 }
 

@@ -150,7 +150,7 @@ impl Service {
             check_output_keys(identity, contract_id, data.get()).await?;
         }
         let payload = DocumentBallot {
-            digest: hex::encode(crypto::sha256(proposed.document.data.get().as_bytes())),
+            digest: crypto::sha256_hex(proposed.document.data.get()),
             contract_id: proposed.document.contract_id,
             document_id: proposed.document_id,
             proposal_id: id.to_owned(),

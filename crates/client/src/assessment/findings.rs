@@ -198,7 +198,7 @@ fn join_program_warning(program: &str) -> Finding {
 
 fn check_constitution(judged: &Judged, shipped: &str) -> Finding {
     let what = "constitution";
-    if judged.constitution_digest == hex::encode(crypto::sha256(shipped.as_bytes())) {
+    if judged.constitution_digest == crypto::sha256_hex(shipped) {
         Finding::new(Level::Good, what, format!("the default constitution, {}", judged.constitution_digest))
     } else {
         let text = format!("NOT the default constitution: {}. Review the differences", judged.constitution_digest);

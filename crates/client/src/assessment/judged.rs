@@ -64,7 +64,7 @@ impl Judged {
             transaction_id: service.connection().highest_seen().unwrap_or_default().to_string(),
             service: service.connection().service().id(),
             status: facts.info.status.clone(),
-            constitution_digest: hex::encode(crypto::sha256(constitution.as_bytes())),
+            constitution_digest: crypto::sha256_hex(constitution),
             application,
             platform: facts.quote.format.clone(),
             measurement: facts.quote.measurement.clone().unwrap_or_default(),
@@ -116,7 +116,7 @@ impl From<&Member> for JudgedMember {
     fn from(member: &Member) -> Self {
         Self {
             name: member.name().map(str::to_owned),
-            data_digest: hex::encode(crypto::sha256(member.member_data.to_string().as_bytes())),
+            data_digest: crypto::sha256_hex(member.member_data.to_string()),
             recovery_role: member.recovery_role.clone(),
         }
     }

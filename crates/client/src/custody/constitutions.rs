@@ -20,7 +20,7 @@ macro_rules! concatenate {
 /// The digest of this version's default constitution. The client does not depend on the script engine's crate, which
 /// defines that constitution, so a test of the command line compares the two.
 static CURRENT: LazyLock<String> = LazyLock::new(|| {
-    digest(concatenate!(
+    crypto::sha256_hex(concatenate!(
         "about" "checks" "records" "roles" "claims" "members" "users" "invitations" "recovery" "service" "rules" "nodes"
         "certificates" "attestation" "tokens" "publishers" "terms" "parties" "removals" "contracts" "policy" "software"
         "keys" "actions" "validate" "operators" "resolve" "apply"
@@ -45,11 +45,6 @@ pub(super) fn downgrades<'a>(history: impl IntoIterator<Item = &'a str>) -> Vec<
 
 fn release_number(digest: &str) -> Option<usize> {
     RELEASED.into_iter().chain([CURRENT.as_str()]).position(|released| released == digest)
-}
-
-/// Returns the hex-encoded SHA-256 digest of a text.
-pub(super) fn digest(text: &str) -> String {
-    hex::encode(crypto::sha256(text.as_bytes()))
 }
 
 #[cfg(test)]

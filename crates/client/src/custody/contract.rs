@@ -7,7 +7,6 @@ use protocol::{
 use serde_json::{Map, Value, json};
 
 use super::{
-    constitutions::digest,
     copies,
     finding::{Concern, RiskFinding},
     survey::Survey,
@@ -147,7 +146,7 @@ impl ContractFacts {
 }
 
 fn contract_cause(contract: &str, data: &Value, parties: Option<&[String]>) -> String {
-    format!("contract:{}", digest(&json!([contract, data, parties]).to_string()))
+    format!("contract:{}", crypto::sha256_hex(json!([contract, data, parties]).to_string()))
 }
 
 fn policy_cause(
@@ -157,5 +156,5 @@ fn policy_cause(
     delegates: &[DelegatedClaims],
 ) -> String {
     let content = json!([contract, claims_digest(claims), next.map(claims_digest), delegates]);
-    format!("policy:{}", digest(&content.to_string()))
+    format!("policy:{}", crypto::sha256_hex(content.to_string()))
 }

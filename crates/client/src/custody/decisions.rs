@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use protocol::ActionView;
 
-use super::{cache::Decision, constitutions::digest, state::DECISIONS_FILE};
+use super::{cache::Decision, state::DECISIONS_FILE};
 use crate::{Action, Proposal, Result, Service, concurrent::join_all, same_copy};
 
 /// The actions that can let other software receive a contract's secrets.
@@ -50,7 +50,7 @@ fn summarise(actions: &[Action]) -> Decision {
     let mut decision = Decision::default();
     for action in actions.iter().map(ActionView::from) {
         if action.name == "set_constitution" {
-            decision.constitutions.extend(action.text("constitution").map(digest));
+            decision.constitutions.extend(action.text("constitution").map(crypto::sha256_hex));
         } else if POLICY_ACTIONS.contains(&action.name) {
             decision.policies.extend(action.contract().map(str::to_owned));
         }

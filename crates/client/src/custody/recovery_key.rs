@@ -83,7 +83,7 @@ impl RecoveryKey {
             KeyFile::read(file, pem.as_bytes(), &|| Err("the key is encrypted".to_owned())).map_err(invalid)?;
         let public = decrypted.derived_public_keys().pop();
         let public = public.ok_or_else(|| invalid(KeyFileError::Content("it has no public key".into())))?;
-        Ok(Self { digest: hex::encode(crypto::sha256(&public)) })
+        Ok(Self { digest: crypto::sha256_hex(&public) })
     }
 }
 

@@ -9,7 +9,7 @@ use protocol::{ActionView, custody::CustodyChain};
 use super::{
     chain::Custody,
     consortium::{Change, Combination, Consortium, Exposure, Means, Voter},
-    constitutions::{digest, downgrades, is_released_constitution},
+    constitutions::{downgrades, is_released_constitution},
     finding::{Concern, RiskFinding},
 };
 use crate::{
@@ -47,7 +47,7 @@ pub(crate) fn changes_membership(actions: &[Action]) -> bool {
 pub(crate) fn rule_risks(subject: &str, actions: &[Action], chain: &CustodyChain) -> Vec<RiskFinding> {
     let risk = |action: ActionView<'_>| match action.name {
         "set_constitution" => {
-            let digest = digest(action.text("constitution").unwrap_or_default());
+            let digest = crypto::sha256_hex(action.text("constitution").unwrap_or_default());
             let history = chain.constitutions().map(|(_, digest)| digest);
             constitution_risk(subject, &digest, history)
         }
@@ -72,7 +72,7 @@ pub(crate) fn rule_risks(subject: &str, actions: &[Action], chain: &CustodyChain
                 "{subject} {change}, so your deposits could reach a machine that has no TEE or forgeable evidence. \
                  A safe proposal sets the whole policy, with hwmodel GCP_INTEL_TDX or attester_type TDX"
             );
-            let causes = [format!("external-verifier:{}", digest(&action.arguments.to_string()))];
+            let causes = [format!("external-verifier:{}", crypto::sha256_hex(action.arguments.to_string()))];
             may_unrestrict_tokens(is_removal, claims)
                 .then(|| RiskFinding::caused_by(Concern::UnrestrictedVerifier, text, causes))
         }

@@ -228,11 +228,7 @@ mod tests {
         for (event, number) in std::iter::once(start).chain(epochs).zip(0..) {
             let nonce = String::new();
             let record = json!(CustodyRecord { event, nonce }).to_string();
-            let entry = PageEntry {
-                digest: hex::encode(crypto::sha256(record.as_bytes())),
-                seqno: number * 10,
-                record: Some(record),
-            };
+            let entry = PageEntry { digest: crypto::sha256_hex(&record), seqno: number * 10, record: Some(record) };
             chain.push(&entry).unwrap();
         }
         chain

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crypto::{Certificate, Digest, cose::Sign1, sha256};
+use crypto::{Certificate, Digest, cose::Sign1, sha256_hex};
 use kv::UNIT_KEY;
 
 use crate::{
@@ -107,7 +107,7 @@ impl SnapshotCheck {
             if receipt == ledger { Ok(()) } else { Err(LedgerError::differs(field, ledger, receipt)) }
         };
         let commit = entry.commit_evidence_digest.map(hex::encode).unwrap_or_default();
-        same("commit evidence in the receipt", hex::encode(sha256(parts.commit_evidence.as_bytes())), commit)?;
+        same("commit evidence in the receipt", sha256_hex(&parts.commit_evidence), commit)?;
         same("write_set_digest in the receipt", parts.write_set_digest.clone(), hex::encode(entry.write_set_digest()))
     }
 

@@ -60,7 +60,7 @@ impl ConsentMessage {
 /// Returns the hex-encoded SHA-256 of the public key (DER `SubjectPublicKeyInfo`) in a service certificate. A renewal
 /// of the certificate does not change this value, but a recovery does.
 pub fn service_key_digest(service: &Certificate) -> String {
-    hex::encode(crypto::sha256(service.spki_der()))
+    crypto::sha256_hex(service.spki_der())
 }
 
 fn write_tx_id<S: Serializer>(id: &TxId, serializer: S) -> Result<S::Ok, S::Error> {

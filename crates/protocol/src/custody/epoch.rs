@@ -35,7 +35,7 @@ pub struct Holder {
 /// Returns the hex-encoded SHA-256 of a PEM public key's DER encoding, or `None` if `pem` is not a public key.
 pub fn recovery_key_digest(pem: &str) -> Option<String> {
     let key = PeerPublicKey::from_pem(pem).ok()?;
-    Some(hex::encode(crypto::sha256(key.spki_der())))
+    Some(crypto::sha256_hex(key.spki_der()))
 }
 
 impl Epoch {

@@ -160,7 +160,7 @@ fn page_entry(tx: &mut Tx, number: u64) -> Result<PageEntry, CustodyError> {
     let record = record.and_then(|record| String::from_utf8(record.to_vec()).ok());
     let written = tx.written(CUSTODY, key.as_bytes());
     let (record, written) = record.zip(written).ok_or(CustodyError::InvalidEntry(number))?;
-    Ok(PageEntry { digest: hex::encode(crypto::sha256(record.as_bytes())), seqno: written.seqno, record: Some(record) })
+    Ok(PageEntry { digest: crypto::sha256_hex(&record), seqno: written.seqno, record: Some(record) })
 }
 
 impl CustodyChain {

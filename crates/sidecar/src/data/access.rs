@@ -130,7 +130,7 @@ impl CleanRoom {
         let received = unopened.digest_of(&path);
         let access = self.grant_access(id, purpose, received.as_deref()).await?;
         let text = access.grant.ok_or_else(|| missing("the grant"))?;
-        let digest = hex::encode(crypto::sha256(text.as_bytes()));
+        let digest = crypto::sha256_hex(&text);
         unopened.insert(&path, &digest);
 
         let owner = self.owner_name(id).await;

@@ -206,6 +206,6 @@ pub(super) fn name_for(subject: &str) -> String {
     let contract = subject.rsplit(':').next().unwrap_or_default().chars();
     let contract = contract.filter(|c| c.is_ascii_alphanumeric() || *c == '-');
     let contract: String = contract.take(MAX_CONTRACT_CHARS).collect();
-    let digest = hex::encode(crypto::sha256(subject.as_bytes()));
+    let digest = crypto::sha256_hex(subject);
     format!("cgs-{}-{digest:.16}", contract.to_ascii_lowercase())
 }

@@ -7,7 +7,7 @@ use base64::{
 };
 use client::{ClientError, Events, Range, ResultState, TxId};
 use crypto::{
-    Certificate, Curve, PeerPublicKey, Scheme, SigningKey, Zeroizing, sha256,
+    Certificate, Curve, PeerPublicKey, Scheme, SigningKey, Zeroizing, sha256_hex,
     streaming_aead::{self, Plaintext},
 };
 use hyper::Method;
@@ -314,9 +314,5 @@ fn release_activity(record: &Value) -> Option<Activity> {
         (kind, _, Some(subject)) => format!("{kind} issued for {subject}"),
         (kind, item, None) => format!("{kind} released: {item}"),
     };
-    Some(Activity {
-        transaction,
-        what,
-        claims: Some(hex::encode(sha256(Value::Object(record).to_string().as_bytes()))),
-    })
+    Some(Activity { transaction, what, claims: Some(sha256_hex(Value::Object(record).to_string())) })
 }

@@ -2,7 +2,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{Action, now};
-use crypto::sha256;
+use crypto::sha256_hex;
 use deployment::{
     GenerateInput, INFRASTRUCTURE_VERSION, Level,
     standalone::{self, Images},
@@ -43,7 +43,7 @@ pub(super) fn draft() -> Result<Value> {
 
 /// Returns a container image reference. The digest is synthetic, because the demo never pulls an image.
 fn image([name, version]: [&str; 2]) -> String {
-    let digest = hex::encode(sha256(format!("{name} {version}").as_bytes()));
+    let digest = sha256_hex(format!("{name} {version}"));
     format!("registry.helio.example/{name}:{version}@sha256:{digest}")
 }
 
@@ -53,11 +53,7 @@ fn spec(contract: &Value, endpoint: &str, certificate: &str) -> Result<Value> {
     let failed = |why: String| CliError::Demo(format!("failed to generate a deployment from the contract: {why}"));
     let measured = |image: [&str; 2]| {
         let reference = self::image(image);
-        standalone::Image {
-            layers: vec![hex::encode(sha256(reference.as_bytes()))],
-            reference,
-            ..standalone::Image::default()
-        }
+        standalone::Image { layers: vec![sha256_hex(&reference)], reference, ..standalone::Image::default() }
     };
     let [sidecar, evidence] = [["cgs", env!("CARGO_PKG_VERSION")], ["skr", "8.0.0"]].map(measured);
     let images = Images {
@@ -177,7 +173,7 @@ fn check_policy(actions: &[Action]) -> Result<String> {
         action.and_then(|action| action.args.as_ref()?.pointer(pointer)).and_then(Value::as_str).unwrap_or_default()
     };
     let policy = part("set_deployment_spec", &format!("/spec/data{CONTAINER_POLICY}"));
-    let digest = hex::encode(sha256(&STANDARD.decode(policy).unwrap_or_default()));
+    let digest = sha256_hex(&STANDARD.decode(policy).unwrap_or_default());
     let asked = part("set_clean_room_policy", "/claims/x-ms-sevsnpvm-hostdata/0");
     expect(asked, &digest, "the required host data")?;
     Ok(digest)
@@ -212,7 +208,7 @@ mod tests {
     fn attestation_policy_requires_deployed_container_policy() {
         let policy = STANDARD.decode(template().pointer(CONTAINER_POLICY).unwrap().as_str().unwrap()).unwrap();
         assert!(policy.len() > 100);
-        assert_eq!(local_service::policy()["x-ms-sevsnpvm-hostdata"][0], hex::encode(crypto::sha256(&policy)));
+        assert_eq!(local_service::policy()["x-ms-sevsnpvm-hostdata"][0], crypto::sha256_hex(&policy));
     }
 
     /// Returns the location and message of each warning that a member would see for `template`.

@@ -11,7 +11,7 @@ use attestation::{
 };
 use clap::Parser;
 use client::now;
-use crypto::{Certificate, RsaKey, sha256};
+use crypto::{Certificate, RsaKey, sha256_hex};
 use operations::local_service;
 use serde_json::{Value, json};
 use toolkit::{
@@ -87,7 +87,7 @@ impl Machine {
             members.insert("gpus".to_owned(), json!([report]));
             members.insert("gpuReferences".to_owned(), json!(gpu.references().map_err(failed)?));
         }
-        let fingerprint = |root: &Certificate| hex::encode(sha256(root.der()));
+        let fingerprint = |root: &Certificate| sha256_hex(root.der());
         let roots = vec![fingerprint(machine.root()), fingerprint(gpu.root())];
         roots.iter().for_each(|root| simulated::accept_root(root));
         let private_key = key.to_pem()?;

@@ -245,7 +245,7 @@ mod tests {
         let proposed = of(genuine[HOST_DATA].as_str(), None).unwrap();
         assert_eq!(container_policy_warning(&proposed), None);
         assert!(Policy::from_json(&proposed).unwrap().is_met(&genuine));
-        let digest = hex::encode(crypto::sha256(b"package policy"));
+        let digest = crypto::sha256_hex(b"package policy");
         let expected = json!([digest]);
         assert_eq!(of(None, Some(file.path())).unwrap()[HOST_DATA], expected);
         assert_eq!(of(Some(&digest.to_uppercase()), None).unwrap()[HOST_DATA], expected);

@@ -5,7 +5,6 @@ use protocol::terms::Terms;
 use serde_json::Value;
 use toolkit::{
     error::Result,
-    files,
     members::MemberDirectory,
     output::{Table, one_line},
 };
@@ -134,7 +133,7 @@ fn describe_action(action: &Action, present: Option<&str>) -> String {
         same if same.is_empty() => "identical to the current constitution\n".to_owned(),
         difference => difference,
     };
-    format!("\n{name}, SHA-256 {}\n{rest}{difference}", files::digest(new))
+    format!("\n{name}, SHA-256 {}\n{rest}{difference}", crypto::sha256_hex(new))
 }
 
 #[cfg(test)]
@@ -142,7 +141,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use toolkit::files;
 
     #[test]
     fn new_constitution_is_shown_as_diff() {
@@ -150,7 +148,7 @@ mod tests {
         let present = "export a\nexport b\n";
         let shown = describe_action(&replace("export a\nexport c\n"), Some(present));
         assert!(shown.contains("\n export a\n-export b\n+export c\n"), "{shown}");
-        assert!(shown.contains(&files::digest("export a\nexport c\n")), "{shown}");
+        assert!(shown.contains(&crypto::sha256_hex("export a\nexport c\n")), "{shown}");
         assert!(describe_action(&replace(present), Some(present)).contains("identical to the current constitution"));
         let more = Action::new("set_constitution", json!({ "constitution": "x", "reason": "hidden" }));
         assert!(describe_action(&more, Some(present)).contains("\"reason\": \"hidden\""), "nothing signed is left out");

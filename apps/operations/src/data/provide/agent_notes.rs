@@ -82,13 +82,12 @@ pub(super) fn migrate(contract: &str, name: &str, owner: &Owner<'_>) -> Result {
 
 impl<'a> OldTable<'a> {
     fn new(files: &AgentFiles, contract: &str, member: &str, name: &'a str) -> Self {
-        let digest = |text: String| hex::encode(crypto::sha256(text.as_bytes()));
-        let note = format!("page-table-{}.json", digest(format!("{contract}\n{member}\n{name}")));
+        let note = format!("page-table-{}.json", crypto::sha256_hex(format!("{contract}\n{member}\n{name}")));
         Self {
             name,
             note: files.own.with_file_name(note),
             folder: files.shared.as_ref().unwrap_or(&files.own).clone(),
-            prefix: format!("{name}.{:.8}.", digest(format!("{contract}\n{member}"))),
+            prefix: format!("{name}.{:.8}.", crypto::sha256_hex(format!("{contract}\n{member}"))),
         }
     }
 

@@ -355,5 +355,5 @@ fn file_prefix(contract: &str) -> String {
 }
 
 fn short_digest(text: &str) -> String {
-    format!("{:.32}", hex::encode(crypto::sha256(text.as_bytes())))
+    format!("{:.32}", crypto::sha256_hex(text))
 }

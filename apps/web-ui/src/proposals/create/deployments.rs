@@ -286,7 +286,7 @@ mod tests {
         let images = ReleaseImages::read(&images.to_string()).unwrap();
         let entry = json!({"layers": [DIGEST], "command": ["/skr.sh"], "env_rules": [], "working_dir": "/"});
         let agent = json!({"image": "skr", "policy": {"rego": entry}}).to_string();
-        let digest = hex::encode(crypto::sha256(agent.as_bytes()));
+        let digest = crypto::sha256_hex(&agent);
         let list = json!([
             {"image": "policies/ccr-governance-opa-policy", "digest": format!("sha256:{DIGEST}")},
             {"image": "skr", "digest": format!("sha256:{DIGEST}"),

@@ -61,7 +61,7 @@ fn replacement(entry: &PlannedEntry) -> Option<String> {
 }
 
 fn digest(value: &Value) -> String {
-    let mut digest = hex::encode(crypto::sha256(same::canonical_json(value).as_bytes()));
+    let mut digest = crypto::sha256_hex(same::canonical_json(value));
     digest.truncate(DIGEST_DIGITS);
     digest
 }

@@ -19,7 +19,7 @@ impl Parts {
         let list = |(name, content): &(&str, &[u8])| FileRecord {
             name: (*name).to_owned(),
             size: content.len() as u64,
-            sha256: hex_digest(content),
+            sha256: sha256_hex(content),
             salt: "5a".repeat(32),
         };
         let listed: Vec<FileRecord> = files.iter().map(list).collect();
@@ -61,7 +61,7 @@ impl Parts {
         encryptor.write_all(&plain).unwrap();
         let encrypted = encryptor.finish().unwrap();
         parts.record["privateFiles"] = json!([{
-            "name": "model.bin", "size": encrypted.len(), "sha256": hex_digest(&encrypted),
+            "name": "model.bin", "size": encrypted.len(), "sha256": sha256_hex(&encrypted),
             "leaf": parts.manifest["files"][1],
         }]);
         parts.entries[3] = ("private/model.bin".into(), encrypted);
@@ -101,8 +101,8 @@ impl Parts {
         let result = json!({"id": "r", "state": "Pending", "commitment": "", "needs": 1, "approvals": []});
         let mut result: CleanRoomResult = serde_json::from_value(result).unwrap();
         let description = json!({
-            "name": "r", "summary": "", "digest": hex_digest(announced.as_bytes()), "size": announced.len(),
-            "manifest": hex_digest(self.manifest.to_string().as_bytes()),
+            "name": "r", "summary": "", "digest": sha256_hex(announced.as_bytes()), "size": announced.len(),
+            "manifest": sha256_hex(self.manifest.to_string().as_bytes()),
         });
         result.description = Some(serde_json::from_value(description).unwrap());
         let question = json!({
@@ -296,7 +296,7 @@ fn stored_archive_is_decrypted_and_verified_in_pieces() {
         encrypted
     };
     let mut stored = json!({
-        "key": STANDARD.encode(KEY), "sha256": hex_digest(&archive), "size": archive.len(), "file": "r.tar.enc",
+        "key": STANDARD.encode(KEY), "sha256": sha256_hex(&archive), "size": archive.len(), "file": "r.tar.enc",
     });
     let answer = parts.verify(&parts.answer(&stored)).unwrap();
     assert!(matches!(answer.read(None), Err(OutputError::ArchiveNeeded(file)) if file == "r.tar.enc"));
@@ -323,7 +323,7 @@ fn stored_archive_is_decrypted_and_verified_in_pieces() {
 
 #[test]
 fn leaf_matches_an_independent_computation() {
-    let file = FileRecord { name: "a b.csv".into(), size: 2, sha256: hex_digest(b"{}"), salt: "5a".repeat(32) };
+    let file = FileRecord { name: "a b.csv".into(), size: 2, sha256: sha256_hex(b"{}"), salt: "5a".repeat(32) };
     assert_eq!(file.leaf().unwrap(), "f100285be23ac0b520dbc2cb26e52e3cbdecebabed4442e9a945caf5a0074371");
 }
 

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use client::{RecordWithReceipt, TxId};
-use crypto::{Certificate, hmac_sha256, sha256};
+use crypto::{Certificate, hmac_sha256, sha256, sha256_hex};
 use protocol::{DocumentBallot, jobs::Job};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
@@ -106,7 +106,7 @@ pub fn verify(file: &[u8], service: &Certificate) -> Result<VerifiedStatement> {
             document_id: records.question.analysis,
             digest: records.question.digest,
             kind: records.analysis.job.kind,
-            script_sha256: digest_of(&records.analysis.text),
+            script_sha256: sha256_hex(&records.analysis.text),
             script: records.analysis.text,
             main: records.analysis.job.main,
             files: records.analysis.job.files,
@@ -154,10 +154,10 @@ impl LinkedRecords {
         require(description.result_id == step.result_id, "the description belongs to another run than the approval")?;
         let (question, answered): (AnsweredQuestion, _) = verify_record("the query", &file.question, service)?;
         require(
-            question.state == "Answered" && digest_of(&file.question.record) == description.question,
+            question.state == "Answered" && sha256_hex(&file.question.record) == description.question,
             "the query is not the record in which this result was submitted",
         )?;
-        require(digest_of(&file.document) == question.digest, "the document is not the job that was run")?;
+        require(sha256_hex(&file.document) == question.digest, "the document is not the job that was run")?;
         let JobDocument { analysis } = parse_part("the document", &file.document)?;
         require(analysis.language == analysis.job.language(), "the document is not a job")?;
         // A run that was abandoned without a group has no output file, and therefore no statement.
@@ -172,7 +172,7 @@ impl LinkedRecords {
     /// The service does not read the manifest, so its job and input versions are compared with the approval here.
     fn verify_manifest(&self, text: &str) -> Result<Manifest> {
         require(
-            digest_of(text) == self.description.manifest,
+            sha256_hex(text) == self.description.manifest,
             "the manifest does not match the result that was approved",
         )?;
         let invalid = |why: OutputError| StatementError::Mismatch(why.to_string());
@@ -267,8 +267,4 @@ fn require(holds: bool, otherwise: &str) -> Result {
         return Ok(());
     }
     Err(StatementError::mismatch(otherwise))
-}
-
-fn digest_of(text: &str) -> String {
-    hex::encode(sha256(text.as_bytes()))
 }

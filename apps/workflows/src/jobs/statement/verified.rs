@@ -140,8 +140,7 @@ impl StatedJob {
         let name = self.main.as_ref().map(|main| format!("{main}, ")).unwrap_or_default();
         let mut facts = vec![("script", vec![format!("{name}{language}, SHA-256 {}", self.script_sha256)])];
         if !self.files.is_empty() {
-            let digest = |text: &str| hex::encode(crypto::sha256(text.as_bytes()));
-            let files = self.files.iter().map(|(path, text)| format!("{path}, SHA-256 {}", digest(text)));
+            let files = self.files.iter().map(|(path, text)| format!("{path}, SHA-256 {}", crypto::sha256_hex(text)));
             facts.push(("other files", files.collect()));
         }
         if let Some(environment @ JobEnvironment { digest, packages }) = &self.environment {

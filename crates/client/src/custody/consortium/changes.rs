@@ -74,7 +74,7 @@ impl Change {
 /// Returns the ID under which a certificate is registered. A member that has renewed its certificate keeps its first ID.
 fn member_id(pem: &str, members: &[Member]) -> String {
     let id_of = |pem: &str| Some(Certificate::from_pem(pem).ok()?.member_id());
-    let id = id_of(pem).unwrap_or_else(|| hex::encode(crypto::sha256(pem.as_bytes())));
+    let id = id_of(pem).unwrap_or_else(|| crypto::sha256_hex(pem));
     let renewed = (members.iter()).find(|member| id_of(&member.certificate).as_ref() == Some(&id));
     renewed.map_or(id, |member| member.id.clone())
 }

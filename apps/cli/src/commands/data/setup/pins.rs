@@ -178,7 +178,7 @@ mod tests {
             pins(&json!({ "x-ms-sevsnpvm-hostdata": [host, "${any}"] })).unwrap(),
             json!({ "cgs_platform": ["snp-caci"], "cgs_host_data": [host] })
         );
-        let digest = |second: &str| hex::encode(crypto::sha256(format!("{a} {second} {c}").as_bytes()));
+        let digest = |second: &str| crypto::sha256_hex(format!("{a} {second} {c}"));
         let expected = BTreeSet::from([digest(&a), digest(&b), c.clone()]);
         let mixed = json!({ "tdx-mrtd": [a], "tdx-rtmr1": [a, b], "tdx-rtmr2": [c], "nitro-pcr0": [c] });
         assert_eq!(pins(&mixed).unwrap(), json!({ "cgs_platform": ["nitro", "tdx"], "cgs_measurement": expected }));

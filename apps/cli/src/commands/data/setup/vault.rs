@@ -133,7 +133,7 @@ fn decrypt_path(key: &TransitKey) -> String {
 
 /// The name depends on the key, so that a setup for another key and role gives an existing role no new access.
 fn policy_name(key: &TransitKey, tokens: &AcceptedTokens) -> String {
-    let digest = hex::encode(crypto::sha256(decrypt_path(key).as_bytes()));
+    let digest = crypto::sha256_hex(decrypt_path(key));
     format!("{}-{digest:.8}", tokens.name)
 }
 
