@@ -6,6 +6,7 @@ mod open;
 
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use strict_input::json::unquoted;
 
 use crate::{finding::quote, text::to_sorted_json};
 pub(crate) use entry::{ContainerEntry, Mount, RegexCache, Rule, USUAL_CAPABILITIES};
@@ -116,7 +117,7 @@ impl ContainerPolicy {
             ("fragments", Term::Json(Value::Array(fragments))) => {
                 for fragment in &fragments {
                     check_fragment(fragment)?;
-                    self.infrastructure.extend(fragment.get("minimum_svn").map(version_to_string));
+                    self.infrastructure.extend(fragment.get("minimum_svn").map(unquoted));
                 }
                 Ok(())
             }
@@ -147,11 +148,6 @@ impl ContainerPolicy {
 
 fn is_decision(name: &str) -> bool {
     FRAME.contains(&format!("\n{name} := data.framework.")) || LATER_DECISIONS.contains(&name)
-}
-
-/// Returns a fragment's minimum version, which can be a JSON string or number, as a string.
-fn version_to_string(version: &Value) -> String {
-    version.as_str().map_or_else(|| version.to_string(), str::to_owned)
 }
 
 /// Returns whether an entry is the group's pause container. The layer digest pins the program that it runs.

@@ -3,6 +3,7 @@
 use askama::{Template, filters::Safe};
 use attestation::{EvidenceKind, TrustedOperator, trusted_verifiers, uvm::AZURE_ISSUER};
 use serde_json::{Map, Value};
+use strict_input::json::unquoted;
 use workflows::policy_lint::{HOST_DATA, NO_HOST_DATA, allows_everything, check_claim, describe_trusted_hosts};
 
 use crate::text::{escape, hash};
@@ -182,7 +183,7 @@ pub(crate) fn warnings(policy: &Map<String, Value>) -> Vec<String> {
 /// Describes the UVM endorsement: who must have signed the VM that runs the containers.
 fn describe_endorsement(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
     let [did, feed, release] = ENDORSEMENT_CLAIMS.map(|name| policy.get(name));
-    let release = release.and_then(|values| accepted_values(values).into_iter().map(text).next());
+    let release = release.and_then(|values| accepted_values(values).into_iter().map(unquoted).next());
     let release = release.map(|release| format!(" (version {release} or later)")).unwrap_or_default();
     let is_foreign = did.is_some_and(|values| accepted_values(values).into_iter().any(|value| value != AZURE_ISSUER));
     let sentence = match (did, feed) {
@@ -208,7 +209,7 @@ fn describe_software(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
     let named = SOFTWARE_CLAIM_SUFFIXES.map(|end| policy.iter().find(|(name, _)| name.ends_with(end)));
     let said = |claim: Option<(&String, &Value)>| {
         let values = claim.map(|(_, values)| accepted_values(values)).unwrap_or_default();
-        values.into_iter().map(text).collect::<Vec<_>>().join(" or ")
+        values.into_iter().map(unquoted).collect::<Vec<_>>().join(" or ")
     };
     let [issuer, feed, version, ledgers] = named;
     let (name, _) = issuer?;
@@ -229,7 +230,7 @@ fn describe_software(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
 
 /// Describes a single claim that is not covered by a dedicated function.
 fn describe_claim(name: &str, values: &Value) -> String {
-    let value = accepted_values(values).into_iter().map(text).collect::<Vec<_>>().join(" or ");
+    let value = accepted_values(values).into_iter().map(unquoted).collect::<Vec<_>>().join(" or ");
     match name {
         "x-ms-sevsnpvm-launchmeasurement" => "The underlying virtual machine starts exactly as agreed.".into(),
         "x-ms-sevsnpvm-migration-allowed" if value == "false" => {
@@ -276,20 +277,16 @@ fn proof(name: &str, values: &Value) -> Safe<String> {
     };
     let values = accepted_values(values);
     if values.iter().any(is_digest) {
-        let digests: Vec<String> = values.iter().map(|value| hash(&text(value)).0).collect();
+        let digests: Vec<String> = values.iter().map(|value| hash(&unquoted(value)).0).collect();
         return Safe(format!("<code>{}</code> {}", escape(name), digests.join(" or ")));
     }
-    let values: Vec<String> = values.into_iter().map(text).collect();
+    let values: Vec<String> = values.into_iter().map(unquoted).collect();
     Safe(format!("<code>{}: {}</code>", escape(name), escape(&values.join(" or "))))
 }
 
 /// Returns a claim's accepted values, which a policy may give as a list or a single value.
 fn accepted_values(values: &Value) -> Vec<&Value> {
     values.as_array().map_or_else(|| vec![values], |values| values.iter().collect())
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 #[cfg(test)]

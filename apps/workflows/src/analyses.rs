@@ -23,7 +23,7 @@ mod tables;
 mod tests;
 
 pub use accuracy::Accuracy;
-pub use analysis::{Analysis, MAX_TITLE_CHARS, clean_title, plain};
+pub use analysis::{Analysis, MAX_TITLE_CHARS, clean_title};
 pub use draft::{DEFAULT_SMALLEST_GROUP, Draft, default_amount};
 pub use dry_run::{AnalysisMistake, DryRun, engine_request};
 pub use parameters::{ValueRange, parse_parameters};

@@ -1,6 +1,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use client::{Effect, Names, Write};
+use strict_input::json::unquoted;
 use text_diff::one_line;
 
 /// Maps governance table names, without their prefix, to a readable name for their records.
@@ -108,7 +109,7 @@ impl<'a> RecordDescriber<'a> {
             _ => "changed",
         };
         let short = write.table.strip_prefix("public:ccf.gov.").unwrap_or_default();
-        let key = write.key.as_ref().map(|key| key.as_str().map_or_else(|| key.to_string(), str::to_owned));
+        let key = write.key.as_ref().map(unquoted);
         let member = key.as_deref().filter(|_| short.starts_with("members."));
         let member = member.and_then(|id| self.names.get(id).or_else(|| self.new.get(id).copied())).map(str::to_owned);
         let part = PREFIXED_RECORDS.iter().find_map(|(prefix, kind)| Some((*kind, short.strip_prefix(prefix)?)));

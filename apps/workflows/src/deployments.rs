@@ -4,6 +4,7 @@ use attestation::claims::LAUNCH_MEASUREMENT;
 use client::{Action, ClientError, Service};
 use deployment::{DeploymentFinding, GuestBinding, GuestExpectation, MeasuredGuest, Plan};
 use serde_json::{Map, Value};
+use strict_input::json::as_list;
 
 use crate::{check::unless_refused, parties::contract_parties, policy_lint::HOST_DATA};
 
@@ -38,7 +39,7 @@ impl GeneratedRoom {
         if !policy.contains_key(LAUNCH_MEASUREMENT) {
             return Ok(None);
         }
-        let accepted = host_data.as_array().map_or(std::slice::from_ref(host_data), Vec::as_slice);
+        let accepted = as_list(host_data);
         let is_accepted = |binding: &GuestBinding| accepted.iter().any(|value| *value == binding.host_data);
         if guest_bindings(contract, service).await?.iter().any(is_accepted) {
             return Ok(Some(Self::Current));

@@ -14,6 +14,7 @@ use client::{
     protection::{ALLOW_ALL_HOST_DATA, external_verifier_warnings},
 };
 use serde_json::{Map, Value};
+use strict_input::json::{as_list, unquoted};
 use text_diff::one_line;
 
 use container_policy::{decode_base64_policy, restore_printed_policies};
@@ -219,9 +220,7 @@ pub fn describe_trusted_parties(claims: &Map<String, Value>) -> Option<String> {
 fn describe_trusted_publisher(kind: &EvidenceKind, claims: &Map<String, Value>) -> Option<String> {
     let values = |part: &str| {
         let values = claims.get(&kind.release_claim(part)?)?;
-        let list = values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice);
-        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        Some(list.iter().map(text).collect::<Vec<_>>().join(" or "))
+        Some(as_list(values).iter().map(unquoted).collect::<Vec<_>>().join(" or "))
     };
     Some(format!(
         "{0} can run version {2} or later of {1} without another vote, provided that {3} signed it. Any party can \
@@ -278,7 +277,7 @@ pub fn allows_everything(host_data: &Value) -> bool {
 /// Returns the mistakes in the values that a policy accepts for one claim.
 #[must_use]
 pub fn check_claim(claim: &str, values: &Value) -> Vec<String> {
-    let values = values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice);
+    let values = as_list(values);
     let mistake_in = |value: &Value| {
         let why = match (value.as_str(), ClaimForm::of(claim)) {
             // The placeholder for removed host data is not a mistake when other values are present.

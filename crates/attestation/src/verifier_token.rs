@@ -8,7 +8,7 @@
 use base64::prelude::*;
 use crypto::{Certificate, Curve, Digest, Hash, PeerPublicKey, Scheme, sha256, sha256_hex};
 use serde_json::{Map, Value};
-use strict_input::json::from_unique_json;
+use strict_input::json::{as_list, from_unique_json};
 
 use crate::{Check, Rejection, Result, Trail, path_validation};
 
@@ -48,7 +48,7 @@ const KNOWN_VERIFIERS: [KnownVerifier; 2] = [
 /// no other party sees the machine's evidence.
 pub fn trusted_verifiers(policy: &Map<String, Value>) -> Vec<String> {
     let accepted = policy.get("verifier");
-    let accepted = accepted.map(|accepted| accepted.as_array().map_or(std::slice::from_ref(accepted), Vec::as_slice));
+    let accepted = accepted.map(as_list);
     let names = accepted.unwrap_or_default().iter().filter_map(Value::as_str);
     let owner = |name: &str| {
         let known = KNOWN_VERIFIERS.iter().find(|known| known.name == name);
@@ -144,7 +144,7 @@ fn find_keys(parts: &TokenParts<'_>, keys: Option<&Value>) -> Result<Vec<Verifie
     }
     // `keys` can be a JWK set, an array of keys or a single key.
     let set = keys.map(|keys| keys.get("keys").unwrap_or(keys));
-    let set = set.map(|set| set.as_array().map_or(std::slice::from_ref(set), Vec::as_slice));
+    let set = set.map(as_list);
     let id = parts.header.get("kid");
     let named = set.unwrap_or_default().iter();
     let named = named.filter(|key| id.is_none() || key.get("kid") == id);

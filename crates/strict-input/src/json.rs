@@ -25,6 +25,16 @@ pub fn from_unique_json(text: &[u8]) -> Result<Value, serde_json::Error> {
     serde_json::from_slice::<UniqueKeysValue>(text).map(|unique| unique.0)
 }
 
+/// Returns a string's content, or any other value as JSON.
+pub fn unquoted(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Returns an array's elements, or any other value as a list of one. Policies accept both forms.
+pub fn as_list(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+}
+
 /// Parses JSON that will be stored. Works like [`from_unique_json`], but also rejects numbers that do not round-trip
 /// through a double.
 ///

@@ -6,6 +6,7 @@ use crypto::ExposedKey;
 use http::Method;
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
+use strict_input::json::unquoted;
 
 use super::relay::{id, parse, pass, propose, reply, require_object};
 use crate::{
@@ -118,12 +119,12 @@ impl DraftKind {
     /// # Errors
     /// Returns 400 with `VersionMissing`, or with this kind's `modified` code if the version differs.
     pub(super) async fn prepare_proposal(&self, call: &Call) -> Result<(Value, Value), Failure> {
-        let Some(version) = call.field("version").map(to_unquoted_string) else {
+        let Some(version) = call.field("version").map(unquoted) else {
             let message = "The version field is missing. Specify the version of the draft that you reviewed.";
             return Err(Failure::invalid("VersionMissing", message));
         };
         let current = self.current(call).await?;
-        let now = current.get("version").map(to_unquoted_string).unwrap_or_default();
+        let now = current.get("version").map(unquoted).unwrap_or_default();
         if now != version {
             let message =
                 format!("The draft is now at version {now}, not {version}. Review it again before you propose it.");
@@ -139,7 +140,7 @@ impl DraftKind {
     /// # Errors
     /// Returns 400 with `ProposalIdMissing`, `ProposalIdMismatch` or this kind's `not_proposed` code.
     pub(super) async fn proposal(&self, call: &Call) -> Result<String, Failure> {
-        let Some(named) = call.field("proposalId").map(to_unquoted_string) else {
+        let Some(named) = call.field("proposalId").map(unquoted) else {
             return Err(Failure::invalid(
                 "ProposalIdMissing",
                 "The proposalId field is missing. Specify the proposal to vote on.",
@@ -171,9 +172,4 @@ pub(super) fn required_ballot(call: &Call) -> Result<&Value, Failure> {
     ballot.ok_or_else(|| {
         Failure::invalid("BallotKeyMissing", "The ballot field is missing. Send {\"ballot\": {\"ballot\": \"…\"}}.")
     })
-}
-
-/// Converts a JSON value to an unquoted string. Some clients send versions as numbers.
-fn to_unquoted_string(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

@@ -8,6 +8,7 @@ use std::{
 use client::{Approver, ApproverKind, ChangeKind, ClientError, ContractState, UserBallot, UserDocument, UserProposal};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use strict_input::json::unquoted;
 use toolkit::{
     error::{Result, argument},
     files::{self, Source},
@@ -428,9 +429,7 @@ async fn list(labels: &[String], limit: Option<NonZeroUsize>, session: &Session,
         }
         let mut table = Table::new(["DOCUMENT", "CHANGED", "LABELS", "TITLE"]);
         for (id, labels) in &found {
-            let text = |(name, value): (&String, &Value)| {
-                format!("{name}:{}", value.as_str().map_or_else(|| value.to_string(), str::to_owned))
-            };
+            let text = |(name, value): (&String, &Value)| format!("{name}:{}", unquoted(value));
             table.row([
                 id.clone(),
                 dates.format_time(id),

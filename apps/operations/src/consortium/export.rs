@@ -9,6 +9,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 use client::Names;
 use protocol::terms::TermsDocument;
 use serde_json::{Map, Value, json};
+use strict_input::json::unquoted;
 use toolkit::{
     error::{CliError, Result, bail, usage},
     files::{self, Form},
@@ -132,7 +133,7 @@ impl Export {
         };
         let mut content = files::editable(document).0;
         if content.len() > MAX_PRETTY_BYTES {
-            content = document.as_str().map_or_else(|| document.to_string(), str::to_owned);
+            content = unquoted(document);
         }
         let file = self.file(id, extension, content.clone());
         let is_same = files::document(Path::new(&file), &content).is_ok_and(|read| read == *document);

@@ -9,6 +9,7 @@ use client::{Names, Question};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
+use strict_input::json::unquoted;
 use workflows::jobs::{Run, RunStage, explain_start_failure};
 
 use super::{
@@ -81,9 +82,8 @@ fn headline(name: &str, number: u32, question: &Question) -> RichText {
 }
 
 fn values(question: &Question) -> Vec<(&str, String)> {
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let parameters = question.parameters.iter();
-    parameters.map(|(name, value)| (name.as_str(), text(value))).collect()
+    parameters.map(|(name, value)| (name.as_str(), unquoted(value))).collect()
 }
 
 // The progress page.

@@ -4,6 +4,7 @@ use client::{Change, ChangeKind, ClientError, Service, User, UserIdentity, UserI
 use crypto::Certificate;
 use serde::Deserialize;
 use serde_json::Value;
+use strict_input::json::unquoted;
 
 use super::last_change_times;
 use crate::text::segment;
@@ -146,8 +147,7 @@ impl From<UserIdentity> for UserRow {
 
 impl From<UserInvitation> for InvitationRow {
     fn from(invitation: UserInvitation) -> Self {
-        let value = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let values = invitation.claims.values().flatten().map(value).collect::<Vec<_>>();
+        let values = invitation.claims.values().flatten().map(unquoted).collect::<Vec<_>>();
         Self { claims: values.join(", "), is_accepted: invitation.status == "Accepted", id: invitation.id }
     }
 }

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use askama::filters::Safe;
 use serde_json::{Map, Value};
-pub(super) use workflows::analyses::{Analysis, ValueRange, plain};
+use strict_input::json::unquoted;
+pub(super) use workflows::analyses::{Analysis, ValueRange};
 use workflows::answers::{AnalysisText, Language};
 
 use crate::{
@@ -140,7 +141,7 @@ impl RangeField for ValueRange {
 /// Renders a parameter's value. Without a value, renders its choices if they are short, or else its name.
 fn render_parameter(analysis: &Analysis, name: &str, values: &Map<String, Value>) -> RichText {
     if let Some(value) = values.get(name) {
-        return RichText::from_text(&plain(value)).enclose("<b>", "</b>");
+        return RichText::from_text(&unquoted(value)).enclose("<b>", "</b>");
     }
     let mut words = String::new();
     for (index, choice) in analysis.source().choices(name).enumerate() {

@@ -9,11 +9,12 @@ use crypto::random_bytes;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use strict_input::json::unquoted;
 use workflows::TextKind;
 
 use super::{
     accuracy::AccuracyFacts,
-    analysis::{Analysis, AnalysisHtml as _, RangeField as _, plain},
+    analysis::{Analysis, AnalysisHtml as _, RangeField as _},
     analysis_view, ask_url,
     budgets::Budgets,
     catalog::{self, ApprovedAnalysis, DescribedTable},
@@ -164,7 +165,7 @@ impl<'a> AskPage<'a> {
         let replaced = terms.and_then(|terms| terms.replaced_by).map(|next| describe_replacement(&next));
         let all = all?;
         let sentence = analysis.sentence_with_fields(|name, range| {
-            let chosen = given.get(name).or_else(|| usual.get(name)).map(plain).unwrap_or_default();
+            let chosen = given.get(name).or_else(|| usual.get(name)).map(unquoted).unwrap_or_default();
             range.field(&format!("{PARAMETER_PREFIX}{name}"), &name.replace('_', " "), &chosen)
         });
         Ok(Self {

@@ -9,10 +9,11 @@ use axum::{
 };
 use client::{CleanRoomResult, Question, QuestionState, ResultState, ResultTerms, Service};
 use http::{HeaderName, HeaderValue, StatusCode};
+use strict_input::json::unquoted;
 use workflows::{TextKind, answers::explain_start_failure, jobs::Run};
 
 use super::{
-    analysis::{Analysis, AnalysisHtml as _, plain},
+    analysis::{Analysis, AnalysisHtml as _},
     ask_url,
     catalog::ApprovedAnalysis,
     question_url,
@@ -191,7 +192,7 @@ impl QuestionProgress {
 fn ask_again_url(contract: &str, question: &Question) -> String {
     let values = question.parameters.iter();
     let values: Vec<String> =
-        values.map(|(name, value)| format!("{}={}", segment(name), segment(&plain(value)))).collect();
+        values.map(|(name, value)| format!("{}={}", segment(name), segment(&unquoted(value)))).collect();
     format!("{}?{}", ask_url(contract, &question.analysis), values.join("&"))
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
+use strict_input::json::unquoted;
 
 use super::parameters::ValueRange;
 use crate::answers::{AnalysisText, Language};
@@ -77,7 +78,7 @@ impl Analysis {
         let mut parts = Vec::new();
         let mut length = 0;
         for (name, value) in self.parameters.keys().filter_map(|name| values.get_key_value(name)) {
-            let part = format!("{name} = {}", plain(value));
+            let part = format!("{name} = {}", unquoted(value));
             length += part.len();
             if length > MAX_VALUES_BYTES {
                 parts.push("other values".to_owned());
@@ -113,11 +114,6 @@ impl Analysis {
         let usual = |(name, range): (&str, ValueRange)| (name.to_owned(), range.default_value(ends.contains(name)));
         self.choices().into_iter().map(usual).collect()
     }
-}
-
-/// Formats a JSON value as plain text, without quotes around strings.
-pub fn plain(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Collapses the whitespace in a title. Returns `None` if the service would refuse the title.

@@ -3,6 +3,7 @@
 use client::{Action, Member, assessment::expiry};
 use crypto::Certificate;
 use serde_json::{Map, Value, json};
+use strict_input::json::unquoted;
 
 use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
 use crate::join_request::RequestCode;
@@ -173,7 +174,7 @@ impl ProposalDescription {
             };
             let one = std::slice::from_ref(values);
             for value in values.as_array().map_or(one, Vec::as_slice) {
-                self.text(label, value.as_str().map_or_else(|| value.to_string(), str::to_owned));
+                self.text(label, unquoted(value));
             }
         }
         if is_removal {

@@ -4,6 +4,7 @@ use attestation::{EvidenceKind, TrustedOperator};
 use client::{ClientError, Names, NextPolicy, Service};
 use protocol::jobs::Job;
 use serde_json::{Map, Value};
+use strict_input::json::as_list;
 
 use super::facts::{input_name, join};
 use crate::policy_lint::{self, HOST_DATA};
@@ -110,7 +111,7 @@ impl Placement {
         let weaknesses = weaknesses(part, accepts_simulated);
         let software = part.iter().filter(|(claim, _)| policy_lint::identifies_software(kind, claim));
         let software = software.map(|(claim, values)| {
-            let values: Vec<String> = each(values).iter().map(Value::to_string).collect();
+            let values: Vec<String> = as_list(values).iter().map(Value::to_string).collect();
             format!("{claim} {}", values.join(" or "))
         });
         let software = match software.collect::<Vec<_>>() {
@@ -136,7 +137,7 @@ impl Placement {
 fn weaknesses(part: &Map<String, Value>, accepts_simulated: bool) -> Vec<String> {
     let accepts = |is_weak: fn(&str, &Value) -> bool| {
         let mut claims = part.iter();
-        claims.any(|(claim, values)| each(values).iter().any(|value| is_weak(claim, value)))
+        claims.any(|(claim, values)| as_list(values).iter().any(|value| is_weak(claim, value)))
     };
     let allows_any_program = accepts(|claim, value| claim == HOST_DATA && policy_lint::allows_everything(value));
     let allows_debugging = accepts(|claim, value| match value {
@@ -162,8 +163,4 @@ fn weaknesses(part: &Map<String, Value>, accepts_simulated: bool) -> Vec<String>
 /// Holders of bearer tokens, which have an `oid` claim, can only record events.
 fn can_obtain_data(kind: &EvidenceKind) -> bool {
     !kind.has("oid")
-}
-
-fn each(values: &Value) -> &[Value] {
-    values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice)
 }

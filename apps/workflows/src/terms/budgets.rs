@@ -5,6 +5,7 @@ use protocol::terms::{Budget, BudgetUnit, Terms};
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
 use strict_input::amount::Amount;
+use strict_input::json::unquoted;
 
 use super::sorted_names;
 use crate::{Phrase, amount, privacy};
@@ -148,7 +149,7 @@ fn with_parameters(mut phrase: Phrase, parameters: Option<&Map<String, Value>>) 
         return phrase;
     };
     for (at, (name, value)) in parameters.iter().enumerate() {
-        let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let value = unquoted(value);
         let before = if at == 0 { " (" } else { ", " };
         phrase = phrase.text(before).name(&format!("{name} {value}"));
     }

@@ -9,6 +9,7 @@ use base64::prelude::*;
 use crypto::{Curve, PublicKey, SigningKey, sha256};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use strict_input::json::as_list;
 
 use super::{
     ClaimForm::{Text, Truth},
@@ -75,7 +76,7 @@ impl TrustedOperator {
     /// Returns the operators that a policy admits.
     pub fn listed_in(policy: &Map<String, Value>) -> Vec<Self> {
         let values = policy.get(Self::CLAIM);
-        let values = values.map(|values| values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice));
+        let values = values.map(as_list);
         let values = values.unwrap_or_default().iter();
         values.filter_map(Self::from_policy_value).collect()
     }

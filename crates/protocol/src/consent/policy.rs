@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use strict_input::json::as_list;
 
 use crate::{Parties, parties_in, terms::Moment};
 
@@ -94,7 +95,7 @@ impl ReleasePolicy {
 
 /// Returns the digest of an attestation policy. A single value counts as a list with that value.
 pub fn claims_digest(claims: &Map<String, Value>) -> String {
-    let values = |values: &Value| unordered(values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice));
+    let values = |values: &Value| unordered(as_list(values));
     let claims: BTreeMap<_, _> = claims.iter().map(|(name, given)| (name, values(given))).collect();
     labelled_digest("cgs claims", &json!(claims))
 }

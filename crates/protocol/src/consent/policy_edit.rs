@@ -1,6 +1,7 @@
 //! What a proposal does to an attestation policy.
 
 use serde_json::{Map, Value};
+use strict_input::json::as_list;
 
 use super::policy::canonical;
 use crate::{ActionView, action_names::SET_CLEAN_ROOM_POLICY};
@@ -76,18 +77,14 @@ impl PolicyEdit {
         let mut policy = policy.clone();
         self.changes.iter().any(|(change, claims)| {
             let is_absent = |(name, values): (&String, &Value)| {
-                let is_listed = |value| policy.get(name).is_some_and(|listed| contains(list(listed), value));
-                list(values).iter().all(|value| !value.is_boolean() && !is_listed(value))
+                let is_listed = |value| policy.get(name).is_some_and(|listed| contains(as_list(listed), value));
+                as_list(values).iter().all(|value| !value.is_boolean() && !is_listed(value))
             };
             let fails = change == "remove" && claims.iter().any(is_absent);
             change_policy(&mut policy, change, claims);
             fails
         })
     }
-}
-
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 /// Compares numbers as JavaScript does, for which `1.0` is `1`.
@@ -104,9 +101,9 @@ pub fn change_policy(policy: &mut Claims, change: &str, claims: &Claims) {
         policy.clear();
     }
     for (name, given) in claims {
-        let given = list(given);
+        let given = as_list(given);
         let is_boolean = given.first().is_some_and(Value::is_boolean);
-        let mut values = policy.get(name).filter(|_| !is_boolean).map(list).unwrap_or_default().to_vec();
+        let mut values = policy.get(name).filter(|_| !is_boolean).map(as_list).unwrap_or_default().to_vec();
         values.retain(|value| !contains(given, value));
         if change != "remove" {
             values.extend_from_slice(given);
