@@ -9,7 +9,7 @@ use application::{
 };
 use bytes::Bytes;
 use governance::resume::RESUMES;
-use kv::{Tx, UNIT_KEY, Versioned};
+use kv::{UNIT_KEY, Versioned};
 use ledger::entry::Entry;
 use protocol::{
     SecretId,
@@ -286,7 +286,7 @@ fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, val
         description.fact("Counted towards the limits", text);
     }
     check_digest(&mut description, entry, value, "key release record");
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let found = release::inconsistency(&mut tx, contract, &record);
     if !description.record_check("release", "a key release that was allowed at that time", found) {
         return description;

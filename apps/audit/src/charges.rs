@@ -1,7 +1,6 @@
 //! Describes and checks the charges that clean rooms make to a contract's budgets, by recomputing the totals.
 
 use application::{charges, terms::BUDGETS};
-use kv::Tx;
 use ledger::entry::Entry;
 
 use crate::{
@@ -49,7 +48,7 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, 
         description.contradict("charge record", "an amount for each budget", "unreadable amounts");
     }
     check_digest(&mut description, entry, value, "charge record");
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let found = charges::inconsistency(&mut tx, contract, &record);
     if !description.record_check(SUMS, "a charge that the terms allow, given the previous charges", found) {
         return description;

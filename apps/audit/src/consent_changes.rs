@@ -1,7 +1,6 @@
 //! Reads, describes and checks changes of consent to contracts and user documents.
 
 use application::{replay_execution_consent, terms::VOTELESS_WITHDRAWALS};
-use kv::Tx;
 use ledger::entry::Entry;
 use serde_json::{Value, json};
 
@@ -103,7 +102,7 @@ pub(crate) fn describe(
 
 /// Checks the records of withdrawals that were made without a vote. A false record would cancel a withdrawal.
 pub(crate) fn check_voteless_withdrawals(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     for change in StatusChange::all(base, entry).filter(|change| change.table == EXECUTION) {
         // A member that repeats its status changes no status, but can still change its record.
         let is_recorded = |status: &Value| {

@@ -117,7 +117,7 @@ pub(crate) fn describe_automatic_rekey(base: ReplayBase<'_>, entry: &Entry<'_>) 
     };
     let mut description = Description::new(Kind::Custody, title);
     description.is_important = true;
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let replayed = decision::with_context(entry, |context| Ok(governance::custody::settle(&mut tx, context)?));
     description.differences = match replayed {
         Ok(_) => differences(tx.writes(), &entry.public),
@@ -132,7 +132,7 @@ pub(crate) fn describe_automatic_rekey(base: ReplayBase<'_>, entry: &Entry<'_>) 
 /// Checks that a transaction without a member's request extends the chain only to record a restart or a new primary. A
 /// new format level or the end of a waiting period can also make a rekey due.
 pub(crate) fn check_restart(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let writes = |table: &str| entry.public.map(table).is_some();
     let replayed = if writes(RESUMES) {
         governance::custody::record_restart(&mut tx, &[0; 32])

@@ -40,6 +40,11 @@ pub(crate) struct ReplayBase<'a> {
 }
 
 impl<'a> ReplayBase<'a> {
+    /// Starts a transaction on the state before the one that is being replayed.
+    pub(crate) fn tx(self) -> Tx {
+        Tx::new(self.state.clone())
+    }
+
     /// Returns a key's value before the transaction.
     pub(crate) fn record(self, table: &str, key: &[u8]) -> Option<&'a Bytes> {
         self.state.get(table, key).map(|stored| &stored.value)
@@ -153,8 +158,7 @@ fn explanations(
 
 /// Returns the IDs of the proposals that were open before the transaction and that it updates.
 fn updated_open_proposals(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<String> {
-    let state =
-        |id: &str| ProposalInfo::read(&mut Tx::new(base.state.clone()), id).ok().flatten().map(|info| info.state);
+    let state = |id: &str| ProposalInfo::read(&mut base.tx(), id).ok().flatten().map(|info| info.state);
     written_proposals(entry).into_iter().filter(|id| state(id) == Some(ProposalState::Open)).collect()
 }
 
@@ -175,7 +179,7 @@ fn decide(
     let proposal = signed.proposal_id.clone().unwrap_or_default();
     match request.kind {
         MessageType::Proposal => {
-            let validated = proposals::validate(&mut Tx::new(base.state.clone()), &signed, scripts)?;
+            let validated = proposals::validate(&mut base.tx(), &signed, scripts)?;
             let decided = proposals::create(tx, &signed, &validated, base.root, scripts, context)?;
             return Ok(proposal_id_from_output(&decided.output));
         }
@@ -226,14 +230,14 @@ fn attempt_once(
     decide: Decider<'_>,
 ) -> Decision {
     let engine = ReplayEngine::new(base.engine, entry);
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let decided = with_context(entry, |context| {
         decide(&mut tx, &mut Scripts { engine: &engine, budget: Budget::new(BUDGET) }, context)
     });
     // The request's signature needs no separate check in two cases: a successful replay has verified it, and a request
     // that a previous transaction recorded was verified with that transaction's decision.
     let is_verified = reason == DecisionTrigger::Changed || decided.is_ok();
-    let is_signed = is_verified || request.verify(&mut Tx::new(base.state.clone())).is_ok();
+    let is_signed = is_verified || request.verify(&mut base.tx()).is_ok();
     let recorded = written_proposals(entry).into_iter().next().unwrap_or_default();
     let notes = engine.into_notes();
     let (proposal, differences) = match decided {
@@ -289,7 +293,7 @@ pub(crate) fn replay_request<T>(
     request: &RecordedRequest,
     process: impl FnOnce(&mut Tx, &SignedRequest, &ServiceContext<'_>) -> Result<T, ApiError>,
 ) -> Vec<Difference> {
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let processed = with_context(entry, |context| {
         let signed = request.verify(&mut tx)?;
         process(&mut tx, &signed, context)

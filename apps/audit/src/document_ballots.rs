@@ -2,7 +2,6 @@
 
 use application::user_proposals::audit::{self, PROPOSALS, PROPOSALS_INFO};
 use bytes::Bytes;
-use kv::Tx;
 use ledger::entry::Entry;
 use protocol::JsonFields as _;
 use serde_json::Value;
@@ -56,7 +55,7 @@ fn describe_ballots(
     (id, proposal): (&Bytes, &Value),
     info: &Value,
 ) -> Vec<Description> {
-    let found = audit::ballot_inconsistency(&mut Tx::new(base.state.clone()), &utf8(id), info);
+    let found = audit::ballot_inconsistency(&mut base.tx(), &utf8(id), info);
     let mut failure = inconsistent("user document proposal", id);
     if !failure.record_check("ballot on a user document", "the approver's own ballot", found) {
         return vec![failure];
@@ -89,7 +88,7 @@ fn describe_ballots(
 fn check_acceptance(base: ReplayBase<'_>, entry: &Entry<'_>, id: &Bytes, record: &Value) -> Option<Description> {
     let info = entry.public.get(PROPOSALS_INFO, text(record, "proposalId").as_bytes());
     let info = info.flatten().map(|info| json(info));
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let found = audit::acceptance_inconsistency(&mut tx, &utf8(id), record, info.as_ref());
     let mut failure = inconsistent("user document", id);
     let is_consistent = failure.record_check("accepted user document", "the document that was signed", found);

@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 
 use application::{CHARGES, RELEASES, attested::release};
-use kv::Tx;
 use ledger::entry::Entry;
 
 use crate::{
     decision::ReplayBase,
     evidence::EvidenceChecker,
     formatting::quoted,
-    records::{AuditScope, json, table_writes, text, utf8},
+    records::{AuditScope, contract_records, text},
 };
 
 /// Tracks the remarks about older attestation rules, so that each is reported only once, at the first key release that
@@ -31,15 +30,13 @@ impl LegacyRuleRemarks {
         mut evidence: Option<&mut EvidenceChecker<'_>>,
     ) -> Vec<String> {
         let mut remarks = Vec::new();
-        for (contract, record) in table_writes(entry, RELEASES).chain(table_writes(entry, CHARGES)) {
-            let contract = utf8(contract);
-            let record = record.as_ref().filter(|_| scope.has(&contract));
-            let Some(record) = record.map(|record| json(record)).filter(release::is_under_earlier_rules) else {
+        for (contract, record) in contract_records(entry, &[RELEASES, CHARGES], scope) {
+            if !release::is_under_earlier_rules(&record) {
                 continue;
-            };
+            }
             let digest = text(&record, "evidenceDigest");
             let proven = evidence.as_mut().and_then(|evidence| evidence.claims(digest));
-            let gap = release::earlier_rules_gap(&mut Tx::new(base.state.clone()), &contract, &record, proven.as_ref());
+            let gap = release::earlier_rules_gap(&mut base.tx(), &contract, &record, proven.as_ref());
             // Skip a record whose attestation policy is invalid, because another check of the audit reports that as a
             // contradiction.
             let Ok(Some(gap)) = gap else { continue };

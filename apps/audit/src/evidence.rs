@@ -5,13 +5,12 @@ use std::{collections::BTreeMap, fs, path::Path};
 
 use application::{CHARGES, RELEASES, attested::release, evidence::Evidence as Exported};
 use attestation::{Claims, EvidenceKind, Trail, Verifier};
-use kv::Tx;
 use ledger::entry::Entry;
 
 use crate::{
     compare::Difference,
     decision::ReplayBase,
-    records::{AuditScope, json, table_writes, text},
+    records::{AuditScope, contract_records, text},
     report::EvidenceCounts,
 };
 
@@ -45,30 +44,22 @@ impl<'a> EvidenceChecker<'a> {
     /// Checks the evidence that a transaction's key releases and charges refer to.
     pub(crate) fn check(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, scope: AuditScope<'_>) -> Vec<Difference> {
         let mut found = Vec::new();
-        for table in [RELEASES, CHARGES] {
-            for (contract, record) in table_writes(entry, table) {
-                let contract = String::from_utf8_lossy(contract);
-                let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) else {
+        for (contract, record) in contract_records(entry, &[RELEASES, CHARGES], scope) {
+            let digest = text(&record, "evidenceDigest");
+            let fault = match self.verified_claims(digest) {
+                None => {
+                    self.checked.without += 1;
                     continue;
-                };
-                let record = json(record);
-                let digest = text(&record, "evidenceDigest");
-                let fault = match self.verified_claims(digest) {
-                    None => {
-                        self.checked.without += 1;
-                        continue;
-                    }
-                    Some(Err(why)) => Some(why),
-                    Some(Ok((kind, claims))) => {
-                        let unmet =
-                            release::unmet_claim(&mut Tx::new(base.state.clone()), &contract, &record, (kind, &claims));
-                        unmet.unwrap_or_else(|why| Some(why.message))
-                    }
-                };
-                self.checked.records += 1;
-                let what = format!("clean room evidence {digest} for contract {contract}");
-                found.extend(fault.map(|why| Difference::new(what, "genuine evidence that meets the policy", why)));
-            }
+                }
+                Some(Err(why)) => Some(why),
+                Some(Ok((kind, claims))) => {
+                    let unmet = release::unmet_claim(&mut base.tx(), &contract, &record, (kind, &claims));
+                    unmet.unwrap_or_else(|why| Some(why.message))
+                }
+            };
+            self.checked.records += 1;
+            let what = format!("clean room evidence {digest} for contract {contract}");
+            found.extend(fault.map(|why| Difference::new(what, "genuine evidence that meets the policy", why)));
         }
         found
     }

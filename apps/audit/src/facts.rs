@@ -29,7 +29,7 @@ use crate::{
     narrative::{ActionSummary, Members, proposal_text},
     people::SignerAttribution,
     protection::AttestationFindings,
-    records::{ANALYSES, AuditScope, EVENTS, contract_of, json, table_writes, text, utf8},
+    records::{ANALYSES, AuditScope, EVENTS, contract_of, contract_records, json, table_writes, text, utf8},
     report::Signature,
 };
 use consent::ConsentWithdrawals;
@@ -114,10 +114,8 @@ impl<'a> FactCollector<'a> {
                 self.record_accepted_document(at, &utf8(document), &json(record), members);
             }
         }
-        for (contract, record) in table_writes(entry, CHARGES) {
-            if let Some(record) = record.as_ref().filter(|_| scope.has(&utf8(contract))) {
-                self.record_charge(base.state, at, &json(record));
-            }
+        for (_, record) in contract_records(entry, &[CHARGES], scope) {
+            self.record_charge(base.state, at, &record);
         }
         for change in StatusChange::all(base, entry) {
             if change.table == EXECUTION_CONSENT && scope.has(&change.key) {
@@ -126,17 +124,11 @@ impl<'a> FactCollector<'a> {
                 }
             }
         }
-        for (contract, record) in table_writes(entry, RELEASES) {
-            let contract = utf8(contract);
-            if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
-                self.record_release(base, at, &contract, &json(record));
-            }
+        for (contract, record) in contract_records(entry, &[RELEASES], scope) {
+            self.record_release(base, at, &contract, &record);
         }
-        for (contract, record) in table_writes(entry, RESULT_STEPS) {
-            let contract = utf8(contract);
-            if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
-                self.reviewed.record_step(base.state, at, &contract, &json(record), members);
-            }
+        for (contract, record) in contract_records(entry, &[RESULT_STEPS], scope) {
+            self.reviewed.record_step(base.state, at, &contract, &record, members);
         }
         for (table, writes) in entry.public.maps() {
             if let Some(contract) = EVENTS.iter().find_map(|prefix| table.strip_prefix(prefix))

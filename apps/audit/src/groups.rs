@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use application::{GROUPS, RELEASES, SEATS, questions::audit::group_inconsistency};
-use kv::Tx;
 use ledger::entry::Entry;
 
 use crate::{
@@ -32,7 +31,7 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, scope: AuditScop
 
 fn describe_step(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str) -> Option<Description> {
     let name = format!("group of runners under contract {}", quoted(contract));
-    if let Some(why) = group_inconsistency(&mut Tx::new(base.state.clone()), contract, &entry.public) {
+    if let Some(why) = group_inconsistency(&mut base.tx(), contract, &entry.public) {
         let mut description = Description::new(Kind::Question, format!("A {name} is inconsistent."));
         description.contradict(name, "a join or key release that the group allows", why);
         return Some(description);

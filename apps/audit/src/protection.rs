@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use application::{CHARGES, RELEASES, attested::release};
 use attestation::EvidenceKind;
-use kv::Tx;
 use ledger::entry::Entry;
 use protocol::tables::POLICIES;
 use serde_json::{Map, Value};
@@ -14,7 +13,7 @@ use crate::{
     decision::ReplayBase,
     findings::{ChecklistAnswer, FindingList, TableFinding},
     formatting::quoted,
-    records::{AuditScope, json, table_writes, text, utf8},
+    records::{AuditScope, contract_records, json, text},
 };
 
 /// Table names in the form that `cgs ledger show --table` accepts.
@@ -35,13 +34,8 @@ pub(crate) struct AttestationFindings {
 
 impl AttestationFindings {
     pub(crate) fn record_transaction(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, scope: AuditScope<'_>) {
-        for table in [RELEASES, CHARGES] {
-            for (contract, record) in table_writes(entry, table) {
-                let contract = utf8(contract);
-                if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
-                    self.record_policy_use(base, entry, &contract, &json(record));
-                }
-            }
+        for (contract, record) in contract_records(entry, &[RELEASES, CHARGES], scope) {
+            self.record_policy_use(base, entry, &contract, &record);
         }
     }
 
@@ -52,7 +46,7 @@ impl AttestationFindings {
         if !self.policies.insert((used, release::is_under_earlier_rules(record))) {
             return;
         }
-        let found = release::policy_of(&mut Tx::new(base.state.clone()), contract, record);
+        let found = release::policy_of(&mut base.tx(), contract, record);
         // Skip a missing or invalid attestation policy, because another check of the audit reports that as a
         // contradiction.
         let Ok(Some((kind, policy))) = found else { return };

@@ -6,7 +6,6 @@ use application::{
     questions::audit::{QuestionStep, inconsistency, lease_inconsistency},
 };
 use bytes::Bytes;
-use kv::Tx;
 use ledger::entry::Entry;
 
 use crate::{
@@ -71,7 +70,7 @@ pub(crate) fn describe(
         has_result: answer.is_some(),
         has_lease: entry.public.get(&format!("{LEASES}{contract}"), key).is_some(),
     };
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let found = inconsistency(&mut tx, step);
     if description.record_check(&format!("query {name}"), "a step that the query's analysis allows", found) {
         description.confirm(
@@ -100,7 +99,7 @@ pub(crate) fn describe_lease(
     let run = entry.public.get(&format!("{QUESTIONS}{contract}"), key).flatten();
     let starts_run = run.is_some_and(|run| text(&json(run), "state") == "Begun");
     let written = written.map(|written| &**written);
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     if let Some(why) = lease_inconsistency(&mut tx, (contract, &id), written, starts_run) {
         let mut description = Description::new(Kind::Question, format!("The lease on {name} is inconsistent."));
         description.contradict(format!("lease on {name}"), "a step that the previous lease allows", why);

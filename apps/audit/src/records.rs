@@ -170,6 +170,14 @@ pub(crate) fn table_writes<'e>(
     entry.public.map(table).into_iter().flatten()
 }
 
+/// Returns the records that a transaction writes to tables keyed by contract, with their contracts. It skips removals
+/// and contracts outside `scope`.
+pub(crate) fn contract_records(entry: &Entry<'_>, tables: &[&str], scope: AuditScope<'_>) -> Vec<(String, Value)> {
+    let writes = tables.iter().flat_map(|table| table_writes(entry, table));
+    let records = writes.filter_map(|(contract, record)| Some((utf8(contract), record.as_ref()?)));
+    records.filter(|(contract, _)| scope.has(contract)).map(|(contract, record)| (contract, json(record))).collect()
+}
+
 /// Returns the key and value if the transaction makes exactly one write to `table` and that write is not a removal.
 pub(crate) fn single_write<'e>(entry: &'e Entry<'_>, table: &str) -> Option<(&'e Bytes, &'e Bytes)> {
     let mut written = table_writes(entry, table);

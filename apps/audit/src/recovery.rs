@@ -81,7 +81,7 @@ fn compare(
     entry: &Entry<'_>,
     write: impl FnOnce(&mut Tx) -> Result<(), GovernanceError>,
 ) -> Vec<Difference> {
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     match write(&mut tx) {
         Ok(()) => differences(tx.writes(), &entry.public),
         Err(why) => vec![disallowed_step(&why.to_string())],
@@ -102,7 +102,7 @@ fn describe_begin(base: ReplayBase<'_>, entry: &Entry<'_>) -> Description {
     };
     let mut description = Description::new(Kind::Recovery, title);
     let service: Option<ServiceInfo> = genesis::single(entry, tables::SERVICE_INFO).ok();
-    let earlier = service::record(&mut Tx::new(base.state.clone())).map(|info| info.cert).unwrap_or_default();
+    let earlier = service::record(&mut base.tx()).map(|info| info.cert).unwrap_or_default();
     let recorded = service.as_ref().map(|info| info.cert.clone()).unwrap_or_default();
     description.facts = vec![
         Fact::new("Previous service identity", certificate_id(&earlier)),
@@ -167,7 +167,7 @@ fn submitters(state: &State) -> Vec<String> {
 }
 
 fn describe_share(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> Description {
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let earlier = submitters(base.state);
     let holders = ShareHolders::from_state(base.state);
     let written: Vec<_> = table_writes(entry, SUBMITTED).collect();
@@ -217,7 +217,7 @@ fn describe_end(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> D
     let submitters = submitters(base.state);
     let holders = ShareHolders::from_state(base.state);
     let names: Vec<String> = submitters.iter().map(|id| members.display_name(id)).collect();
-    let origin = governance::binding::origin(&mut Tx::new(base.state.clone())).ok().flatten();
+    let origin = governance::binding::origin(&mut base.tx()).ok().flatten();
     let is_handover = origin.is_some_and(|attested| attested.origin.is_handover());
     let title = if is_handover {
         "The successor opened the service.".to_owned()

@@ -2,7 +2,6 @@
 //! recipients.
 
 use application::{RESULT_STEPS, RESULTS, results::audit};
-use kv::Tx;
 use ledger::entry::Entry;
 
 use crate::{
@@ -42,7 +41,7 @@ pub(crate) fn describe(
         description.fact(name, text(&record, field));
     }
     let written = entry.public.get(&format!("{RESULTS}{contract}"), id.as_bytes()).flatten();
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let found = audit::inconsistency(&mut tx, contract, &record, written.map(|value| &**value));
     if description.record_check(&format!("result {}", quoted(id)), "a step allowed by the terms", found) {
         let signature =

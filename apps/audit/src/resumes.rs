@@ -6,7 +6,7 @@ use governance::{
     genesis::ResumeMode,
     resume::{self, RESUME_WITNESSES, RESUMES, Witness},
 };
-use kv::{Tx, UNIT_KEY, WriteSet};
+use kv::{UNIT_KEY, WriteSet};
 use ledger::entry::Entry;
 
 use crate::{
@@ -63,7 +63,7 @@ pub(crate) fn describe_restart(base: ReplayBase<'_>, entry: &Entry<'_>, counter:
 
 /// Checks that the members required to confirm a restart are exactly the voting members at the time.
 fn check_required_witnesses(base: ReplayBase<'_>, entry: &Entry<'_>, counter: &str) -> Vec<Difference> {
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let mode = base.state.get(RESUME_MODE, &UNIT_KEY);
     if mode.and_then(|mode| serde_json::from_slice(&mode.value).ok()) == Some(ResumeMode::Witnessed) {
         let noted = counter.parse().map_err(|_| "an invalid counter".to_owned());
@@ -103,7 +103,7 @@ fn replay_confirmation(base: ReplayBase<'_>, entry: &Entry<'_>, request: &Record
 /// Returns a difference if the service has not resumed after its last restart, or a party of the contract has not
 /// confirmed it.
 pub(crate) fn early_release(base: ReplayBase<'_>, contract: &str) -> Option<Difference> {
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     let error = match resume::check_caller(&mut tx, "") {
         Ok(false) => return None,
         Ok(true) => application::terms::check_parties_present(&mut tx, contract).err()?,

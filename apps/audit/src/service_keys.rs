@@ -143,7 +143,7 @@ fn describe_final_transaction(base: ReplayBase<'_>, entry: &Entry<'_>) -> Result
     description.is_important = true;
     let program = offer.key.origin.binding.as_ref().map(|binding| binding.program.to_string());
     description.fact("The successor's program", program.unwrap_or_else(|| "not attested".into()));
-    let mut tx = Tx::new(base.state.clone());
+    let mut tx = base.tx();
     description.differences = match handover::conclude(&mut tx, &offer) {
         Ok(()) => differences(tx.writes(), &entry.public),
         Err(error) => vec![refusal(&error)],

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use application::{DELETED_SECRETS, countersigning::audit::hides_withdrawal, signed_consent::recorded_message};
 use crypto::Digest;
-use kv::{Tx, TxId};
+use kv::TxId;
 use ledger::entry::Entry;
 use protocol::{
     SecretId,
@@ -86,7 +86,7 @@ impl ConsentSignatures {
         member: &str,
         record: &Value,
     ) -> Result<(), String> {
-        let mut tx = Tx::new(base.state.clone());
+        let mut tx = base.tx();
         if !custody::has_level(&mut tx) {
             return Err("a signed message below format level 3".into());
         }

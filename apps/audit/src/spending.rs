@@ -10,7 +10,7 @@ use strict_input::amount::Amount;
 
 use crate::{
     formatting::short_id,
-    records::{AuditScope, json, table_writes, text, utf8},
+    records::{AuditScope, contract_records, text, utf8},
     report::{Budget, Spender},
 };
 
@@ -27,12 +27,7 @@ pub(crate) struct BudgetSpending(BTreeMap<(String, String), BTreeMap<SpenderKey,
 impl BudgetSpending {
     /// Adds a transaction's charges to the totals.
     pub(crate) fn add(&mut self, entry: &Entry<'_>, scope: AuditScope<'_>) {
-        for (contract, record) in table_writes(entry, application::CHARGES) {
-            let contract = utf8(contract);
-            let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) else {
-                continue;
-            };
-            let record = json(record);
+        for (contract, record) in contract_records(entry, &[application::CHARGES], scope) {
             let analysis = record.get("analysis").and_then(Value::as_str).map(str::to_owned);
             let name = (analysis, describe_software(&record));
             // The check of the charge reports unreadable amounts as a contradiction.

@@ -6,7 +6,7 @@
 use application::statements::{REGISTERED_STATEMENT, STATEMENTS, check_record, compose_decision};
 use bytes::Bytes;
 use crypto::{cose::Sign1, sha256};
-use kv::{Tx, UNIT_KEY};
+use kv::UNIT_KEY;
 use ledger::entry::Entry;
 use serde_json::Value;
 
@@ -84,7 +84,7 @@ fn registration_error(base: ReplayBase<'_>, entry: &Entry<'_>) -> Option<String>
 fn decision_statement_error(base: ReplayBase<'_>, proposal: &str, statement: &Bytes) -> Option<String> {
     let message = Sign1::from_bytes(statement).ok();
     let stated = message.as_ref().and_then(Sign1::payload);
-    match compose_decision(&mut Tx::new(base.state.clone()), proposal) {
+    match compose_decision(&mut base.tx(), proposal) {
         Ok(decision) if stated == Some(decision.payload.as_slice()) => None,
         Ok(_) => Some(format!("details of proposal {proposal} that do not match the tables")),
         Err(why) => Some(why.message),

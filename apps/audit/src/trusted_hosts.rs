@@ -13,7 +13,7 @@ use protocol::{
 use serde_json::{Map, Value};
 
 use crate::{
-    records::{AuditScope, json, table_writes, utf8},
+    records::{AuditScope, contract_records, json, utf8},
     report::TrustedHost,
 };
 
@@ -24,10 +24,8 @@ pub(crate) struct TrustedHosts(BTreeMap<(String, String), u64>);
 impl TrustedHosts {
     /// Counts a transaction's records. Another check of the audit compares each record's operator with its policy.
     pub(crate) fn add(&mut self, entry: &Entry<'_>, scope: AuditScope<'_>) {
-        for (contract, record) in table_writes(entry, RELEASES).chain(table_writes(entry, CHARGES)) {
-            let contract = utf8(contract);
-            let record = record.as_ref().filter(|_| scope.has(&contract)).map(|record| json(record));
-            if let Some(operator) = record.as_ref().and_then(|record| record.text("trustedHost")) {
+        for (contract, record) in contract_records(entry, &[RELEASES, CHARGES], scope) {
+            if let Some(operator) = record.text("trustedHost") {
                 *self.0.entry((contract, operator.to_owned())).or_default() += 1;
             }
         }

@@ -141,7 +141,7 @@ fn check_running_time(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference
 /// Returns a difference for each contract whose current software version the transaction changes, although a new
 /// version required a vote under that contract at the time.
 fn check_unapproved_software(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
-    let mut before = Tx::new(base.state.clone());
+    let mut before = base.tx();
     let written = table_writes(entry, software::CURRENT);
     let contracts = written.map(|(contract, _)| key_text(contract));
     let early = contracts.filter(|contract| software::is_held(&mut before, contract).unwrap_or(true));
