@@ -494,6 +494,21 @@ impl Session {
         self.service.connection().identity().ok().map(client::Identity::id)
     }
 
+    /// Returns the caller's member ID, and fails if the caller has no member key.
+    pub(crate) fn require_me(&self) -> client::Result<&str> {
+        self.me().ok_or(ClientError::NoIdentity)
+    }
+
+    /// Fetches the members.
+    pub(crate) async fn people(&self) -> client::Result<MemberDirectory> {
+        self.members().await.map(MemberDirectory::new)
+    }
+
+    /// Like [`Self::people`], but the directory is empty if the request fails.
+    pub(crate) async fn people_if_readable(&self) -> MemberDirectory {
+        MemberDirectory::new(self.members().await.unwrap_or_default())
+    }
+
     /// Fails unless the contract is accepted. The error suggests the next step.
     pub(crate) async fn require_accepted(&self, contract: &str) -> Result {
         let state = self.service.contract(contract).await?.state;

@@ -11,7 +11,6 @@ use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
     files,
-    members::MemberDirectory,
 };
 use workflows::{
     analyses::{Analysis, NewAnalysis},
@@ -101,7 +100,7 @@ async fn submit(args: &AnalysisArgs, votes: bool, session: &Session, context: &C
     let name = args.name()?;
     let id = format!("{contract}.{name}");
     let checked = CheckedAnalysis::new(args, "propose", session, context).await?;
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let taken = || {
         CliError::Conflict(format!(
             "nothing was proposed: the document {id} exists with other content. Choose another name with --name"

@@ -140,7 +140,7 @@ async fn show(one: &ContractArgs, has_withdrawn: bool, session: &Session, contex
     // The service's reason for blocking execution lists non-consenting members by ID, so fetch the members to display
     // their names.
     let people = match &status.reason {
-        Some(_) if !context.output.is_json() => MemberDirectory::new(session.members().await?),
+        Some(_) if !context.output.is_json() => session.people().await?,
         _ => MemberDirectory::new(Vec::new()),
     };
     // While a recovery is unconfirmed, the service gives that as its reason for blocking clean rooms, and the reason no
@@ -164,7 +164,7 @@ async fn show_withdrawn_documents(contract: &str, session: &Session, context: &C
 }
 
 async fn withdrawn_documents(contract: &str, session: &Session) -> Result<Vec<String>> {
-    let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+    let people = session.people_if_readable().await;
     let mut lines = Vec::new();
     for document in user_document::accepted(contract, session).await? {
         let consent = session.document_consent(contract, &document.id).await?;

@@ -2,7 +2,7 @@
 
 use client::ChangeKind;
 use serde_json::{Value, json};
-use toolkit::{error::Result, files::Source, members::MemberDirectory};
+use toolkit::{error::Result, files::Source};
 use workflows::{DraftDetails, TextKind};
 
 use crate::{
@@ -155,7 +155,7 @@ async fn list(session: &Session, context: &Context) -> Result {
     let mut ids = session.member_documents().await?;
     let dates = ChangeDates::fetch_merged(session, ChangeKind::Documents, ChangeKind::AcceptedDocuments).await?;
     dates.sort(&mut ids, |id| id);
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let value: Vec<Value> = ids.iter().map(|id| dates.with_change(&json!({ "id": id }), id)).collect();
     context.show(&value, || match ids.as_slice() {
         [] => {

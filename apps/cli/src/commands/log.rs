@@ -132,7 +132,7 @@ pub(crate) async fn run(args: &LogArgs, context: &Context) -> Result {
     };
     context
         .online(async |session| {
-            let people = MemberDirectory::new(session.members().await?);
+            let people = session.people().await?;
             let mut pages = session.log(&filter)?;
             let mut grants = workflows::log::Grants::read(session, &filter, people.names()).await?;
             let mut listing = ListPrinter::new(context.output);

@@ -17,7 +17,6 @@ pub(crate) mod shares;
 pub(crate) mod spare;
 
 use clap::Subcommand;
-use client::ClientError;
 use serde_json::json;
 use toolkit::error::Result;
 
@@ -86,7 +85,7 @@ pub(crate) async fn run(verb: &MemberCommand, context: &Context) -> Result {
 async fn contest_removal(context: &Context) -> Result {
     context
         .online(async |session| {
-            let me = session.me().ok_or(ClientError::NoIdentity)?;
+            let me = session.require_me()?;
             let ended = session.end_own_removal().await?;
             let value = json!({ "memberId": me, "ended": ended.as_ref().map(|proposal| &proposal.id) });
             context.show(&value, || match &ended {

@@ -13,7 +13,6 @@ use strict_input::amount::Amount;
 use toolkit::{
     error::{CliError, Result, argument, usage},
     files::without_nulls,
-    members::MemberDirectory,
     output::{Table, one_line},
 };
 use workflows::{
@@ -101,7 +100,7 @@ async fn print_list(contract: &str, limit: Option<u16>, session: &Session, conte
         None => session.questions(contract).await?,
     };
     questions.sort_by(|question, other| other.time.cmp(&question.time));
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let analyses = questions.iter().map(|question| question.analysis.as_str());
     let titles = user_document::titles(analyses, session, context).await;
     context.show(&questions, || {

@@ -313,7 +313,7 @@ async fn show(contract: &str, decided: &CleanRoomResult, session: &Session, cont
 }
 
 async fn print(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     // Rejection deletes the content. An older service has no runs, and can refuse the request for one.
     let can_be_run = result.has_content || result.state == ResultState::Rejected;
     let run = if can_be_run && !context.output.is_json() {

@@ -21,7 +21,6 @@ use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, bail},
     files,
-    members::MemberDirectory,
     output::one_line,
 };
 
@@ -258,7 +257,7 @@ async fn list(contract: &str, session: &Session, context: &Context) -> Result {
     }
     let dates = ChangeDates::fetch(session, ChangeKind::Secrets(contract.to_owned())).await?;
     dates.sort(&mut ids, |id| id);
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let allowed = session.trusted_host_secrets(contract).await?;
     let value: Vec<Value> = ids
         .iter()

@@ -331,7 +331,7 @@ pub(crate) async fn titles<'a>(
 
 /// Parses approvers, each given as a member's name or ID, or as `user:ID`.
 async fn approvers(named: &[String], session: &Session) -> Result<Vec<Approver>> {
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let approver = |who: &String| match who.strip_prefix("user:") {
         Some(id) => Ok(Approver { id: id.to_owned(), kind: ApproverKind::User }),
         None => people.find(who).map(|member| Approver { id: member.id.clone(), kind: ApproverKind::Member }),

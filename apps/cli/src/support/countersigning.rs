@@ -94,7 +94,7 @@ pub(crate) async fn note_waiting(
 ) -> Result<bool> {
     chains.retain(|chain| chain.awaited().next().is_some() && chain.contracts().any(|id| id == contract));
     if !chains.is_empty() {
-        let people = MemberDirectory::new(session.members().await?);
+        let people = session.people().await?;
         for line in describe_waiting(&chains, &people, session, context) {
             context.remark(&line);
         }

@@ -103,7 +103,7 @@ pub(crate) async fn cast(
     }
     let personal = CheckedPersonalData::fetch(id, actions, session).await?;
     if !context.output.is_json() {
-        let people = MemberDirectory::new(session.members().await?);
+        let people = session.people().await?;
         let request = workflows::request(actions, people.names()).to_string();
         let details = if context.verbose {
             details(id, actions, &people, session, context).await?

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use client::{ClientError, ContractState};
+use client::ContractState;
 use operations::terms::{args::ExpiryAndLimitArgs, purpose::PurposeChoice};
 use protocol::terms::Terms;
 use serde_json::Value;
@@ -77,7 +77,7 @@ impl PresetArgs {
             }
             return Ok(());
         };
-        let people = MemberDirectory::new(session.members().await?);
+        let people = session.people().await?;
         let terms = Value::from(self.terms(&people, session).await?.to_json());
         self.ends.remark().into_iter().for_each(|remark| context.note(remark));
         let quiet = context.for_step(&session.profile, Results::Hidden);
@@ -100,7 +100,7 @@ impl PresetArgs {
     }
 
     async fn terms(&self, people: &MemberDirectory, session: &Session) -> Result<Terms> {
-        let me = session.me().ok_or(ClientError::NoIdentity)?;
+        let me = session.require_me()?;
         self.ends.check_not_expired()?;
         self.ends.check_windows(people, Some(me))?;
         let owners = people.ids(&self.owners)?;

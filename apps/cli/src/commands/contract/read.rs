@@ -100,7 +100,7 @@ async fn withdrawn_by(contract: &str, session: &Session) -> Result<Vec<String>> 
 
 pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, context: &Context) -> Result {
     let now = TextKind::Contract.read(session, id).await?;
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let is_open_seal = now.seal == Seal::Open;
     let target = TextTarget::new(TextKind::Contract, id, session, context);
     target.save(output, &now.data, is_open_seal).await?;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use client::{Action, ClientError, Member, SealedText};
+use client::{Action, Member, SealedText};
 use operations::{
     policy_input::InitialPolicyArgs,
     terms::args::{ExpiryAndLimitArgs, TermsArgs},
@@ -91,8 +91,8 @@ async fn policy_actions(args: &ProposeArgs, session: &Session, context: &Context
     let operator = match (&args.trusted_host, &args.operator) {
         (Some(file), Some(name)) => read_operator(file, name)?,
         _ if args.host_here => {
-            let people = MemberDirectory::new(session.members().await?);
-            let name = people.name(session.me().ok_or(ClientError::NoIdentity)?);
+            let people = session.people().await?;
+            let name = people.name(session.require_me()?);
             OperatorKey::find_or_create(&session.profile, context)?.operator(name)
         }
         _ => return Ok(policy),
@@ -159,7 +159,7 @@ pub(crate) struct ExtendArgs {
 pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Context) -> Result {
     args.ends.check_not_expired()?;
     session.require_accepted(&args.id).await?;
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let mut more = Terms::default();
     args.ends.add_to(&mut more, &people, session.me())?;
     if !more.budgets.is_empty() {

@@ -1,12 +1,9 @@
 //! `cgs table list` and `cgs table carry-over`, which work with the tables that have been published.
 
-use client::{ClientError, UserDocument};
+use client::UserDocument;
 use serde_json::json;
 use text_diff::one_line;
-use toolkit::{
-    error::{Result, usage},
-    members::MemberDirectory,
-};
+use toolkit::error::{Result, usage};
 use workflows::tables::{
     CarryOver, PublishedTable, TableState, accepted_documents, inherited_key_notes, latest_successor, read_terms,
     successor_note,
@@ -25,7 +22,7 @@ pub(super) async fn list(args: &ListArgs, session: &Session, context: &Context) 
     let contract = &args.contract;
     session.require_accepted(contract).await?;
     let terms = read_terms(session, contract).await?;
-    let members = MemberDirectory::new(session.members().await?);
+    let members = session.people().await?;
     let mut values = Vec::new();
     let mut lines = Vec::new();
     let accepted = accepted_documents(session).await?;
@@ -81,7 +78,7 @@ pub(crate) struct CarryOverArgs {
 pub(super) async fn carry_over(args: &CarryOverArgs, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     session.require_accepted(contract).await?;
-    let me = session.me().ok_or(ClientError::NoIdentity)?;
+    let me = session.require_me()?;
     if read_terms(session, contract).await?.replaces.is_none() {
         return Err(usage!("{contract} does not replace another contract. Specify the ID of the new contract"));
     }

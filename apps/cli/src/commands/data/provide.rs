@@ -18,7 +18,6 @@ use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, bail},
     files,
-    members::MemberDirectory,
     output::{confirmation, one_line},
 };
 use workflows::{
@@ -235,7 +234,7 @@ async fn send(args: &ProvideArgs, name: &str, source: Source, session: &Session,
             .await?
             .map_or_else(|| folder(Path::new(".")), Ok)?,
     };
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let request = Request {
         contract,
         name,

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use client::ClientError;
 use crypto::shell_path;
 use operations::data::{
     key_file::{FileChoice, KeyPublication, KeyRequest},
@@ -49,7 +48,7 @@ async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result
     let table = read(&file)?;
     let name = data_name(&table);
     session.require_accepted(&contract).await?;
-    let me = session.me().ok_or(ClientError::NoIdentity)?;
+    let me = session.require_me()?;
     let (keys, key_file) = key.read_with_text(context)?;
     let request = KeyRequest {
         contract: &contract,

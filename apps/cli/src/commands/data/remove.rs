@@ -2,7 +2,7 @@
 
 use operations::data::provide::Removal;
 use serde_json::json;
-use toolkit::{error::Result, members::MemberDirectory};
+use toolkit::error::Result;
 use workflows::tables;
 
 use crate::{
@@ -32,7 +32,7 @@ pub(super) async fn run(args: &RemoveArgs, context: &Context) -> Result {
     let assumed = tables::withdrawals(contract, assumed_name, assumed_name);
     let earlier = profiles.pending_withdrawals(&profile).unwrap_or_default();
     let work = async |session: &Session| {
-        let people = MemberDirectory::new(session.members().await?);
+        let people = session.people().await?;
         let own = format!("{}/", people.name(session.me().unwrap_or_default()));
         let name = name.strip_prefix(&own).unwrap_or(name);
         let owner = context.owner(session)?;

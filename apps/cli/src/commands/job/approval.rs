@@ -135,7 +135,7 @@ pub(crate) async fn propose_and_decide(
     context: &Context,
 ) -> Result<String> {
     let after = decide_own(job, &job.propose(session).await?.version, ballot, session).await?;
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     Ok(format!("Next, {}", text::what_follows(&after, session.me(), &people, context)))
 }
 
@@ -213,7 +213,7 @@ impl JobReview {
 
     async fn new(version: JobVersion, catalogue: &Catalogue<'_>, session: &Session) -> Result<Self> {
         // Users who authenticate with a token may not be allowed to list the members.
-        let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+        let people = session.people_if_readable().await;
         Ok(Self {
             facts: ApprovalFacts::read(session, &version, people.names()).await?,
             baseline: catalogue.baseline(&version, session.me()).await?,

@@ -36,7 +36,7 @@ pub(super) async fn run(contract: &str, context: &Context) -> Result {
                 session.contract(contract).await?;
             }
             let runs = Run::list(session, contract, None).await?;
-            let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+            let people = session.people_if_readable().await;
             let granted = match versions.iter().any(JobVersion::has_runs_ahead) {
                 true => visible_grants(session, contract).await?,
                 false => None,
@@ -143,7 +143,7 @@ pub(crate) async fn warn_of_budget_readers(contract: &str, session: &Session, co
     if catalogue.jobs().await?.is_empty() {
         return Ok(());
     }
-    let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+    let people = session.people_if_readable().await;
     for table in PublishedTable::read_all(session, contract, &terms).await? {
         for version in catalogue.readers_of(&table).await? {
             context.note(format!(

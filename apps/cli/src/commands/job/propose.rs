@@ -7,7 +7,6 @@ use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
     files, job_check,
-    members::MemberDirectory,
     output::one_line,
 };
 use workflows::jobs::{
@@ -127,7 +126,7 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
     }
     context
         .online(async |session| {
-            let people = MemberDirectory::new(session.members().await?);
+            let people = session.people().await?;
             let PreparedJob { job, notes, .. } =
                 job_check::prepare(session, &args.contract, script, &options, Some(context.reporter())).await?;
             for note in &notes {

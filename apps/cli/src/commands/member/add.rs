@@ -68,7 +68,7 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
     }
     context
         .online(async |session| {
-            let people = MemberDirectory::new(session.members().await?);
+            let people = session.people().await?;
             let asked = NewMember { name: &args.name, file: &args.entry.cert, with_share: share_file.is_some() };
             if let Some(remark) = asked.check(&certificate, &people)? {
                 context.remark(&remark);

@@ -85,7 +85,7 @@ pub(crate) struct SetDataArgs {
 pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let people = MemberDirectory::new(session.members().await?);
+            let people = session.people().await?;
             let member = people.find(&args.who)?;
             let needs_own_vote = shares::why_removal_needs_own_vote(&[&member.id], &people, session).await?;
             explain_removal(member, needs_own_vote.as_deref(), &people, session, context).await?;
@@ -134,7 +134,7 @@ async fn change(
 ) -> Result {
     context
         .online(async |session| {
-            let people = MemberDirectory::new(session.members().await?);
+            let people = session.people().await?;
             let action = action(people.find(who)?);
             voting::propose(session, context, &[action], proposing).await
         })

@@ -1,6 +1,6 @@
 //! Confirms a restart of the service.
 
-use client::{ClientError, resume::Checked};
+use client::resume::Checked;
 use operations::recovery::rollback_notice;
 use serde_json::json;
 use toolkit::{
@@ -40,7 +40,7 @@ pub(crate) async fn witness(_: &WitnessArgs, context: &Context) -> Result {
 
 async fn confirm(session: &Session, context: &Context) -> Result {
     let service = &session.service;
-    let me = session.me().ok_or(ClientError::NoIdentity)?;
+    let me = session.require_me()?;
     let checked = service.check_resume(context.pin()).await?;
     if let Some(checked) = &checked {
         context.note(describe(checked));

@@ -15,7 +15,6 @@ use serde_json::json;
 use toolkit::{
     error::{CliError, Result, argument, bail},
     files,
-    members::MemberDirectory,
     output::{confirmation, short},
 };
 use workflows::join_request::RequestCode;
@@ -111,7 +110,7 @@ fn invitation_file(request: &JoinRequest) -> PathBuf {
 
 async fn invite_senders(requests: &[JoinRequest], args: &InviteArgs, session: &Session, context: &Context) -> Result {
     let url = service_url(args, session, context)?;
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let mut new = Vec::new();
     for request in requests {
         if !request.is_admitted(&people)? {
@@ -130,7 +129,7 @@ async fn invite_senders(requests: &[JoinRequest], args: &InviteArgs, session: &S
         }
     }
 
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let mut lines = Vec::new();
     let mut invitations = Vec::new();
     for request in requests {
@@ -176,7 +175,7 @@ fn ask_for_code(request: &JoinRequest) -> Result {
 }
 
 async fn invite_member(who: &str, file: &Path, args: &InviteArgs, session: &Session, context: &Context) -> Result {
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let member = people.find(who);
     if member.is_err() {
         let admits = |actions: &[Action]| actions.iter().any(|action| admission::admits(action, who));

@@ -1,6 +1,6 @@
 use std::path::{Path, PathBuf};
 
-use client::{ClientError, EarlierKey, Identity, Member, MemberKeys, Profile, Service, SpareKey};
+use client::{EarlierKey, Identity, Member, MemberKeys, Profile, Service, SpareKey};
 use crypto::{
     Certificate, Curve, SigningKey,
     issue::{Validity, member_certificate},
@@ -90,7 +90,7 @@ async fn renew(args: &MemberRenewArgs, spare: Option<&SpareKey>, session: &Sessi
     })?;
     let me = match spare {
         Some(spare) => find_owner(&keys, spare)?.to_owned(),
-        None => session.me().ok_or(ClientError::NoIdentity)?.to_owned(),
+        None => session.require_me()?.to_owned(),
     };
     let members = service.members().await?;
     let member = members

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use toolkit::{
     error::Result,
     files::extend,
-    members::MemberDirectory,
     output::{Table, one_line, short},
 };
 
@@ -40,7 +39,7 @@ pub(super) async fn run(_: &NodeListArgs, context: &Context) -> Result {
                 let successors = tokio::time::timeout(SUCCESSORS_TIMEOUT, session.successors()).await;
                 for successor in successors.into_iter().flatten().flatten() {
                     let node = handover::describe(&successor.offer);
-                    let people = MemberDirectory::new(session.members().await?);
+                    let people = session.people().await?;
                     let missing: Vec<&str> = successor.awaited.iter().map(|id| people.name(id)).collect();
                     let missing = if missing.is_empty() { "none".into() } else { missing.join(", ") };
                     context.note(format!(

@@ -109,7 +109,7 @@ pub(crate) async fn describe(
     session: &Session,
     context: &Context,
 ) -> Result {
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let personal = CheckedPersonalData::fetch(&proposal.id, &actions, session).await?;
     let terms = voting::format_all_terms(&actions, session, &people).await?;
     let without_terms: Vec<Action> = actions.iter().map(voting::without_terms).collect();

@@ -70,7 +70,7 @@ impl ProposalSelector {
             return Ok(found.clone());
         }
         let (mut found, other): (Vec<_>, Vec<_>) = all.into_iter().partition(with_id);
-        let people = MemberDirectory::new(session.members().await?);
+        let people = session.people().await?;
         let open = candidates(other.into_iter().filter(Proposal::is_open), session).await?;
         let subjects: Vec<String> = open.iter().flat_map(|candidate| candidate.subjects(&people)).collect();
         let named = open.into_iter().filter(|candidate| candidate.subjects(&people).iter().any(|name| name == given));
@@ -131,7 +131,7 @@ async fn choose(
     {
         return Ok(only);
     }
-    let people = MemberDirectory::new(session.members().await?);
+    let people = session.people().await?;
     let mut text = format!("{why} {} proposals. Choose one:", found.len());
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     for Candidate { proposal, actions } in candidates(found.into_iter(), session).await? {

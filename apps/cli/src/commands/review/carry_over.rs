@@ -1,6 +1,6 @@
 //! The review of a table, an analysis or a job that was signed under a contract which has since been replaced.
 
-use client::{ClientError, UserBallot, UserDocument};
+use client::{UserBallot, UserDocument};
 use crypto::shell_word;
 use serde_json::{Value, json};
 use toolkit::{
@@ -108,7 +108,7 @@ impl Carried {
         name: &str,
         session: &Session,
     ) -> Result<Option<(String, Self)>> {
-        let me = session.me().ok_or(ClientError::NoIdentity)?;
+        let me = session.require_me()?;
         let accepted = accepted_documents(session).await?;
         let accepted: Vec<&UserDocument> = accepted.iter().collect();
         let mut plan = Box::pin(CarryOver::read_undecided(session, contract, me, &accepted)).await?;

@@ -8,7 +8,6 @@ use protocol::{anchor::retirement, handover::Offer};
 use serde_json::json;
 use toolkit::{
     error::{Result, bail, usage},
-    members::MemberDirectory,
     output::{one_line, short},
 };
 use workflows::decisions::digest;
@@ -112,7 +111,7 @@ impl WaitingUpgrade {
             lines.push(self.effect_on_anchors(session).await?);
         }
         if let Some(why) = &successor.obstacle {
-            let why = MemberDirectory::new(session.members().await?).replace_ids_in_refusal(why);
+            let why = session.people().await?.replace_ids_in_refusal(why);
             lines.push(format!("the upgrade cannot be approved yet, because {}", one_line(&why)));
         }
         let checked = session.check_upgrade(&self.upgrade, &self.given).await;
@@ -151,7 +150,7 @@ impl WaitingUpgrade {
             context
                 .note(format!("warning: your recovery drill failed, and the upgrade needs a quorum's drills: {why}"));
         }
-        let people = MemberDirectory::new(session.members().await?);
+        let people = session.people().await?;
         session.approve_upgrade(&self.upgrade, &self.given, self.retires_anchors).await?;
         let successor = &self.upgrade.successor;
         let others = successor.awaited.iter().filter(|member| Some(member.as_str()) != session.me());

@@ -8,7 +8,6 @@ use text_diff::{MergeOutcome, merge};
 use toolkit::{
     error::{CliError, Result},
     files::Source,
-    members::MemberDirectory,
     output::short,
 };
 use workflows::CurrentText;
@@ -181,7 +180,7 @@ impl TextTarget<'_> {
         } else {
             // Continue without member names on failure, because users who authenticate with a token may not be allowed
             // to list the members.
-            let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+            let people = session.people_if_readable().await;
             let name = people.name(&proposer);
             let who = format!("Vote against the proposal, or ask {name} to withdraw it (`{withdraw}`)");
             (

@@ -71,7 +71,7 @@ impl TextTarget<'_> {
         }
         // Continue without member names on failure, because users who authenticate with a token may not be allowed to
         // list the members.
-        let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+        let people = session.people_if_readable().await;
         context.show(&value, || {
             let mut table = describe(&now, &people);
             let end = end(&now, &people, &signers, &mut table);
@@ -96,7 +96,7 @@ impl TextTarget<'_> {
         };
         let draft = |DraftVersion { version, time, by, .. }| VersionRow::new(version, ContractState::Draft, time, by);
         let rows: Vec<VersionRow> = accepted.into_iter().chain(drafts.into_iter().rev().map(draft)).collect();
-        let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+        let people = session.people_if_readable().await;
         context.show(&rows, || {
             if rows.is_empty() {
                 return format!("{id} has no versions");
@@ -148,7 +148,7 @@ pub(crate) async fn show(
     let mut text = earlier.data.clone();
     let purpose = kind.take_purpose(&mut text);
     target.save(output, &text, is_sealed(earlier.terms.as_ref())).await?;
-    let people = MemberDirectory::new(session.members().await.unwrap_or_default());
+    let people = session.people_if_readable().await;
     let mut value = json!(earlier);
     if let Some(purpose) = purpose {
         files::extend(&mut value, "", json!({ "purpose": purpose }));

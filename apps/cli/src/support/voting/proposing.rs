@@ -300,7 +300,7 @@ pub(crate) async fn warn_of_conflicts(actions: &[Action], session: &Session, con
         };
         let people = match &mut people {
             Some(people) => people,
-            none => none.insert(MemberDirectory::new(session.members().await?)),
+            none => none.insert(session.people().await?),
         };
         if let Some(value) = workflows::replaced_value(repeated, people.names()) {
             let show = context.command(&format!("proposal show {}", short(&proposal.id)));
