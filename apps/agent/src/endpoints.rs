@@ -18,6 +18,7 @@ mod service;
 mod users;
 mod workspace;
 
+use client::{Names, Service};
 use http::Method;
 
 use crate::routes::{self, Route, RouteMatch};
@@ -47,6 +48,20 @@ fn all() -> impl Iterator<Item = &'static Route> {
 /// unknown path.
 pub(crate) fn find<'a>(method: &Method, path: &'a str) -> Result<RouteMatch<'a>, Vec<&'static str>> {
     routes::find(all(), method, path)
+}
+
+/// Fetches the members' display names.
+async fn member_names(service: &Service) -> client::Result<Names> {
+    Ok(Names::new(&service.members().await?))
+}
+
+/// Like [`member_names`], for a list of a contract's items. If the list is empty, it also fetches the contract, so that
+/// an unknown contract produces the service's error.
+async fn names_for_list<T>(service: &Service, contract: &str, items: &[T]) -> client::Result<Names> {
+    if items.is_empty() {
+        service.contract(contract).await?;
+    }
+    member_names(service).await
 }
 
 #[cfg(test)]

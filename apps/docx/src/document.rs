@@ -7,6 +7,7 @@ mod tables;
 use std::collections::{HashMap, hash_map::Entry};
 
 use roxmltree::Node;
+use strict_input::visible::collapse_whitespace;
 
 use super::{
     FileText, attribute, formula, inner, is, is_long, named,
@@ -498,5 +499,5 @@ fn words(node: Node<'_, '_>, numbering: &ParagraphNumberer<'_>) -> String {
     let mut paragraphs = Vec::new();
     reader.blocks(node, &mut paragraphs);
     let text = paragraphs.join(" ").replace(NOTE, "");
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+    collapse_whitespace(&text)
 }

@@ -1,6 +1,8 @@
 //! Converts the runs of a paragraph to plain text. Superscripts and subscripts become Unicode characters, and
 //! struck-through text is omitted.
 
+use strict_input::visible::collapse_whitespace;
+
 use super::styles::Position;
 
 /// Placeholder for a note reference, used until all notes are numbered.
@@ -132,7 +134,7 @@ impl ParagraphBuilder {
     /// Returns the paragraph's text, along with a record of what was omitted or approximated.
     pub(super) fn finish(mut self) -> ParagraphText {
         self.flush_pending();
-        let struck = self.struck.iter().map(|words| words.split_whitespace().collect::<Vec<_>>().join(" "));
+        let struck = self.struck.iter().map(|words| collapse_whitespace(words));
         ParagraphText {
             struck: struck.filter(|words| !words.is_empty()).collect(),
             text: self.text,

@@ -7,6 +7,7 @@ mod table;
 
 pub use process::output::{Format, Printer};
 pub use text_diff::{indent_continuation_lines, one_line, visible, visible_in_json};
+pub use workflows::format_date as date;
 
 use serde::Serialize;
 
@@ -27,11 +28,6 @@ pub fn show_file<T: Serialize>(output: Printer, value: &T, text: Result<&str, St
 /// Returns the 12-character prefix of an ID, which commands accept in place of the full ID.
 pub fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
-}
-/// Formats a Unix time as `YYYY-MM-DD`.
-pub fn date(seconds: i64) -> String {
-    let date = time::OffsetDateTime::from_unix_timestamp(seconds).map(time::OffsetDateTime::date);
-    date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
 }
 /// The current time as `YYYY-MM-DD HH:MM:SS` in UTC.
 pub fn format_now() -> String {

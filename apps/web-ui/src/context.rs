@@ -29,6 +29,11 @@ pub(crate) struct PartContext {
 }
 
 impl PartContext {
+    /// Returns the display name of each member.
+    pub(crate) fn names_of(&self, ids: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
+        ids.into_iter().map(|id| self.names.of(id.as_ref()).to_owned()).collect()
+    }
+
     /// Returns the service client, for requests that need no signature.
     pub(crate) fn service(&self) -> &Service {
         self.session.service()

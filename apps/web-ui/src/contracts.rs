@@ -264,7 +264,7 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
     let Some(terms) = terms else { return Ok(details) };
     details.ends = terms.expiry_text().and_then(crate::text::parse);
     details.parties = terms.known.parties.map(|parties| {
-        let mut names: Vec<String> = parties.iter().map(|id| visit.names.of(id).to_owned()).collect();
+        let mut names = visit.names_of(&parties);
         names.sort();
         first_names(&names, &format!("{}#terms", Tab::Agreement.url(id)))
     });

@@ -221,7 +221,7 @@ async fn voters_sentence(now: &CurrentText, visit: &PageContext) -> client::Resu
         Some(action) => deciders::required_approvers(&[action], &visit.electorate()).await?,
         None => approvers(now, visit).await?.into_iter().map(|approver| approver.id).collect(),
     };
-    let mut names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
+    let mut names = visit.names_of(&ids);
     names.sort_unstable();
     Ok(RichText::from_names(&names, "/ui/members").add_text(" will vote on this draft."))
 }

@@ -50,7 +50,7 @@ pub(crate) fn routes() -> Routes {
         .page(&format!("{one}/files/{{index}}/statement"), run::files::download_statement)
 }
 
-fn result_url(contract: &str, id: &str) -> String {
+pub(crate) fn result_url(contract: &str, id: &str) -> String {
     format!("/ui/contracts/{}/results/{}", segment(contract), segment(id))
 }
 

@@ -5,6 +5,7 @@ mod time;
 use std::fmt;
 
 use askama::filters::{Escaper, Safe};
+pub(crate) use toolkit::output::short;
 pub use workflows::answers::csv_field;
 use workflows::{Part, Phrase};
 
@@ -133,11 +134,6 @@ pub(crate) fn count(number: usize) -> String {
         (0, rest) => rest.to_string(),
         (thousands, rest) => format!("{},{rest:03}", count(thousands)),
     }
-}
-
-/// Shortens an ID to a prefix that the CLI accepts.
-pub(crate) fn short(id: &str) -> &str {
-    id.get(..12).unwrap_or(id)
 }
 
 /// Percent-encodes a URL path segment.

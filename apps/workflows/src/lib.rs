@@ -92,7 +92,7 @@ use strict_input::amount::Amount;
 pub use text::{CurrentText, DraftDetails, Seal, TextKind, title};
 
 /// Formats a Unix time as `YYYY-MM-DD`.
-fn format_date(seconds: i64) -> String {
+pub fn format_date(seconds: i64) -> String {
     let date = time::OffsetDateTime::from_unix_timestamp(seconds).map(time::OffsetDateTime::date);
     date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
 }

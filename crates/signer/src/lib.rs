@@ -38,7 +38,7 @@ pub use azure::{
     RenewedSignIn, azure_token, azure_token_in_tenant, sign_in_server,
 };
 pub use google::ServiceAccount;
-pub use reference::{KeyReference, TokenReference, VaultReference, vault_scope};
+pub use reference::{KeyReference, TokenReference, VaultReference, is_vault_name, vault_scope};
 
 /// An ECDSA key that can sign without exposing the private key.
 pub trait ExternalKey: Send + Sync + Debug {

@@ -8,7 +8,7 @@ use std::{fmt, path::Path};
 
 use crate::{Result, SignerError};
 pub use pkcs11_uri::TokenReference;
-pub use vault_id::{VaultReference, vault_scope};
+pub use vault_id::{VaultReference, is_vault_name, vault_scope};
 
 /// The location of an external key, and often also of its certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]

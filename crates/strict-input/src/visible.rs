@@ -15,6 +15,11 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     if text.contains(['\n', '\t']) { text.replace('\n', "\\n").replace('\t', "\\t").into() } else { text.into() }
 }
 
+/// Replaces each run of whitespace with one space, and trims both ends.
+pub fn collapse_whitespace(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
 /// Keeps the first `max_chars` characters of a string, and appends `…` if that removed anything.
 pub fn shorten(text: &str, max_chars: usize) -> String {
     let mut chars = text.chars();

@@ -31,6 +31,7 @@ use serde_json::{Value, json};
 use workflows::jobs::{ApprovalFacts, Catalogue, JobVersion, changed_facts, changed_files, visible_script};
 
 use self::request::JobRequest;
+use super::{member_names, names_for_list};
 use crate::{
     call::Call,
     reply::{EndpointResult, Failure, Reply},
@@ -64,11 +65,7 @@ async fn list(call: Call) -> EndpointResult {
     let contract = call.param("id");
     let service = call.upstream.service().await?;
     let jobs = Catalogue::read(&service, contract).await?.jobs().await?;
-    if jobs.is_empty() {
-        // Fetch the contract so that an unknown contract produces the service's error rather than an empty list.
-        service.contract(contract).await?;
-    }
-    let names = Names::new(&service.members().await?);
+    let names = names_for_list(&service, contract, &jobs).await?;
     let mut value = Vec::new();
     for job in jobs {
         let approved = job.approved.map(|approved| version_json(&approved, &names, json!({})));
@@ -132,7 +129,7 @@ async fn decide(call: Call, ballot: UserBallot) -> EndpointResult {
 
 async fn describe(call: &Call, name: &str, number: Option<u32>, notes: &[String]) -> EndpointResult {
     let service = call.upstream.service().await?;
-    let names = Names::new(&service.members().await?);
+    let names = member_names(&service).await?;
     let catalogue = Catalogue::read(&service, call.param("id")).await?;
     let version = catalogue.version(name, number).await?;
     let baseline = catalogue.baseline(&version, call.upstream.member_id()).await?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use client::{Names, Question, Service};
 use serde_json::{Map, Value, json};
 
+use super::{member_names, names_for_list};
 use crate::{
     call::Call,
     reply::{EndpointResult, Failure, Reply},
@@ -21,11 +22,7 @@ async fn list(call: Call) -> EndpointResult {
     let service = call.upstream.service().await?;
     let contract = call.param("id");
     let questions = service.questions(contract).await?;
-    if questions.is_empty() {
-        // Fetch the contract so that an unknown contract produces the service's error rather than an empty list.
-        service.contract(contract).await?;
-    }
-    let names = Names::new(&service.members().await?);
+    let names = names_for_list(&service, contract, &questions).await?;
     let value: Vec<Value> = questions.iter().map(|question| question_json(question, &names)).collect();
     Ok(Reply::value(&json!({ "value": value })))
 }
@@ -48,7 +45,7 @@ async fn ask(call: Call) -> EndpointResult {
         call.upstream.signed(|service: Arc<Service>| async move { service.ask(contract, id, analysis, given).await });
     let question = asking.await?;
     let service = call.upstream.service().await?;
-    let names = Names::new(&service.members().await?);
+    let names = member_names(&service).await?;
     Ok(Reply::value(&question_json(&question, &names)))
 }
 

@@ -9,6 +9,7 @@ use crypto::streaming_aead::PIECE;
 use serde_json::{Value, json};
 use workflows::{jobs::output::is_run, results::ResultVerdict};
 
+use super::{member_names, names_for_list};
 use crate::{
     call::Call,
     reply::{EndpointResult, Failure, Reply},
@@ -36,11 +37,7 @@ async fn list(call: Call) -> EndpointResult {
     let contract = call.param("id");
     let service = call.upstream.service().await?;
     let results = service.results(contract).await?;
-    if results.is_empty() {
-        // Fetch the contract so that an unknown contract produces the service's error rather than an empty list.
-        service.contract(contract).await?;
-    }
-    let names = Names::new(&service.members().await?);
+    let names = names_for_list(&service, contract, &results).await?;
     let value: Vec<Value> = results.iter().map(|result| result_json(result, &names)).collect();
     Ok(Reply::value(&json!({ "value": value })))
 }
@@ -53,7 +50,7 @@ async fn show(call: Call) -> EndpointResult {
 
 async fn reply(service: &Service, contract: &str, id: &str) -> EndpointResult {
     let result = service.result(contract, id).await?;
-    let names = Names::new(&service.members().await?);
+    let names = member_names(service).await?;
     Ok(Reply::value(&result_json(&result, &names)))
 }
 

@@ -13,7 +13,7 @@ use workflows::jobs::{
     statement::{self, StatementError},
 };
 
-use super::results::result_json;
+use super::{member_names, names_for_list, results::result_json};
 use crate::{
     call::Call,
     reply::{EndpointResult, Failure, Reply},
@@ -56,11 +56,7 @@ async fn list(call: Call) -> EndpointResult {
     let contract = call.param("id");
     let service = call.upstream.service().await?;
     let runs = Run::list(&service, contract, call.query_param("job").as_deref()).await?;
-    if runs.is_empty() {
-        // Fetch the contract so that an unknown contract produces the service's error rather than an empty list.
-        service.contract(contract).await?;
-    }
-    let names = Names::new(&service.members().await?);
+    let names = names_for_list(&service, contract, &runs).await?;
     let value: Vec<Value> = runs.iter().map(|run| run_json(run, &names)).collect();
     Ok(Reply::value(&json!({ "value": value })))
 }
@@ -100,7 +96,7 @@ async fn find_run(call: &Call, service: &Service) -> client::Result<Run> {
 }
 
 async fn reply(service: &Service, run: &Run) -> EndpointResult {
-    let names = Names::new(&service.members().await?);
+    let names = member_names(service).await?;
     Ok(Reply::value(&run_json(run, &names)))
 }
 
@@ -124,7 +120,7 @@ fn run_json(run: &Run, names: &Names) -> Value {
 /// encrypted file in base64, unless the service stores the output.
 async fn output(call: Call) -> EndpointResult {
     let service = call.upstream.service().await?;
-    let names = Names::new(&service.members().await?);
+    let names = member_names(&service).await?;
     let run = find_run(&call, &service).await?;
     if run.result.is_none() {
         let message = format!("The run has no output. {}", run.describe(&names));

@@ -8,6 +8,7 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use http::StatusCode;
+use strict_input::visible::collapse_whitespace;
 use web_ui::{ApprovalView, FormPermission};
 
 use super::{MAX_FORM_BYTES, PAGE_RENDER_TIMEOUT, UserContext, dispatch_to_web_ui, form_request, has_changed};
@@ -278,7 +279,7 @@ impl UserContext<'_> {
         let fields: Fields = serde_urlencoded::from_bytes(&body).unwrap_or_default();
         let reason = field(&fields, "reason").unwrap_or_default();
         // Collapse whitespace, because the reason is one line in the audit log.
-        let reason = reason.split_whitespace().collect::<Vec<_>>().join(" ");
+        let reason = collapse_whitespace(&reason);
         if !self.roles.sign {
             let typed = Some(reason).filter(|reason| !reason.is_empty());
             return self.reject_missing_role(FormPermission::Votes, APPROVALS_PATH, typed.into_iter().collect()).await;

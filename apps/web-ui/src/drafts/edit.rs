@@ -5,6 +5,7 @@ use axum::response::Response;
 use client::{Approver, Ballot, ClientError, ContractState, MAX_REASON_CHARS, PrivateActions, TxId, sealed_commitment};
 use http::StatusCode;
 use serde::Deserialize;
+use strict_input::visible::collapse_whitespace;
 use workflows::{CurrentText, Seal, TextKind};
 
 use super::{
@@ -190,7 +191,7 @@ async fn own_proposal(now: &CurrentText, visit: &PageContext) -> client::Result<
 
 /// Validates a vote's reason before anything is sent, replacing line breaks with spaces.
 fn validate_reason(typed: &str, seal: Seal) -> Result<String> {
-    let reason = typed.split_whitespace().collect::<Vec<_>>().join(" ");
+    let reason = collapse_whitespace(typed);
     let refused = |why: String| Err(Refusal::invalid("Nothing was signed.", why));
     match reason.chars().count() {
         0 => Ok(reason),

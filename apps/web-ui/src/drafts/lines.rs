@@ -2,6 +2,7 @@
 //! paragraph, which would otherwise make every multi-line clause appear changed.
 
 use similar::{Algorithm, DiffOp, capture_diff_slices};
+use strict_input::visible::collapse_whitespace;
 
 /// Maximum number of lines to compare.
 const MAX_LINES: usize = 20_000;
@@ -33,7 +34,7 @@ fn lines(text: &str) -> Vec<Line<'_>> {
 
 /// Returns each non-empty line with its whitespace normalised.
 pub(super) fn normalized_lines(text: &str) -> Vec<String> {
-    let words = lines(text).into_iter().map(|line| line.text.split_whitespace().collect::<Vec<_>>().join(" "));
+    let words = lines(text).into_iter().map(|line| collapse_whitespace(&line.text));
     words.collect()
 }
 

@@ -107,10 +107,7 @@ pub(super) fn confirm_disclosure(visit: &PageContext, new: &NewReaders, disclosi
             members.filter(|id| !present.contains(id)).collect()
         }
     };
-    let named = |ids: &[&str]| {
-        let names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
-        first_names(&names, "/ui/members")
-    };
+    let named = |ids: &[&str]| first_names(&visit.names_of(ids), "/ui/members");
     let fields = disclosing.form.iter();
     page(&DisclosurePage {
         frame: visit.frame(Section::Contracts),

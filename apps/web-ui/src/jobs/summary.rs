@@ -46,8 +46,7 @@ pub(super) fn with_title(headline: RichText, definition: &JobDefinition) -> Rich
 
 /// Lists members by name, as HTML.
 pub(super) fn member_names(context: &PartContext, ids: &[String]) -> Safe<String> {
-    let names: Vec<String> = ids.iter().map(|id| context.names.of(id).to_owned()).collect();
-    first_names(&names, "/ui/members")
+    first_names(&context.names_of(ids), "/ui/members")
 }
 
 /// Formats a number of runs, such as `1 run`.

@@ -19,6 +19,7 @@ use futures_util::future::join_all;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
+use strict_input::visible::collapse_whitespace;
 use workflows::{
     Phrase,
     description::{ProposalDescription, SignedValue},
@@ -270,7 +271,7 @@ async fn describe_other_signers(visit: &PageContext, actions: &[Action]) -> clie
     if others.is_empty() {
         return Ok(at_once());
     }
-    let mut names: Vec<String> = others.iter().map(|id| visit.names.of(id).to_owned()).collect();
+    let mut names = visit.names_of(&others);
     names.sort_unstable();
     let names = first_names(&names, "/ui/members").0;
     // Operators can perform some actions without a vote.
@@ -346,7 +347,7 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
         return show(&visit, &actions, &form.reason, error).await;
     }
     // Collapse whitespace, because a reason must be a single line.
-    let reason = form.reason.split_whitespace().collect::<Vec<_>>().join(" ");
+    let reason = collapse_whitespace(&form.reason);
     let length = reason.chars().count();
     if length > MAX_REASON_CHARS {
         let problem = format!("The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}.");

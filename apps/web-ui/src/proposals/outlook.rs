@@ -1,7 +1,7 @@
 //! Explains what will happen to a proposal given the current votes, or how it ended.
 
 use client::{Action, Effect, Member, Names};
-use serde_json::Value;
+use operations::proposals::failure_reason;
 
 use super::details::ProposalDetails;
 use crate::{
@@ -42,7 +42,10 @@ impl<'a> From<&'a PageContext> for ProposalViewer<'a> {
 /// Returns HTML that explains what a proposal still needs, or how it ended.
 pub(crate) fn lead(details: &ProposalDetails, reader: ProposalViewer<'_>) -> String {
     if let Some(failure) = &details.proposal.failure {
-        return format!("The proposal was accepted, but it failed and made no changes: {}", escape(&reason(failure)));
+        return format!(
+            "The proposal was accepted, but it failed and made no changes: {}",
+            escape(&failure_reason(failure))
+        );
     }
     let effect = match &details.effect {
         None => return proposals::summary(details, reader.names) + ".",
@@ -52,7 +55,7 @@ pub(crate) fn lead(details: &ProposalDetails, reader: ProposalViewer<'_>) -> Str
     if let Some(failure) = &effect.failure {
         return format!(
             "If this proposal were accepted now, it would fail and make no changes: {}",
-            escape(&reason(failure))
+            escape(&failure_reason(failure))
         );
     }
     let mine = reader.me.and_then(|me| details.vote_of(me));
@@ -151,10 +154,6 @@ fn describe_obstacle(details: &ProposalDetails, reader: ProposalViewer<'_>) -> S
     }
     let at_most = if reader.has_shipped_rules { format!(" (for up to {INVITED_DAYS} days)") } else { String::new() };
     format!("The proposal also waits until {} joined the service{at_most}.", names_with_have(&invited, reader))
-}
-
-fn reason(failure: &Value) -> String {
-    failure.get("reason").and_then(Value::as_str).map_or_else(|| failure.to_string(), client::plain_reason)
 }
 
 #[cfg(test)]

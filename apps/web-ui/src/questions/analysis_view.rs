@@ -92,10 +92,7 @@ impl<'a> AnalysisView<'a> {
     ) -> Result<Self> {
         let tables = catalog::as_pinned(tables, &analysis.tables);
         let facts = AccuracyFacts::load(&visit.site, &tables, analysis, &analysis.default_values()).await;
-        let names = |ids: &[String]| {
-            let names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
-            first_names(&names, "/ui/members")
-        };
+        let names = |ids: &[String]| first_names(&visit.names_of(ids), "/ui/members");
         let places = analysis.choices().into_iter().map(|(name, range)| (name, range.describe()));
         let has_preview = facts.accuracy.refusal.is_none();
         let preview = PreviewForm { analysis, trial: dry_run_url(contract), back, form_token: visit.site.form_token() };

@@ -153,11 +153,11 @@ impl<'a> AskPage<'a> {
         let budgets = Budgets::load(visit, contract, &tables).await?;
         let terms = terms::status(service, contract).await?;
         let reviewers = analysis_view::reviewers(terms.as_ref());
-        let reviewers: Vec<String> = reviewers.iter().map(|id| visit.names.of(id).to_owned()).collect();
+        let reviewers = visit.names_of(&reviewers);
         let left = budgets.answers_left(analysis);
         let is_asker = |ids: &&Vec<String>| me.is_some_and(|me| ids.iter().any(|id| id == me));
         let askers = analysis.askers.as_ref().filter(|ids| !is_asker(ids));
-        let askers = askers.map(|ids| ids.iter().map(|id| visit.names.of(id).to_owned()).collect::<Vec<_>>());
+        let askers = askers.map(|ids| visit.names_of(ids));
         let tables = catalog::as_pinned(tables, &analysis.tables);
         let prefilled = valid_values(analysis, given);
         let mut usual = analysis.default_values();

@@ -25,6 +25,7 @@ use crate::{
     jobs::runs,
     page::{PageLayout, Section, page, redirect_to},
     polling::{self, PollQuery},
+    results::result_url,
     rich_text::RichText,
     terms,
     text::{list, name, parse, segment},
@@ -42,6 +43,10 @@ pub(super) struct QuestionRow {
     /// The question's status, as HTML.
     pub(super) state: Safe<String>,
     pub(super) time: Option<i64>,
+}
+
+fn analysis_of<'a>(question: &Question, approved: &'a [ApprovedAnalysis]) -> Option<&'a Analysis> {
+    approved.iter().find(|entry| entry.document == question.analysis).map(|entry| &entry.analysis)
 }
 
 /// Returns the analysis's title, followed by the question's parameter values.
@@ -79,7 +84,7 @@ impl QuestionRow {
         terms: &ResultTerms,
         is_replaced: bool,
     ) -> Self {
-        let analysis = approved.iter().find(|entry| entry.document == question.analysis);
+        let analysis = analysis_of(question, approved);
         let result = results.iter().find(|result| result.id == question.id);
         let run = runs::headline_of(view.contract, question);
         let state = match (question.state, result) {
@@ -98,7 +103,7 @@ impl QuestionRow {
             _ => r#"<b class="no">Timed out</b>"#.into(),
         };
         Self {
-            heading: run.unwrap_or_else(|| heading(question, analysis.map(|entry| &entry.analysis))).html(),
+            heading: run.unwrap_or_else(|| heading(question, analysis)).html(),
             address: question_url(view.contract, &question.id),
             state: Safe(state),
             time: parse(&question.time),
@@ -117,9 +122,8 @@ pub(crate) async fn result_titles(view: ContractContext<'_>, ids: &[&str]) -> Re
     let questions = super::default_if_missing(questions)?;
     let approved = approved?;
     let title = |question: &Question| {
-        let analysis = approved.iter().find(|entry| entry.document == question.analysis);
-        let title = runs::headline_of(view.contract, question)
-            .unwrap_or_else(|| heading(question, analysis.map(|entry| &entry.analysis)));
+        let analysis = analysis_of(question, &approved);
+        let title = runs::headline_of(view.contract, question).unwrap_or_else(|| heading(question, analysis));
         (question.id.clone(), title)
     };
     Ok(questions.iter().map(title).collect())
@@ -204,8 +208,8 @@ async fn is_consent_withdrawn(service: &Service, contract: &str, question: &Ques
         super::catalog::analyses(service, contract),
         super::catalog::tables(service, contract)
     )?;
-    let analysis = approved.iter().find(|entry| entry.document == question.analysis);
-    let names = analysis.map(|entry| entry.analysis.source().tables_of_question(&question.parameters));
+    let analysis = analysis_of(question, &approved);
+    let names = analysis.map(|analysis| analysis.source().tables_of_question(&question.parameters));
     let names = names.unwrap_or_default();
     let is_taken_back = tables.iter().any(|table| !table.is_allowed && names.contains(table.name.as_str()));
     Ok(is_taken_back || !to_contract.disabled_by.is_empty() || !to_analysis.disabled_by.is_empty())
@@ -227,8 +231,7 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
         return Ok(redirect_to(&result_url(&contract, &id)));
     }
     let approved = super::catalog::analyses(visit.service(), &contract).await?;
-    let analysis = approved.iter().find(|entry| entry.document == question.analysis);
-    let analysis = analysis.map(|entry| &entry.analysis);
+    let analysis = analysis_of(&question, &approved);
     Ok(page(&QuestionPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
@@ -271,10 +274,6 @@ fn poll_url(contract: &str, id: &str) -> String {
     format!("{}/live", question_url(contract, id))
 }
 
-fn result_url(contract: &str, id: &str) -> String {
-    format!("/ui/contracts/{}/results/{}", segment(contract), segment(id))
-}
-
 async fn find(context: &PartContext, contract: &str, id: &str) -> Result<Question> {
     let found = context.service().question(contract, id).await?;
     found.ok_or_else(|| {
@@ -311,8 +310,7 @@ pub(crate) async fn question_for_result(
         return Ok(None);
     };
     let approved = approved?;
-    let analysis = approved.iter().find(|entry| entry.document == question.analysis);
-    let analysis = analysis.map(|entry| &entry.analysis);
+    let analysis = analysis_of(&question, &approved);
     let title = analysis.map_or(question.analysis.as_str(), |analysis| analysis.title_or(&question.analysis));
     Ok(Some(AnsweredQuestion {
         sentence: sentence(&question, analysis),

@@ -11,6 +11,7 @@ use axum::{
 };
 use http::StatusCode;
 use percent_encoding::percent_decode_str;
+use strict_input::visible::collapse_whitespace;
 use text_diff::visible;
 
 use super::is_approval;
@@ -182,10 +183,6 @@ pub(crate) fn headline_end() -> Safe<&'static str> {
 
 fn decode_segments(path: &str) -> impl Iterator<Item = Vec<u8>> {
     path.split('/').map(|segment| percent_decode_str(segment).collect())
-}
-
-fn collapse_whitespace(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]

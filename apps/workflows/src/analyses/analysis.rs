@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use strict_input::amount::Amount;
-use strict_input::json::unquoted;
+use strict_input::{amount::Amount, json::unquoted, visible::collapse_whitespace};
 
 use super::parameters::ValueRange;
 use crate::answers::{AnalysisText, Language};
@@ -118,7 +117,7 @@ impl Analysis {
 
 /// Collapses the whitespace in a title. Returns `None` if the service would refuse the title.
 pub fn clean_title(typed: &str) -> Option<String> {
-    let title = typed.split_whitespace().collect::<Vec<_>>().join(" ");
+    let title = collapse_whitespace(typed);
     let has_valid_length = (1..=MAX_TITLE_CHARS).contains(&title.chars().count());
     (has_valid_length && !title.chars().any(char::is_control)).then_some(title)
 }

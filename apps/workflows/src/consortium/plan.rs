@@ -92,6 +92,13 @@ pub enum Step {
     Blocked(Obstacle),
 }
 
+impl Step {
+    /// Returns whether the entry is being voted on, or will be proposed now or later.
+    pub fn is_pending(&self) -> bool {
+        matches!(self, Self::Propose | Self::InVote(_) | Self::Later(_))
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Prerequisite {

@@ -85,11 +85,6 @@ impl RunStage {
     pub fn is_executing(self) -> bool {
         matches!(self, Self::Waiting | Self::Running)
     }
-
-    /// Returns whether the stage can no longer change.
-    pub fn is_final(self) -> bool {
-        !self.is_executing() && self != Self::InReview
-    }
 }
 
 /// Returns whether a question refers to a document with the ID of a job. This needs no request, so it suits filtering a

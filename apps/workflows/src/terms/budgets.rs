@@ -4,8 +4,7 @@ use client::{BudgetStatus, Charge, Names, Service};
 use protocol::terms::{Budget, BudgetUnit, Terms};
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
-use strict_input::amount::Amount;
-use strict_input::json::unquoted;
+use strict_input::{amount::Amount, json::unquoted};
 
 use super::sorted_names;
 use crate::{Phrase, amount, privacy};

@@ -31,7 +31,7 @@ impl Service {
     /// Returns a contract's stored delegates that grant no access, sorted by type and ID.
     pub async fn inactive_delegates(&self, contract: &str) -> Result<Vec<InactiveDelegate>> {
         let path = path::contract(contract)? + "/cleanroompolicy/delegates?inactive=true";
-        let mut list: DelegateList = self.connection().get(&path).await?.json("the list of delegates")?;
+        let mut list: DelegateList = self.fetch(&path, "the list of delegates").await?;
         list.inactive.sort_by(|entry, other| entry.delegate.cmp(&other.delegate));
         Ok(list.inactive)
     }

@@ -84,7 +84,7 @@ impl Service {
     /// version without owner tokens.
     pub async fn owner_identity(&self, contract: &str) -> Result<OwnerIdentity> {
         let path = format!("{}/ownerIdentity", path::contract(contract)?);
-        self.connection().get(&path).await?.json("the owner's identity")
+        self.fetch(&path, "the owner's identity").await
     }
 
     /// Generates the token signing key that the members approved, or returns the key if it already exists.

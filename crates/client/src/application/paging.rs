@@ -65,7 +65,7 @@ impl Service {
     ) -> Result<PageResponse<T>> {
         let limit = limit.to_string();
         let query = [("limit", Some(&*limit)), ("order", Some("newest")), ("after", after)];
-        let page: Page<T> = self.connection().get(&with_query(list, &query)?).await?.json(what)?;
+        let page: Page<T> = self.fetch(&with_query(list, &query)?, what).await?;
         let Some(total) = page.total else {
             return Ok(PageResponse::Complete(page.value));
         };

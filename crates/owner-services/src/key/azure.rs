@@ -123,7 +123,7 @@ impl ReleasableKey {
         kek_version: &str,
     ) -> Result<Zeroizing<Vec<u8>>> {
         let (key, secrets) = self.addresses()?;
-        if !address::is_name(version) || !address::is_name(kek_version) {
+        if !signer::is_vault_name(version) || !signer::is_vault_name(kek_version) {
             return Err(OwnerError::invalid("the grant has an invalid version", GRANT_AGAIN));
         }
         network.check(&key.vault.endpoint).await?;

@@ -3,6 +3,7 @@
 use crypto::Zeroizing;
 use reqwest::{RequestBuilder, StatusCode};
 use serde_json::Value;
+use strict_input::visible::collapse_whitespace;
 
 use crate::{Cause, OwnerError, Result, Step, backoff::Backoff, request};
 
@@ -73,7 +74,7 @@ impl Call<'_> {
 
     /// Describes an unsuccessful response.
     pub(super) fn describe(&self, status: StatusCode, said: &str) -> String {
-        let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
+        let said = collapse_whitespace(&said);
         let separator = if said.is_empty() { "" } else { ": " };
         format!("{} responded with {status}{separator}{said}", self.server)
     }

@@ -77,7 +77,7 @@ impl VaultReference {
         let (name, version) = path.split_once('/')?;
         let is_certificate = kind == CERTIFICATES;
         let found = || Self { is_certificate, name: name.into(), version: Some(version.into()), ..self.clone() };
-        (is_name(name) && is_name(version)).then(found)
+        (is_vault_name(name) && is_vault_name(version)).then(found)
     }
 
     pub(super) fn parse(text: &str) -> Result<Self> {
@@ -113,21 +113,22 @@ impl VaultReference {
         };
         let name = parts.next().unwrap_or_default();
         let version = parts.next();
-        if parts.next().is_some() || !is_name(name) || !version.is_none_or(is_name) {
+        if parts.next().is_some() || !is_vault_name(name) || !version.is_none_or(is_vault_name) {
             return Err(refuse(form));
         }
         Ok(Self { base, scope, is_certificate, name: name.into(), version: version.map(str::to_owned) })
     }
 }
 
-fn is_name(text: &str) -> bool {
+/// Returns whether `text` is valid in Azure Key Vault as the name or version of a key or a secret.
+pub fn is_vault_name(text: &str) -> bool {
     (1..=MAX_NAME_CHARS).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
 }
 
 /// Returns the access token scope for an Azure Key Vault or Managed HSM host name in lower case, or `None` for any other
 /// host.
 pub fn vault_scope(host: &str) -> Option<&'static str> {
-    let (_, scope) = CLOUDS.iter().find(|(domain, _)| host.strip_suffix(domain).is_some_and(is_name))?;
+    let (_, scope) = CLOUDS.iter().find(|(domain, _)| host.strip_suffix(domain).is_some_and(is_vault_name))?;
     Some(scope)
 }
 

@@ -113,7 +113,7 @@ impl ConsortiumPlan {
         for entry in &comparison.plan.entries {
             let formatted = format_all_terms(&entry.actions, session, &comparison.people).await?;
             let mut text: String = formatted.into_iter().map(|terms| terms.text).collect();
-            if matches!(entry.step, Step::Propose | Step::InVote(_) | Step::Later(_)) {
+            if entry.step.is_pending() {
                 text += format_changes(&ProposalChanges::read(&entry.actions, session).await?).trim_start();
             }
             terms.push(text);
@@ -248,7 +248,7 @@ impl ConsortiumPlan {
         if matches!(entry.step, Step::Propose | Step::Later(_)) {
             self.consequences(entry).iter().for_each(|consequence| line(consequence));
         }
-        if !terms.is_empty() && matches!(entry.step, Step::Propose | Step::InVote(_) | Step::Later(_)) {
+        if !terms.is_empty() && entry.step.is_pending() {
             line(terms);
         }
         if entry.step == Step::Propose {

@@ -54,7 +54,7 @@ pub(super) async fn check(
     service: &Service,
 ) -> client::Result<bool> {
     let mut checker = Checker { wanted, present, service, passed: BTreeMap::new() };
-    let is_signed = |entry: &&mut PlannedEntry| matches!(entry.step, Step::Propose | Step::InVote(_) | Step::Later(_));
+    let is_signed = |entry: &&mut PlannedEntry| entry.step.is_pending();
     let mut pending: Vec<&mut PlannedEntry> = entries.iter_mut().filter(is_signed).collect();
     let mut is_refused = false;
     loop {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{Plan, PlannedEntry, Step};
+use super::{Plan, PlannedEntry};
 use crate::consortium::{Consortium, drift, same};
 
 /// Number of hex digits in each digest, enough to make it infeasible to construct two plans with the same number.
@@ -51,7 +51,7 @@ pub(super) fn file_digest(wanted: &Consortium, again: &[String]) -> String {
 /// Describes the draft, the values and the past decision that an entry would replace, or returns `None` if it would
 /// replace nothing.
 fn replacement(entry: &PlannedEntry) -> Option<String> {
-    let is_signed = matches!(entry.step, Step::Propose | Step::InVote(_) | Step::Later(_));
+    let is_signed = entry.step.is_pending();
     let draft = entry.below.as_ref().map(|below| &below.text.version);
     // A decision that removed a value leaves nothing to replace, but the entry would still undo that decision.
     let decision = entry.last_change.as_ref().map(|decision| &decision.proposal);

@@ -25,7 +25,7 @@ pub(super) fn block_conflicts(entries: &mut [PlannedEntry]) {
 
 /// Returns the contract that an entry replaces, if the members have yet to decide on the entry.
 fn replaced_contract(entry: &PlannedEntry) -> Option<String> {
-    if !matches!(entry.step, Step::Propose | Step::InVote(_) | Step::Later(_)) {
+    if !entry.step.is_pending() {
         return None;
     }
     let action = entry.actions.iter().find(|action| action.name == "set_contract")?;

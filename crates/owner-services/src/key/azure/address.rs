@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 
 use serde_json::Value;
+use signer::is_vault_name;
 
 use crate::{Endpoint, OwnerError, Result};
 
@@ -76,7 +77,7 @@ impl<'a> KeyAddress<'a> {
             ["keys", name, version] => (name, Some(version)),
             _ => return Err(invalid()),
         };
-        if !is_name(name) || !version.is_none_or(is_name) || key.url().query().is_some() {
+        if !is_vault_name(name) || !version.is_none_or(is_vault_name) || key.url().query().is_some() {
             return Err(invalid());
         }
         if name.len() + SECRET_SUFFIX.len() > MAX_NAME_CHARS {
@@ -118,12 +119,7 @@ pub(super) fn host_and_port(endpoint: &Endpoint) -> String {
 /// Returns the version at the end of an identifier such as `https://NAME.vault.azure.net/secrets/SECRET/VERSION`.
 pub(super) fn version_in(identifier: Option<&Value>) -> Option<String> {
     let version = identifier?.as_str()?.splitn(6, '/').nth(5)?;
-    is_name(version).then(|| version.to_owned())
-}
-
-/// Returns whether `text` is valid as the name or version of a key or a secret.
-pub(super) fn is_name(text: &str) -> bool {
-    (1..=MAX_NAME_CHARS).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    is_vault_name(version).then(|| version.to_owned())
 }
 
 fn is_loopback(endpoint: &Endpoint) -> bool {
