@@ -20,7 +20,6 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 use world::{ACCEPT, REJECT, World, action};
 
-#[expect(clippy::too_many_lines, reason = "a table of tests")]
 fn main() -> ExitCode {
     if std::env::args().nth(1).as_deref() == Some(world::SCRIPT_HOST) {
         return sandbox::script_host_main();

@@ -112,7 +112,6 @@ fn first_join_records_first_node_encryption_key() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn rejection_identifies_claim_outside_join_policy() {
     let consortium = Consortium::active(1);
     let mut tx = tx_with_snp_policy(&consortium);

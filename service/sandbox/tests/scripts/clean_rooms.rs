@@ -295,7 +295,6 @@ fn accepting_identity_consumes_its_invitation() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn key_actions_reject_invalid_arguments() {
     let (mut consortium, _) = consortium();
     consortium.put("accepted_contracts", "half", &json!({}));

@@ -207,7 +207,6 @@ fn service_certificate_is_renewed() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn join_policy_actions_reject_invalid_arguments() {
     let (mut consortium, _) = consortium();
     let digest = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";

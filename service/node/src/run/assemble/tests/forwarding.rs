@@ -45,7 +45,6 @@ fn run(started: StartedNode, links: &Links, config: &Config) -> RunningTestNode 
 }
 
 /// Starts a second node with the primary's service keys, as joining would.
-#[expect(clippy::too_many_lines, reason = "a node has many parts")]
 async fn join(fixture: &Fixture, links: &Links, address: Address, primary: &ReadyService) -> StartedNode {
     let mut config = Config::clone(&fixture.parsed());
     config.network.node_to_node = address;
