@@ -107,7 +107,7 @@ mod tests {
         let mut tx = commit(tx);
         assert_eq!(find(&mut tx, "abc1").unwrap(), Some(TxId::new(2, 2)));
         let (table, slot) = Effect::Charge.slot("c", "abc1");
-        tx.put(table, slot, r#"{"request":"abc1"}"#);
+        tx.put(table.name, slot, r#"{"request":"abc1"}"#);
         assert_eq!(refused(find(&mut tx, "abc1")), (500, "InternalError"));
         assert_eq!(find(&mut tx, "abc2").unwrap(), None, "another request can reuse the slot");
     }

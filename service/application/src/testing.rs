@@ -13,11 +13,8 @@ use handler::{Body, Caller, CallerPolicy, Input, Output, Query, Result, Table, T
 use kv::{State, Tx, TxId, WriteSet};
 use serde_json::{Map, Value, json};
 
-use crate::{
-    attested::{
-        AttestedContext, AttestedOutput, AttestedResult, Dependency, HandlerError, ResolvedDependency, VerifiedEvidence,
-    },
-    testing::stored_record,
+use crate::attested::{
+    AttestedContext, AttestedOutput, AttestedResult, Dependency, HandlerError, ResolvedDependency, VerifiedEvidence,
 };
 
 /// Returns a service with two members: `active` (Active) and `accepted` (Accepted).

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crypto::Certificate;
+use handler::sorted_text;
 use kv::{State, Tx, TxId, UNIT_KEY, WriteSet};
 use ledger::tables;
 use protocol::{custody::AttestedOrigin, nodes::NodeRecord};
@@ -13,7 +14,6 @@ use crate::{
     APPLICATION, GovernanceError, MEMBERS_ONLY, OPTIONS_OF_SERVICE, RESUME_MODE, Result, custody,
     members::{RecoveryRole, Status},
     service::{ServiceConfiguration, ServiceInfo, ServiceStatus, THRESHOLD_FOLLOWS},
-    stored::sorted_text,
 };
 
 #[derive(Debug, Clone)]

@@ -53,7 +53,7 @@ pub fn hides_withdrawal(before: &State, writes: &WriteSet, contract: &str, membe
         return false;
     };
     let next = (chain.length() + 1).to_string();
-    let link = written::<Link>(writes, &format!("{CHAIN}{}", chain.contract()), &next);
+    let link = written(writes, &links(chain.contract()), &next);
     let withdrawn_by = link.ok().flatten().and_then(|link| link.withdrawn_by);
     matches!(chain.signer_id(&mut tx, member), Ok(Some(_))) && withdrawn_by.as_deref() != Some(member)
 }

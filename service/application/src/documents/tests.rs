@@ -1,10 +1,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{
-    records,
-    testing::{body, commit, input, member, propose, refused, stored_record, text, token, user, with_contract},
-};
+use crate::testing::{body, commit, input, member, propose, refused, stored_record, text, token, user, with_contract};
 
 fn put(tx: &mut Tx, id: &str, payload: &str) -> Result<Output> {
     put_member_document(tx, &member("active"), (&input("documentId", id, "", payload.as_bytes())).into())

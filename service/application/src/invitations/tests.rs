@@ -13,7 +13,7 @@ fn with_invitation() -> Tx {
 
 fn invite(tx: &mut Tx, id: &str, name: &str) {
     tx.put(INVITATIONS.name, id.to_owned(), r#"{"accountType":"microsoft"}"#);
-    tx.put(&format!("{INVITATIONS}-{id}"), "preferred_username", json!([name]).to_string());
+    tx.put(&format!("{}-{id}", INVITATIONS.name), "preferred_username", json!([name]).to_string());
 }
 
 fn caller_with_username(name: &str) -> Caller {
@@ -130,7 +130,7 @@ fn v1_tokens_use_upn_as_username() {
 #[test]
 fn every_claim_must_match_an_allowed_value() {
     let mut tx = with_invitation();
-    tx.put(&format!("{INVITATIONS}-i"), "tid", r#"["t1","t",5]"#);
+    tx.put(&format!("{}-i", INVITATIONS.name), "tid", r#"["t1","t",5]"#);
     assert!(accept(&mut tx.clone(), &caller_with_username("a@x.com"), "i").is_ok());
     for (tid, good) in [(json!(5.0), true), (json!("5"), false), (json!(["t"]), false), (json!("t2"), false)] {
         let caller = token(&json!({"oid": "u", "preferred_username": "a@x.com", "tid": tid}));

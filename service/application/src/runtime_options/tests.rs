@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::{
-    records::{self, RELEASES},
+    records::RELEASES,
     testing::{
         CleanRoom, commit, container, input, machine, member, propose, refused, run_attested, stored_record, text,
         user, with_policy, world,
