@@ -54,7 +54,7 @@ pub(crate) fn describe(entry: &Entry<'_>, members: &Members) -> Description {
     let text = constitution.as_str().unwrap_or_default();
     let mut facts = vec![
         Fact::new("Founding members", names.join(", ")),
-        Fact::new("SHA-256 of the constitution", crypto::sha256_hex(&text)),
+        Fact::new("SHA-256 of the constitution", crypto::sha256_hex(text)),
     ];
     facts.extend(application(entry).map(|application| Fact::new("Application", application)));
     if let Some(mode) = value(RESUME_MODE) {

@@ -13,7 +13,7 @@ use crate::{
     decision::ReplayBase,
     findings::{ChecklistAnswer, FindingList, TableFinding},
     formatting::quoted,
-    records::{AuditScope, contract_records, json, text},
+    records::{AuditScope, contract_records, text},
 };
 
 /// Table names in the form that `cgs ledger show --table` accepts.

@@ -322,7 +322,7 @@ pub(crate) mod tests {
         assert_eq!(missing(&layout(&files), Some("8.0.0")), ["sidecar-digests:8.0.0"]);
         assert_eq!(missing(&Files::new(), Some("9.0.0")), ["sidecar-digests:9.0.0"]);
         let mut fewer = files.clone();
-        let digest = sha256_hex(&fewer.remove("identity-policy.yaml").unwrap());
+        let digest = sha256_hex(fewer.remove("identity-policy.yaml").unwrap());
         assert_eq!(missing(&fewer, None), [format!("policies/identity-policy@sha256:{digest}")]);
         let agent = Release::read_agent(&fewer, None).unwrap();
         assert!(agent.sidecars.keys().eq([EVIDENCE]), "others may be missing");

@@ -166,7 +166,7 @@ pub(crate) fn check_token(site: &Site, token: Option<&str>) -> Result<()> {
 /// current state, so that nothing is signed that was not shown.
 pub(crate) fn seen(shown: &impl Serialize) -> String {
     // Serialising the types used here cannot fail.
-    crypto::sha256_hex(&serde_json::to_vec(shown).unwrap_or_default())
+    crypto::sha256_hex(serde_json::to_vec(shown).unwrap_or_default())
 }
 
 /// Checks that the content the page showed still matches the current state.

@@ -404,7 +404,7 @@ mod tests {
             assert!(of(wrong).ends_with("expected 64 hexadecimal digits"), "{wrong}: {}", of(wrong));
         }
         let policy = "package policy\n";
-        assert!(of(&BASE64_STANDARD.encode(policy)).ends_with(&crypto::sha256_hex(&policy)));
+        assert!(of(&BASE64_STANDARD.encode(policy)).ends_with(&crypto::sha256_hex(policy)));
         assert_eq!(mistakes(json!({"uvm_endorsements-feed": ["x"], "sub": "x"})), "");
         assert_eq!(check_claim("pcr7", &json!([base64])), [""; 0]);
         assert!(check_claim("pcr7", &json!([right])).concat().ends_with(&base64));
@@ -519,7 +519,7 @@ mod tests {
         let text = of(&format!("{policy}\n\n\n")).join("\n");
         assert!(text.ends_with(&crypto::sha256_hex(policy.trim_end())), "{text}");
         let text = of(&BASE64_STANDARD.encode(policy)).join("\n");
-        assert!(text.ends_with(&crypto::sha256_hex(&policy)), "{text}");
+        assert!(text.ends_with(&crypto::sha256_hex(policy)), "{text}");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Key binding, which proves that the attested machine requested its evidence for one specific key.
 
-use crypto::{sha256, sha256_hex};
+use crypto::sha256;
 
 /// The data that the guest chose to include in its signed attestation evidence, such as the hash of its public key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -135,7 +135,7 @@ mod tests {
     #[test]
     fn key_is_bound_by_digest_followed_by_zeros() {
         let digits = hex::encode(report_data_of(b"abc", None));
-        assert_eq!(digits, format!("{}{}", sha256_hex(b"abc"), "0".repeat(64)));
+        assert_eq!(digits, format!("{}{}", crypto::sha256_hex(b"abc"), "0".repeat(64)));
         let report = |text: &str| Bound::ReportData(text.into());
         let user = |text: &str| Bound::for_cvm(Some(text), b"");
         assert_eq!(report(&digits).check_key(b"abc"), Ok(()));

@@ -85,7 +85,7 @@ impl MlDsaKey {
 
     /// Returns the key ID, which is the hex-encoded SHA-256 hash of the DER key, as for other key types.
     pub fn id(&self) -> String {
-        sha256_hex(&self.spki_der())
+        sha256_hex(self.spki_der())
     }
 
     /// Returns this key's COSE algorithm ID as a one-element slice.

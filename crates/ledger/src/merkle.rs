@@ -1,7 +1,7 @@
 //! The Merkle tree over all transactions, as in CCF. Leaf 0 is 32 zero bytes, and leaf i belongs to transaction i. Each
 //! inner node is the SHA-256 hash of its two children, and an unpaired last node moves up a level unchanged.
 
-use crypto::{Digest, sha256, sha256_hex};
+use crypto::{Digest, sha256};
 
 use crate::{LedgerError, Result};
 
@@ -408,7 +408,7 @@ mod tests {
     #[test]
     fn first_signature_tree_serialises_with_two_leaves() {
         let bytes = tree_serialised(2).serialise(0, 2).unwrap();
-        let leaf = sha256_hex(&1u64.to_le_bytes());
+        let leaf = crypto::sha256_hex(1u64.to_le_bytes());
         assert_eq!(hex::encode(&bytes), format!("{:016x}{:016x}{}{leaf}", 2, 0, "0".repeat(64)));
     }
 

@@ -317,7 +317,7 @@ impl CleanRoom {
             return Err(SidecarError::input("InvalidInput", message));
         }
         // Hash the workload's ID, because the service accepts only hex digits.
-        let id = crypto::sha256_hex(&id);
+        let id = crypto::sha256_hex(id);
         let item = format!("{item} {id}");
         let pending = self.unanswered.next_with_id(&item, path, DEDUPLICATION_WINDOW, id);
         self.send_pending(pending, body).await

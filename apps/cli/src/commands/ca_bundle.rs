@@ -83,7 +83,7 @@ async fn list(context: &Context) -> Result {
             context.show(&bundles, || {
                 let rows = bundles.iter().map(|(name, pem)| {
                     let count = pem.matches("-----BEGIN CERTIFICATE-----").count();
-                    let digest = crypto::sha256_hex(&pem);
+                    let digest = crypto::sha256_hex(pem);
                     [name.clone(), count.to_string(), digest]
                 });
                 let none =

@@ -279,7 +279,7 @@ impl UserContext<'_> {
         let fields: Fields = serde_urlencoded::from_bytes(&body).unwrap_or_default();
         let reason = field(&fields, "reason").unwrap_or_default();
         // Collapse whitespace, because the reason is one line in the audit log.
-        let reason = collapse_whitespace(&reason);
+        let reason = collapse_whitespace(reason);
         if !self.roles.sign {
             let typed = Some(reason).filter(|reason| !reason.is_empty());
             return self.reject_missing_role(FormPermission::Votes, APPROVALS_PATH, typed.into_iter().collect()).await;

@@ -34,7 +34,7 @@ fn lines(text: &str) -> Vec<Line<'_>> {
 
 /// Returns each non-empty line with its whitespace normalised.
 pub(super) fn normalized_lines(text: &str) -> Vec<String> {
-    let words = lines(text).into_iter().map(|line| collapse_whitespace(&line.text));
+    let words = lines(text).into_iter().map(|line| collapse_whitespace(line.text));
     words.collect()
 }
 

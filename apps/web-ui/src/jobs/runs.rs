@@ -8,7 +8,6 @@ use axum::{
 use client::{Names, Question};
 use http::StatusCode;
 use serde::Deserialize;
-use serde_json::Value;
 use strict_input::json::unquoted;
 use workflows::jobs::{Run, RunStage, explain_start_failure};
 

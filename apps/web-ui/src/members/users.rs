@@ -3,7 +3,6 @@
 use client::{Change, ChangeKind, ClientError, Service, User, UserIdentity, UserInvitation};
 use crypto::Certificate;
 use serde::Deserialize;
-use serde_json::Value;
 use strict_input::json::unquoted;
 
 use super::last_change_times;

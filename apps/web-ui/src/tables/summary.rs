@@ -101,7 +101,7 @@ fn synthetic_person(kind: PersonKind) -> String {
         PersonKind::Id => "1001".to_owned(),
         PersonKind::Email | PersonKind::Phone => address.to_owned(),
         PersonKind::EmailSha256 | PersonKind::PhoneSha256 => {
-            let digest = crypto::sha256_hex(&address);
+            let digest = crypto::sha256_hex(address);
             format!("{}…", digest.get(..8).unwrap_or_default())
         }
     }

@@ -54,7 +54,7 @@ impl ContainerPolicy {
             return match restore_printed_policies(&text).as_slice() {
                 [] => Ok(Self::from_policy_text(text.as_bytes(), form)),
                 [policy] => {
-                    let of_file = std::str::from_utf8(bytes).ok().map(|text| crypto::sha256_hex(&text));
+                    let of_file = std::str::from_utf8(bytes).ok().map(crypto::sha256_hex);
                     Ok(Self {
                         of_file,
                         ..Self::from_policy_text(

@@ -188,7 +188,6 @@ fn chain_with_non_certificate_content_is_rejected(origin: Origin) {
 test_each_origin!(chain_with_non_certificate_content_is_rejected);
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn invalid_chip_certificates_are_rejected() {
     let milan = || ChipChainBuilder::for_vcek(Family::Milan);
     let lending = || ChipChainBuilder::for_vlek(Family::Milan);

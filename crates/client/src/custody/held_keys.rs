@@ -20,7 +20,7 @@ impl DataKeys {
         let decoded = Zeroizing::new(BASE64_STANDARD.decode(value.trim_end()).unwrap_or_default());
         let lines = value.lines().chain(std::str::from_utf8(&decoded).unwrap_or_default().lines());
         let keys = lines.map(str::trim).filter(|line| line.starts_with(KEY_PREFIX));
-        Self(keys.map(|key| crypto::sha256_hex(&key)).collect())
+        Self(keys.map(crypto::sha256_hex).collect())
     }
 }
 

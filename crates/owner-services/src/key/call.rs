@@ -74,7 +74,7 @@ impl Call<'_> {
 
     /// Describes an unsuccessful response.
     pub(super) fn describe(&self, status: StatusCode, said: &str) -> String {
-        let said = collapse_whitespace(&said);
+        let said = collapse_whitespace(said);
         let separator = if said.is_empty() { "" } else { ": " };
         format!("{} responded with {status}{separator}{said}", self.server)
     }

@@ -138,7 +138,7 @@ mod tests {
         let page = async |from: u64| {
             tokio::task::yield_now().await;
             let entries = listing.bytes().skip(usize::try_from(from).unwrap()).take(2);
-            let entries = entries.map(|entry| json!({ "digest": crypto::sha256_hex(&[entry]), "seqno": 1 }));
+            let entries = entries.map(|entry| json!({ "digest": crypto::sha256_hex([entry]), "seqno": 1 }));
             let page = json!({ "head": head(listing), "entries": entries.collect::<Vec<_>>() });
             Ok(serde_json::from_value(page).unwrap())
         };

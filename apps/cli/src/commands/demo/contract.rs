@@ -173,7 +173,7 @@ fn check_policy(actions: &[Action]) -> Result<String> {
         action.and_then(|action| action.args.as_ref()?.pointer(pointer)).and_then(Value::as_str).unwrap_or_default()
     };
     let policy = part("set_deployment_spec", &format!("/spec/data{CONTAINER_POLICY}"));
-    let digest = sha256_hex(&STANDARD.decode(policy).unwrap_or_default());
+    let digest = sha256_hex(STANDARD.decode(policy).unwrap_or_default());
     let asked = part("set_clean_room_policy", "/claims/x-ms-sevsnpvm-hostdata/0");
     expect(asked, &digest, "the required host data")?;
     Ok(digest)
