@@ -44,7 +44,7 @@ pub(crate) fn run() -> Result<bool> {
 
 /// Regenerates the ledger checklist by running the test that normally checks it, with `CGS_WRITE_DOCS` set.
 fn write_checklist() -> Result<bool> {
-    let test = ["checklist::checklist_commands_find_their_ledger_entries", "--exact"];
+    let test = ["checklist::checklist_commands_find_their_ledger_entries", "--exact", "--include-ignored"];
     let mut command = test_build::workspace_tests(&["--quiet", "--test", "command_line", "--"]);
     Ok(command.args(test).env("CGS_WRITE_DOCS", "1").status()?.success())
 }

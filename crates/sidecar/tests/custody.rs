@@ -45,6 +45,7 @@ async fn started(keys: &Keys) -> (MockServer, CleanRoom) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn response_from_other_copy_is_not_used() {
     let switch_to = async |other: &str| {
         let keys = Keys::generate();

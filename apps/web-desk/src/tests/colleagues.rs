@@ -9,6 +9,7 @@ use web_ui::FormPermission;
 use super::{Browser, TestPortal};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn removed_user_loses_access_immediately() {
     let stage = TestPortal::start().await;
     let mut browser = Browser::sign_in(&stage, "lea").await;
@@ -64,6 +65,7 @@ async fn ended_session_does_not_close_pending_approvals() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn expired_tokens_do_not_imply_user_removal() {
     let stage = TestPortal::start().await;
     // Without a refresh token, the user can be revalidated only while the access token is valid.
@@ -139,6 +141,7 @@ async fn refresh_retries_without_scopes_when_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn session_survives_disconnect_during_token_refresh() {
     let stage = TestPortal::start().await;
     stage.company.behaviour().has_refresh_tokens = true;

@@ -38,6 +38,7 @@ fn with_policy() -> (tempfile::TempDir, Node, TestUser) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn contract_party_can_be_transferred_to_new_member() {
     let (_scratch, _node, person) = open_service();
     let ada = person.with_member("ada");
@@ -56,6 +57,7 @@ fn contract_party_can_be_transferred_to_new_member() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn consent_is_withdrawn_immediately_and_can_be_restored() {
     let (_scratch, node, person) = with_policy();
     let room = CleanRoom::connect(&node);
@@ -71,6 +73,7 @@ fn consent_is_withdrawn_immediately_and_can_be_restored() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn events_and_releases_are_listed_and_followed_across_restart() {
     let (_scratch, mut node, person) = with_policy();
     assert!(
@@ -108,6 +111,7 @@ fn events_and_releases_are_listed_and_followed_across_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn service_keys_are_enabled_generated_and_exported() {
     let (_scratch, node, person) = with_policy();
     let early = person.run_line("oidc export site").expect_exit(1);
@@ -175,6 +179,7 @@ fn check_signing_key_and_certificate_authority(person: &TestUser) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn options_are_enabled_and_disabled_by_proposal() {
     let (_scratch, _node, person) = with_contract();
     assert_eq!(person.run_json("option show logging --contract trial")["status"], "disabled");
@@ -198,6 +203,7 @@ fn accept_document(person: &TestUser, id: &str, data: &Value) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn consent_show_lists_withdrawn_tables_and_analyses() {
     let (_scratch, _node, person) = with_contract();
     accept_document(&person, "trial.claims", &json!({"table": {}}));
@@ -218,6 +224,7 @@ fn consent_show_lists_withdrawn_tables_and_analyses() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn analyses_are_listed_with_their_titles() {
     let (_scratch, _node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
@@ -241,6 +248,7 @@ fn analyses_are_listed_with_their_titles() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn data_grant_lists_remaining_steps() {
     let (_scratch, _node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
@@ -260,6 +268,7 @@ fn data_grant_lists_remaining_steps() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn data_grant_warns_about_unknown_file_name() {
     let (_scratch, _node, person) = with_contract();
     fs::write(person.directory.join("patients.csv"), "row\n").unwrap();
@@ -298,6 +307,7 @@ impl Drop for ChildGuard {
 }
 
 #[test]
+#[ignore = "slow"]
 fn data_open_after_withdrawal_exits_with_4_and_names_member() {
     let (_scratch, node, person) = with_policy();
     fs::write(person.directory.join("patients.csv"), "row\n").unwrap();

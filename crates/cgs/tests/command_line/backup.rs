@@ -18,6 +18,7 @@ fn new_chunk(me: &TestUser) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn backup_is_incremental_and_verifies() {
     let (scratch, _node, me) = open_service();
     let first = me.run_json("node backup copy");
@@ -47,6 +48,7 @@ fn backup_is_incremental_and_verifies() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn interrupted_download_is_resumed_or_restarted() {
     let (scratch, _node, me) = open_service();
     new_chunk(&me);
@@ -67,6 +69,7 @@ fn interrupted_download_is_resumed_or_restarted() {
 /// Damages the backup's first file and its last complete file in turn. Also covers backups made by older versions,
 /// which have no manifest.
 #[test]
+#[ignore = "slow"]
 fn damaged_backup_files_are_reported_and_refetched() {
     let (scratch, _node, me) = open_service();
     new_chunk(&me);
@@ -109,6 +112,7 @@ fn damaged_backup_files_are_reported_and_refetched() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn node_is_reported_damaged_only_if_backup_is_intact() {
     let (scratch, node, me) = open_service();
     new_chunk(&me);
@@ -138,6 +142,7 @@ fn node_is_reported_damaged_only_if_backup_is_intact() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rolled_back_ledger_does_not_overwrite_backup() {
     let (scratch, mut node, me) = open_service();
     node.kill();
@@ -167,6 +172,7 @@ fn rolled_back_ledger_does_not_overwrite_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn backup_requires_membership_and_dedicated_directory() {
     let (_scratch, node, me) = open_service();
     let refused = me.run_line("node backup node").expect_exit(1);

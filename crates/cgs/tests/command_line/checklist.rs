@@ -40,6 +40,7 @@ fn check_guide(checklist: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn checklist_commands_find_their_ledger_entries() {
     let scratch = tempfile::tempdir().unwrap();
     let person = TestUser::new(scratch.path(), "profiles");

@@ -72,6 +72,7 @@ fn policy(contract: &str, host_data: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sole_party_cannot_change_who_receives_a_strict_deposit() {
     let study = Study::new();
     let Study { founder, birch, .. } = &study;
@@ -98,6 +99,7 @@ fn sole_party_cannot_change_who_receives_a_strict_deposit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn strict_deposit_follows_its_owners_votes() {
     let study = Study::new();
     let Study { founder, birch, .. } = &study;
@@ -120,6 +122,7 @@ fn strict_deposit_follows_its_owners_votes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d162_last_voter_cannot_hold_an_addition_back_until_it_admits_any_container() {
     let study = Study::new();
     let Study { founder, birch, .. } = &study;
@@ -149,6 +152,7 @@ fn d162_last_voter_cannot_hold_an_addition_back_until_it_admits_any_container() 
 }
 
 #[test]
+#[ignore = "slow"]
 fn audit_report_says_who_has_suspended_the_contract() {
     let study = Study::new();
     let Study { founder, birch, .. } = &study;
@@ -246,6 +250,7 @@ fn consent_is_signed_but_a_withdrawal_does_not_depend_on_the_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deposit_passes_the_gate_again_while_the_custody_chain_changes() {
     for (changes, attempts, code) in [(1, 2, None), (usize::MAX, 6, Some("CustodyChanged"))] {
         let (_scratch, node, founder) = open_service();

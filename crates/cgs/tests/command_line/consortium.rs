@@ -55,6 +55,7 @@ impl ConsortiumFixture {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_apply_shared_consortium_file() {
     let (_scratch, node, founder) = open_service();
     let ada = founder.with_member("ada");

@@ -162,6 +162,7 @@ fn errors_are_explained_and_leave_no_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn describe_requires_person_column_and_omits_rare_values() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);

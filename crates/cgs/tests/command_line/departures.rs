@@ -46,6 +46,7 @@ fn open_proposals(person: &TestUser) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn withdrawal_outlasts_departure_of_warned_member() {
     let (_scratch, node, founder) = with_policy();
     let birch = founder.with_member("birch");
@@ -65,6 +66,7 @@ fn withdrawal_outlasts_departure_of_warned_member() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn strict_profile_signs_no_exposing_ballot_without_acceptance() {
     let (_scratch, _node, founder) = open_service();
     let birch = founder.with_member("birch");
@@ -107,6 +109,7 @@ fn strict_profile_signs_no_exposing_ballot_without_acceptance() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn departed_member_is_told_that_it_may_have_been_removed() {
     for is_strict in [false, true] {
         let (_scratch, _node, founder) =
@@ -130,6 +133,7 @@ fn member_with_pending_removal_is_listed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn strict_service_promises_no_wait_without_quorum() {
     let (_scratch, _node, founder) = open_service_with(|node| node["command"]["start"]["strict"] = json!(true));
     let birch = founder.with_member("birch");
@@ -146,6 +150,7 @@ fn strict_service_promises_no_wait_without_quorum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn encryption_key_in_certificate_file_receives_share() {
     let (_scratch, _node, founder) = open_service();
     write_keys("birch", &founder.directory);

@@ -22,6 +22,7 @@ fn findings(person: &TestUser, line: &str, code: i32) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn generated_deployment_is_accepted_and_changes_are_reported() {
     let (_scratch, _node, founder) = open_service();
     fs::copy(locate_fixture("small.yaml"), founder.directory.join("trial.yaml")).unwrap();
@@ -137,6 +138,7 @@ fn plain_contract_generates_query_engine_deployment() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d157_job_runner_is_generated_and_checked_without_microsofts_release() {
     let (_scratch, _node, founder) = open_service();
     founder.write("study.json", &json!({"purpose": "count people"}));

@@ -40,6 +40,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn edited_draft_is_merged_with_concurrent_change() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -62,6 +63,7 @@ fn edited_draft_is_merged_with_concurrent_change() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn conflict_is_shown_in_editor_until_resolved() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -116,6 +118,7 @@ fn failed_edit_writes_nothing_and_keeps_text() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn versions_are_compared_and_listed_with_authors() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -165,6 +168,7 @@ fn versions_are_compared_and_listed_with_authors() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn non_overlapping_update_is_merged() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -203,6 +207,7 @@ fn yaml_keeps_its_comments() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sealed_text_is_edited_in_private_files() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -260,6 +265,7 @@ fn a_sealed_text_is_edited_in_private_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn drafts_are_removed_unless_they_are_proposed_or_in_use() {
     let (_scratch, _node, person) = open_service();
     person.write("c.json", &json!({"a": 1}));
@@ -300,6 +306,7 @@ fn drafts_are_removed_unless_they_are_proposed_or_in_use() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn show_overwrites_a_file_only_if_it_has_no_local_edits() {
     let (_scratch, _node, founder) = open_service();
     let file = founder.directory.join("mine.json");

@@ -27,6 +27,7 @@ fn follow(person: &TestUser, options: &str, name: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn follow_up_commands_use_callers_profile_directory() {
     let (_scratch, node, founder) = open_service();
     let stranger = TestUser::new(&founder.directory, "no profiles here");

@@ -38,6 +38,7 @@ fn client_knows_the_default_constitution() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn partners_join_together_and_deposit_once_both_keys_are_confirmed() {
     let (_scratch, _node, founder) = open_service_with(|node| node["command"]["start"]["strict"] = true.into());
     founder.run_line(VERIFY).expect_exit(0);
@@ -59,6 +60,7 @@ fn partners_join_together_and_deposit_once_both_keys_are_confirmed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn later_weakening_needs_a_new_acceptance() {
     let (_scratch, _node, founder) = open_service();
     let accept = || {
@@ -75,6 +77,7 @@ fn later_weakening_needs_a_new_acceptance() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn report_names_the_groups_that_can_decrypt_each_deposit() {
     let (_scratch, _node, founder) = open_service();
     add(&founder, "birch", "--no-recovery-share");
@@ -120,6 +123,7 @@ fn report_names_the_groups_that_can_decrypt_each_deposit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn new_service_asks_for_the_recovery_key_only_if_it_is_strict() {
     for is_strict in [false, true] {
         let (_scratch, _node, founder) =

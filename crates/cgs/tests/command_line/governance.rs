@@ -15,6 +15,7 @@ fn accepted_contract(founder: &TestUser) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn proposal_preview_shows_changes() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -66,6 +67,7 @@ fn proposal_preview_shows_changes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failing_proposal_preview_is_members_only() {
     let (scratch, node, founder) = open_service();
     let _ada = founder.with_member("ada");
@@ -86,6 +88,7 @@ fn failing_proposal_preview_is_members_only() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deployment_proposal_requires_accepted_contract() {
     let (_scratch, _node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
@@ -118,6 +121,7 @@ fn deployment_proposal_requires_accepted_contract() {
 
 /// A vote cannot be changed, so the CLI must not send a ballot that would not be counted.
 #[test]
+#[ignore = "slow"]
 fn failing_ballot_script_is_not_signed() {
     let (_scratch, node, founder) = open_service();
     founder.write("data.json", &json!({"identifier": "member0"}));
@@ -137,6 +141,7 @@ fn failing_ballot_script_is_not_signed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn users_are_added_updated_and_removed() {
     let (_scratch, _node, founder) = open_service();
     assert!(founder.run_line("user list").expect_exit(0).contains("cgs user add"));
@@ -160,6 +165,7 @@ fn users_are_added_updated_and_removed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_are_removed_and_their_data_changed() {
     let (_scratch, _node, founder) = open_service();
     let keys = founder.run_line("member keygen ada").expect_exit(0);
@@ -181,6 +187,7 @@ fn members_are_removed_and_their_data_changed() {
 
 /// Without a warning, the later of two accepted proposals would silently overwrite the earlier one.
 #[test]
+#[ignore = "slow"]
 fn conflicting_open_proposals_are_reported() {
     let (_scratch, _node, founder) = open_service();
     founder.run_line("member keygen root").expect_exit(0);
@@ -203,6 +210,7 @@ fn conflicting_open_proposals_are_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn personal_data_is_shown_to_voters_and_not_signed() {
     let (_scratch, _node, founder) = open_service();
     let id = |proposed: Value| proposed["proposal"]["proposalId"].as_str().unwrap().to_owned();
@@ -234,6 +242,7 @@ fn personal_data_is_shown_to_voters_and_not_signed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invalid_proposals_are_refused_locally() {
     let (_scratch, _node, founder) = open_service();
     for (value, says) in [

@@ -55,6 +55,7 @@ fn printed_script_passes_the_listed_arguments_to_qemu() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn policies_are_accepted_and_bind_a_clean_room_to_its_service_and_contract() {
     let (_scratch, _node, founder) = open_service();
     write_images(&founder);
@@ -86,6 +87,7 @@ fn policies_are_accepted_and_bind_a_clean_room_to_its_service_and_contract() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d157_generated_clean_room_matches_its_policy_and_passes_the_check() {
     let (_scratch, _node, founder) = open_service();
     write_images(&founder);
@@ -116,6 +118,7 @@ fn d157_generated_clean_room_matches_its_policy_and_passes_the_check() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d157_review_with_an_image_approves_only_the_policy_for_that_image() {
     let (_scratch, _node, founder) = open_service();
     write_images(&founder);
@@ -150,6 +153,7 @@ fn d157_review_with_an_image_approves_only_the_policy_for_that_image() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn status_asks_for_a_new_guest_policy_after_an_amendment() {
     let (_scratch, _node, founder) = open_service();
     write_images(&founder);

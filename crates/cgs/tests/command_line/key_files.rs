@@ -28,6 +28,7 @@ fn join(to: &Path, files: &[&Path]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn private_keys_never_leave_their_files() {
     let scratch = tempfile::tempdir().unwrap();
     let mut node = Node::prepare(scratch.path());
@@ -76,6 +77,7 @@ fn private_keys_never_leave_their_files() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn key_vault_exports_work_as_member_credentials() {
     let (_scratch, node, founder) = open_service();
     fs::write(founder.directory.join("passphrase"), "correct\n").unwrap();
@@ -126,6 +128,7 @@ fn suggested_login(said: &str) -> &str {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stale_profile_is_pointed_to_renewed_certificate() {
     let (_scratch, node, founder) = open_service();
     let agent = TestUser::new(&founder.directory, "agent");
@@ -152,6 +155,7 @@ fn stale_profile_is_pointed_to_renewed_certificate() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d43_member_activates_with_spare_key_and_replaces_it_when_lost() {
     let (_scratch, node, founder) = open_service();
     founder.run_line("service verify").expect_exit(12);

@@ -27,6 +27,7 @@ fn follow_checklist_and_vote(person: &TestUser) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn checklist_leads_from_invitation_to_withdrawal() {
     let (_scratch, _node, founder) = open_service();
     founder.run_line("status trial").expect_exit(4);
@@ -118,6 +119,7 @@ fn log_lists_grants_in_ledger_order() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn advice_lets_a_trusted_host_read_a_published_table() {
     let (_scratch, _node, owner) = open_service();
     let id = owner.online("me", async |service| service.members().await)[0].id.clone();

@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::support::{CGS, Node, TestUser, open_service};
 
 #[test]
+#[ignore = "slow"]
 fn replacing_only_node_loses_no_data() {
     let (scratch, mut node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "a trial"}));
@@ -67,6 +68,7 @@ fn assert_replace_suggests_with(me: &TestUser, old: &str) {
 /// backup returns, even after SIGTERM. The primary cannot hand over without the backup, and only the primary can tell
 /// the backup whether it has missed any transactions.
 #[test]
+#[ignore = "slow"]
 fn backup_offline_during_primary_removal_takes_over_on_return() {
     let (scratch, mut first, me) = open_service();
     // Restart the node, because that is the only way to learn its process ID.

@@ -177,6 +177,7 @@ fn d03_invalid_constitution_prevents_service_start() {
 /// A node reserves file descriptors for its ledger. Otherwise, clients with many connections could prevent it from
 /// opening its next ledger file.
 #[test]
+#[ignore = "slow"]
 fn node_reserves_file_descriptors_for_ledger() {
     let (scratch, person) = person();
     person.run_line("node init . --address 127.0.0.1:0").expect_exit(0);

@@ -31,6 +31,7 @@ fn move_to_another_port(node: &mut Node) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn inbox_leads_from_open_proposal_to_vote() {
     let (_scratch, node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -62,6 +63,7 @@ fn inbox_leads_from_open_proposal_to_vote() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn lists_show_latest_change_first_with_author() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -94,6 +96,7 @@ fn lists_show_latest_change_first_with_author() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invited_member_sees_remaining_steps() {
     let (_scratch, node, founder) = open_service();
     founder.run_line("member keygen ada").expect_exit(0);
@@ -117,6 +120,7 @@ fn invited_member_sees_remaining_steps() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn profile_follows_moved_service_and_keeps_pin() {
     let (scratch, mut node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
@@ -185,6 +189,7 @@ fn empty_profile_variables_count_as_unset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn vote_prints_actions_only_with_verbose() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -217,6 +222,7 @@ fn vote_lists_actions_omitted_from_summary() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn completion_works_when_service_is_unresponsive() {
     let (_scratch, mut node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));

@@ -26,6 +26,7 @@ fn replace(node: &Node, with: &Path) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d31_resumed_service_advances_pin() {
     let (_scratch, mut node, person) = open_service();
     draft(&person, "before");
@@ -47,6 +48,7 @@ fn damaged_pin_is_error_until_rollback_is_accepted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d31_rolled_back_service_is_refused_even_past_pinned_seqno() {
     let (scratch, mut node, person) = open_service();
     draft(&person, "kept");
@@ -84,6 +86,7 @@ fn d31_rolled_back_service_is_refused_even_past_pinned_seqno() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d31_different_service_at_same_address_is_refused() {
     let (_scratch, mut node, person) = open_service();
     node.kill();

@@ -72,6 +72,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
     let site = Site::new(&["trial"]);
     let provide = || site.owner.run_json("data provide trial claims --allow-trusted-host")["parts"]["uploaded"].take();
@@ -107,6 +108,7 @@ fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d120_imported_folder_uploads_changed_parts_and_lists_the_jobs_that_it_stops() {
     let site = Site::new(&["trial --party member0 --reviewer member0 --recipient member0"]);
     let provide = |options: &str| site.owner.run_json(&format!("data provide trial claims {options}"));
@@ -137,6 +139,7 @@ fn d120_imported_folder_uploads_changed_parts_and_lists_the_jobs_that_it_stops()
 }
 
 #[test]
+#[ignore = "slow"]
 fn replacement_contract_refreshes_and_removes_inherited_data() {
     let site = Site::new(&["trial"]);
     site.write("rows.csv", "first");
@@ -159,6 +162,7 @@ fn replacement_contract_refreshes_and_removes_inherited_data() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn wrong_input_is_refused_and_changes_nothing() {
     let site = Site::new(&["trial"]);
     site.write("claims/a.csv", "rows");

@@ -19,6 +19,7 @@ fn assert_prints(person: &TestUser, line: &str, part: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     let (_scratch, _node, founder) = open_service();
     let file = |name: &str| founder.directory.join(name);

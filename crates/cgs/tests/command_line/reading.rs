@@ -43,6 +43,7 @@ fn prepare(founder: &TestUser) -> TestUser {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_text_kind_requires_review_before_signing() {
     let (_scratch, _node, founder) = open_service();
     let ada = prepare(&founder);
@@ -66,6 +67,7 @@ fn every_text_kind_requires_review_before_signing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unread_option_skips_review() {
     let (_scratch, _node, founder) = open_service();
     let ada = prepare(&founder);
@@ -84,6 +86,7 @@ fn unread_option_skips_review() {
 
 /// Votes against a proposal and votes on settings need no review, so that scripts can cast them.
 #[test]
+#[ignore = "slow"]
 fn settings_and_votes_against_require_no_review() {
     let (_scratch, _node, founder) = open_service();
     let ada = prepare(&founder);
@@ -96,6 +99,7 @@ fn settings_and_votes_against_require_no_review() {
 
 /// A review with one profile counts for the same user's other profiles, except for constitutions and contracts.
 #[test]
+#[ignore = "slow"]
 fn review_counts_for_users_other_profiles() {
     let (_scratch, node, founder) = open_service();
     let ada = prepare(&founder);

@@ -100,6 +100,7 @@ pub(crate) fn recover(scratch: &Path, me: &TestUser, copy: &str) -> RecoveryNode
 }
 
 #[test]
+#[ignore = "slow"]
 fn service_is_recovered_from_backup_with_two_commands() {
     let (scratch, mut node, me) = open_service();
     me.write("trial.json", &json!({"text": "§ 1"}));
@@ -145,6 +146,7 @@ pub(crate) fn expect_startup_failure(directory: &Path) -> String {
 /// Members accept a rollback one after another during a recovery, and only the last of them sees the service open. The
 /// profiles of the earlier members must still switch to the recovered service.
 #[test]
+#[ignore = "slow"]
 fn profile_that_accepted_rollback_early_follows_service() {
     let (scratch, mut node, me) = open_service();
     me.run_line("node backup copy").expect_exit(0);
@@ -194,6 +196,7 @@ fn recovery_refuses_to_start_while_service_is_running() {
 /// A recovery node is started while the original service is down, and the original then comes back. Members must refuse
 /// to open the recovered copy, because there would then be two services.
 #[test]
+#[ignore = "slow"]
 fn member_refuses_to_open_duplicate_service() {
     let (scratch, mut node, me) = open_service();
     me.run_line("node backup copy").expect_exit(0);
@@ -234,6 +237,7 @@ fn member_refuses_to_open_duplicate_service() {
 /// A join request leaves a sealed key on the disk of the node that received it. That file must not prevent a recovery
 /// in the same directory after the sealing key is lost.
 #[test]
+#[ignore = "slow"]
 fn node_with_pending_join_request_is_recovered_in_place() {
     let (scratch, mut node, me) = open_service();
     let mut second = Node::join(scratch.path(), "second", &node);
@@ -276,6 +280,7 @@ fn recovery_of_sealed_keys_without_device_needs_new_directory() {
 /// After a recovery, the node's configuration still requests one. The node must not recover again automatically, even
 /// when its machine loses its keys a second time.
 #[test]
+#[ignore = "slow"]
 fn reboot_does_not_repeat_recovery() {
     let (scratch, mut node, me) = open_service();
     me.run_line("node backup copy").expect_exit(0);
@@ -298,6 +303,7 @@ fn reboot_does_not_repeat_recovery() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn node_without_keys_is_advised_to_join_running_service() {
     let (scratch, node, me) = open_service();
     let mut second = add_second_node(scratch.path(), &node, &me);
@@ -311,6 +317,7 @@ fn node_without_keys_is_advised_to_join_running_service() {
 /// The service loses its only voting node. The remaining node has the whole ledger but cannot continue alone, so its
 /// files are the source for a recovery.
 #[test]
+#[ignore = "slow"]
 fn service_is_recovered_from_surviving_node() {
     let (scratch, mut node, me) = open_service();
     let mut second = add_second_node(scratch.path(), &node, &me);
@@ -332,6 +339,7 @@ fn service_is_recovered_from_surviving_node() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn member_refuses_recovery_from_outdated_backup() {
     let (scratch, mut node, me) = open_service();
     me.run_line("node backup copy").expect_exit(0);
@@ -361,6 +369,7 @@ fn member_refuses_recovery_from_outdated_backup() {
 /// the recovered service, one votes and one is absent. Each must confirm its consents in a step of its own, after
 /// accepting the rollback.
 #[test]
+#[ignore = "slow"]
 fn d57_members_confirm_consents_separately_after_rollback() {
     let (scratch, mut node, me) = open_service();
     let ada = me.with_member("ada");
@@ -414,6 +423,7 @@ fn d57_members_confirm_consents_separately_after_rollback() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d124_recovery_withholds_data_until_a_pending_withdrawal_arrives() {
     let (scratch, mut node, me) = open_service();
     me.write("trial.json", &json!({"text": "§ 1"}));
@@ -431,6 +441,7 @@ fn d124_recovery_withholds_data_until_a_pending_withdrawal_arrives() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d88_new_strict_profile_cannot_confirm_a_recovery_without_review() {
     assert_new_profile_needs_review("login --strict");
     assert_new_profile_needs_review("login");

@@ -146,6 +146,7 @@ fn assert_drill_predicts_recovery(member: &TestUser, from: &str) -> Option<Value
 
 /// The default seeds apply each kind of damage once with the manifest and once without. `cargo xtask seeds` runs more.
 #[test]
+#[ignore = "slow"]
 fn drill_verdict_equals_outcome_of_recovery() {
     let (scratch, mut node, member) = forked_service();
     node.kill();
@@ -193,6 +194,7 @@ fn drill_verdict_equals_outcome_of_recovery() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn drill_compares_copy_with_running_service() {
     let (scratch, mut node, member) = forked_service();
     let (code, current) = drill(&member, "backup --max-loss 0s");

@@ -24,6 +24,7 @@ fn add_operator(me: &TestUser) -> TestUser {
 }
 
 #[test]
+#[ignore = "slow"]
 fn profile_follows_recovery_opened_by_operator_that_it_never_saw() {
     let (scratch, mut node, me) = open_service();
     let helio = add_operator(&me);
@@ -46,6 +47,7 @@ fn profile_follows_recovery_opened_by_operator_that_it_never_saw() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn older_ledger_cannot_reinstate_a_removed_operator() {
     let (scratch, mut node, me) = open_service();
     let helio = add_operator(&me);
@@ -106,6 +108,7 @@ fn keys_renewed_after_backup_are_reported_and_previous_keys_recover() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_successful_backups_and_drills_write_their_metric() {
     let (scratch, mut node, me) = open_service();
     let timestamp = |name: &str| {

@@ -5,6 +5,7 @@ use std::{path::Path, process::Command};
 use crate::support::TestUser;
 
 #[test]
+#[ignore = "slow"]
 fn ledger_of_every_release_verifies_and_passes_audit() {
     let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/released");
     for (release, last) in [

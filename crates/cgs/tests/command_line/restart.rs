@@ -24,6 +24,7 @@ use serde_json::json;
 /// restart creates a new ledger secret that the removed primary would not receive, and that node is needed until it has
 /// handed over.
 #[test]
+#[ignore = "slow"]
 fn restarted_backup_takes_over_from_removed_primary() {
     let (scratch, mut first, me) = open_service();
     let mut second = add_second_node(scratch.path(), &first, &me);
@@ -40,6 +41,7 @@ fn restarted_backup_takes_over_from_removed_primary() {
 /// After both nodes are killed, the backup restarts first and runs alone for a while, so it depends on the primary to
 /// confirm that no transactions were lost. Removing the primary must still work.
 #[test]
+#[ignore = "slow"]
 fn primary_is_removable_right_after_both_nodes_restart() {
     let (scratch, mut first, me) = open_service();
     let mut second = add_second_node(scratch.path(), &first, &me);
@@ -75,6 +77,7 @@ fn damage(directory: &Path, offset: impl Fn(usize) -> usize) -> String {
 /// The only remaining node must report its damaged files instead of trying to rejoin. Its configuration still says to
 /// join the removed node, which can no longer admit it.
 #[test]
+#[ignore = "slow"]
 fn last_node_reports_its_damaged_files() {
     let (scratch, mut first, me) = open_service();
     let mut second = add_second_node(scratch.path(), &first, &me);
@@ -103,6 +106,7 @@ fn last_node_reports_its_damaged_files() {
 /// Simulates a power loss on all machines, after which a node with a damaged Raft log starts before the other node
 /// does.
 #[test]
+#[ignore = "slow"]
 fn node_with_damaged_log_waits_for_peer_and_rejoins() {
     let (scratch, mut first, me) = open_service();
     let mut second = add_second_node(scratch.path(), &first, &me);

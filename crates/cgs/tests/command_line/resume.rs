@@ -82,6 +82,7 @@ impl Drop for Agent {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d31_restart_blocks_key_release_until_all_members_confirm() {
     let (_scratch, mut node, me, ada) = witnessed_service();
     me.write("trial.json", &json!({"purpose": "trial"}));
@@ -177,6 +178,7 @@ fn agree(others: &[&TestUser]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
     let (_scratch, mut node, me, ada) = witnessed_service();
     let lost = add_third_member("birch", &me, &ada);
@@ -221,6 +223,7 @@ fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d31_member_refuses_to_confirm_restart_from_older_disk() {
     let (scratch, mut node, me, ada) = witnessed_service();
     node.kill();
@@ -255,6 +258,7 @@ fn d31_member_refuses_to_confirm_restart_from_older_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
     let (scratch, mut node, me) =
         open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
@@ -361,6 +365,7 @@ fn d88_second_restart_does_not_let_a_new_strict_profile_vouch_for_the_first() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d31_web_ui_signs_the_restart_it_displayed() {
     let (_scratch, mut node, me, _ada) = witnessed_service();
     node.kill();

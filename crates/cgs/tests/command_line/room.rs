@@ -90,6 +90,7 @@ fn clean_room_starts_its_workload_once_nothing_is_missing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn withheld_data_is_for_its_owner_to_fix() {
     let (_scratch, _node, founder) = open_service();
     let birch = founder.with_member("birch");

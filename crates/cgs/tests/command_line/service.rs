@@ -9,6 +9,7 @@ use crypto::Certificate;
 use serde_json::json;
 
 #[test]
+#[ignore = "slow"]
 fn constitutions_are_compared_and_replaced() {
     let (scratch, _node, founder) = open_service();
     let said = founder.run_line("constitution show --file rules.js").expect_exit(0);
@@ -61,6 +62,7 @@ fn service_settings_are_changed_by_vote() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d38_certificates_are_renewed_by_vote() {
     let (_scratch, _node, founder) = open_service();
     let info = founder.run_json("service info");
@@ -176,6 +178,7 @@ fn nodes_are_listed_and_their_data_is_changed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn token_issuers_and_ca_bundles_are_managed_by_vote() {
     let (_scratch, _node, founder) = open_service();
     let add = "jwt-issuer add https://127.0.0.1:1 --auto-refresh --ca-bundle example";

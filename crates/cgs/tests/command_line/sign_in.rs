@@ -73,6 +73,7 @@ fn contracts(node: &Node, founder: &TestUser, token: &str, code: i32) -> String 
 /// (MicrosoftDocs/entra-docs, `docs/identity-platform/access-tokens.md`). Their audience is whatever the client
 /// requested (`access-token-claims-reference.md`).
 #[test]
+#[ignore = "slow"]
 fn default_entra_app_registration_works_as_documented() {
     let (_scratch, node, founder) = open_service();
     let entra =

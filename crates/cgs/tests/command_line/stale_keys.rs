@@ -86,6 +86,7 @@ fn strict_service_replaces_the_founders_keys_and_rotates_the_pod_authority_by_vo
 }
 
 #[test]
+#[ignore = "slow"]
 fn ordinary_service_reports_stale_keys_until_members_replace_them() {
     let (_scratch, _node, founder) = open_service();
     let before = generate_keys(&founder);

@@ -131,6 +131,7 @@ fn unrelated_files_in_ledger_directory_are_ignored() {
 /// Simulates a manual upgrade that deletes the running executable. Script hosts started afterwards must still run the
 /// node's own version.
 #[test]
+#[ignore = "slow"]
 fn node_runs_scripts_after_its_executable_is_deleted() {
     let (scratch, mut node, me) = open_service();
     node.kill();

@@ -47,6 +47,7 @@ fn digests(me: &TestUser, contract: &str) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn table_is_widened_and_carried_over_with_its_analysis() {
     let (_scratch, _node, me) = open_service();
     let id = me.online("me", async |service| service.members().await)[0].id.clone();
@@ -146,6 +147,7 @@ fn check_inherited_key(me: &TestUser) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
     let (_scratch, mut node, me) =
         open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());

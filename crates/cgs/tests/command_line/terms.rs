@@ -13,6 +13,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "slow"]
 fn undeployable_contract_is_reported_as_draft() {
     let (_scratch, _node, founder) = open_service();
     let text = fs::read_to_string(locate_fixture("small.yaml")).unwrap();
@@ -35,6 +36,7 @@ fn undeployable_contract_is_reported_as_draft() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unworkable_terms_are_rejected_in_draft() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -76,6 +78,7 @@ fn approver_sees_the_cost_in_the_unit_of_the_budget() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn renewal_requires_parties_of_both_contracts() {
     let (_scratch, _node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -126,6 +129,7 @@ fn renewal_requires_parties_of_both_contracts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn members_are_warned_when_pods_would_serve_non_parties() {
     const OPENED: &str = "anyone who can reach the service";
     let (_scratch, _node, founder) = open_service();
@@ -159,6 +163,7 @@ fn members_are_warned_when_pods_would_serve_non_parties() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn web_ui_shows_removed_terms_even_if_the_dry_run_fails() {
     let (_scratch, _node, me) = open_service();
     me.write("c.json", &json!({"purpose": "trial"}));

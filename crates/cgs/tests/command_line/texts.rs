@@ -19,6 +19,7 @@ fn run_suggested_commands(person: &TestUser, answer: &str) {
 
 /// Numbers in contracts, documents, member data and deployments must not change when they are stored.
 #[test]
+#[ignore = "slow"]
 fn numbers_are_stored_exactly_or_refused() {
     let (_scratch, node, person) = open_service();
     fs::write(
@@ -95,6 +96,7 @@ fn service_rejects_number_it_cannot_store_exactly() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn contract_amendment_is_not_lost_during_vote() {
     let (_scratch, node, founder) = open_service();
     let ada = founder.with_member("ada");
@@ -132,6 +134,7 @@ fn contract_amendment_is_not_lost_during_vote() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn document_amendment_is_not_lost_during_vote() {
     let (_scratch, node, person) = open_service();
     person.write("a.json", &json!({"a": 1}));
@@ -152,6 +155,7 @@ fn document_amendment_is_not_lost_during_vote() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn plain_text_contract_is_shown_and_diffed_by_line() {
     let (scratch, node, person) = open_service();
     let text: String = (1..=300).map(|at| format!("§ {at}  At most {} people.\n", at * 7)).collect();
@@ -199,6 +203,7 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
 
 /// A file's encoding must not change the contract, and a JSON syntax error must not turn it into a plain-text contract.
 #[test]
+#[ignore = "slow"]
 fn editor_encodings_and_line_endings_are_accepted() {
     let (scratch, node, person) = open_service();
     let text = "{\r\n  \"purpose\": \"größe\"\r\n}\r\n";

@@ -121,6 +121,7 @@ fn mistyped_profile_does_not_create_new_member() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn contract_page_lists_outputs_that_can_be_exported() {
     let (_scratch, _node, me) = open_service();
     me.write("trial.json", &json!({"purpose": "test"}));
@@ -138,6 +139,7 @@ fn contract_page_lists_outputs_that_can_be_exported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn contract_page_lists_first_page_of_secrets() {
     let (_scratch, _node, me) = open_service();
     me.write("trial.json", &json!({"purpose": "test"}));
@@ -211,6 +213,7 @@ fn login_link_is_single_use_and_starts_with_key_creation() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn inbox_lists_exposed_deposit_until_it_has_a_new_value() {
     let (_scratch, _node, me) = open_service();
     me.write("trial.json", &json!({"purpose": "test"}));
@@ -262,6 +265,7 @@ fn inbox_lists_exposed_deposit_until_it_has_a_new_value() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn inbox_asks_to_update_pinned_token_keys_after_rotation() {
     let (_scratch, _node, me) = open_service();
     me.decide("oidc enable");

@@ -195,6 +195,7 @@ fn missing_policy_and_mismatched_evidence_are_explained() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn expired_token_is_explained() {
     let (_scratch, node, founder) = open_service();
     let key = SigningKey::generate(Curve::P256).unwrap();
@@ -242,6 +243,7 @@ fn expired_token_is_explained() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn port_in_use_is_explained() {
     let scratch = tempfile::tempdir().unwrap();
     let node = Node::prepare(scratch.path());

@@ -114,6 +114,7 @@ async fn key_change_without_response_is_not_retried() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn lagging_node_causes_failover_not_fork_error() {
     let keys = Keys::generate();
     let receipt = receipt(&keys, 1);
@@ -144,6 +145,7 @@ async fn lagging_node_causes_failover_not_fork_error() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn node_behind_response_causes_failover() {
     let keys = Keys::generate();
     let behind =

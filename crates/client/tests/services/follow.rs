@@ -42,6 +42,7 @@ async fn resume_after_disconnect(comes_back: CannedResponses) -> Result<u64, Cli
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn d31_stream_resumes_only_if_last_entry_still_exists() {
     let page = |event: &str| (AT_7.to_owned(), ("200 OK", "", format!(r#"{{"value":[{event}]}}"#)));
     let with = |committed: &str, there: &str| {

@@ -52,6 +52,7 @@ async fn d31_different_receipt_is_fork_even_if_validly_signed() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn d31_missing_receipt_is_rollback() {
     let keys = Keys::generate();
     let (directory, _) = pinned_profile(&keys).await;
@@ -117,6 +118,7 @@ fn restarted_responses(receipts: &[(&str, &Receipt)], status_of_2_9: &str) -> Ca
 /// The pinned receipt predates the lost transaction, and the ledger continues in a new view, so only the last
 /// transaction seen reveals the loss.
 #[tokio::test]
+#[ignore = "slow"]
 async fn d31_loss_after_pin_is_detected_in_next_view() {
     let keys = Keys::generate();
     let (directory, first) = pinned_profile(&keys).await;

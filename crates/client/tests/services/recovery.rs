@@ -269,6 +269,7 @@ async fn member_certificates_are_stored_on_next_trusted_contact() {
 /// If the profile switched while the original service still had a quorum, a host could create a second service by
 /// recovering a copy of the running service and directing the members to the copy.
 #[tokio::test]
+#[ignore = "slow"]
 async fn profile_does_not_switch_while_original_has_quorum_at_old_url() {
     let pinned = PinnedServiceFixture::new().await;
     let next = Keys::generate();

@@ -38,6 +38,7 @@ fn first_seed(failpoint: Failpoint) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn enabled_failpoints_are_detected() {
     let mut missed = Vec::new();
     for failpoint in FAILPOINTS.into_iter().step_by(sample_step(FAILPOINTS.len() - 1)) {

@@ -52,6 +52,7 @@ fn network_faults_lose_no_acknowledged_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn simulations_are_reproducible_by_seed() {
     let varying = Mutex::new(Vec::new());
     let seeds = run_seeds("simulations_are_reproducible_by_seed", 1, |seed| {

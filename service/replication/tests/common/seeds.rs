@@ -71,7 +71,7 @@ pub(crate) fn run_seeds<T: Default + Send + std::ops::AddAssign>(
     }
     if let Some((seed, why)) = failed {
         panic!(
-            "seed {seed}: {why}\nagain: SEED={seed} cargo test -p replication --test {} {test}",
+            "seed {seed}: {why}\nagain: SEED={seed} cargo test -p replication --test {} {test} -- --include-ignored",
             env!("CARGO_CRATE_NAME")
         );
     }

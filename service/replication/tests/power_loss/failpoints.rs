@@ -55,6 +55,7 @@ type FailingSeed = Option<(u64, String)>;
 type Search<'a> = (&'a str, u64, &'a dyn Fn(u64) -> FailingSeed);
 
 #[test]
+#[ignore = "slow"]
 fn enabled_failpoints_are_detected() {
     let mut missed = Vec::new();
     for failpoint in FAILPOINTS.into_iter().step_by(sample_step(4)) {

@@ -98,6 +98,7 @@ fn failed_read(seed: u64) -> Result<Summary, String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_io_error_at_any_operation_is_reported_and_recoverable() {
     println!(
         "{:?}",

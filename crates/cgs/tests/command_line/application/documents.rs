@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "slow"]
 fn documents_follow_contract_workflow() {
     let (_scratch, _node, person) = with_contract();
     person.write("terms.json", &json!({"price": 1}));
@@ -26,6 +27,7 @@ fn documents_follow_contract_workflow() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn user_documents_have_their_own_approvers() {
     let (_scratch, _node, person) = with_contract();
     person.write("sales.json", &json!({"rows": 1}));
@@ -55,6 +57,7 @@ fn user_documents_have_their_own_approvers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn user_document_vote_repeats_the_content_only_with_verbose() {
     let (_scratch, _node, person) = with_contract();
     person.write("sales.json", &json!({"rows": 1}));

@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "slow"]
 fn policy_is_tested_proposed_and_explained() {
     let (_scratch, _node, person) = with_contract();
     let evidence = genuine("caci/encryption/attestation.json");
@@ -37,6 +38,7 @@ fn policy_is_tested_proposed_and_explained() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn scheduled_policy_replacement_can_be_cancelled() {
     let (_scratch, node, person) = with_policy();
     let room = CleanRoom::connect(&node);

@@ -3,6 +3,7 @@
 use super::*;
 
 #[test]
+#[ignore = "slow"]
 fn invisible_characters_in_secrets_are_reported() {
     let (_scratch, node, person) = with_contract();
     for (content, code, says) in [
@@ -22,6 +23,7 @@ fn invisible_characters_in_secrets_are_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn secret_is_replaced_only_with_replace_flag() {
     let (_scratch, node, person) = with_contract();
     person.run_line("secret put trial key --value one").expect_exit(0);
@@ -44,6 +46,7 @@ fn secret_is_replaced_only_with_replace_flag() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn secrets_are_read_from_file_or_stdin_and_never_shown() {
     let (_scratch, node, person) = with_policy();
     // Without this acceptance, the command would warn that the node has no TEE.

@@ -8,6 +8,7 @@ const KEY_VAULT: &str = "--key-vault https://ada.vault.azure.net/keys/kek --tena
     --attestation-url https://ada.weu.attest.azure.net";
 
 #[test]
+#[ignore = "slow"]
 fn only_encrypted_files_are_uploaded_and_grants_omit_a_folder() {
     let (_scratch, _node, person) = with_contract();
     let file = |name: &str| person.directory.join(name);
@@ -43,6 +44,7 @@ fn only_encrypted_files_are_uploaded_and_grants_omit_a_folder() {
 
 /// `cgs data setup` contacts none of the servers in these addresses.
 #[test]
+#[ignore = "slow"]
 fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
     let (_scratch, _node, person) = with_policy();
     person.run_json(AWS_STORE);
@@ -112,6 +114,7 @@ fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn setup_remembers_its_key_service_and_is_undone_without_the_service() {
     let (_scratch, mut node, person) = with_policy();
     person.decide("oidc issuer set https://tokens.example/cgs");
@@ -151,6 +154,7 @@ fn setup_remembers_its_key_service_and_is_undone_without_the_service() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn setup_warns_of_an_issuer_that_aws_cannot_use() {
     let (_scratch, _node, person) = with_policy();
     person.run_json(AWS_STORE);

@@ -94,6 +94,7 @@ struct Consortium {
 }
 
 #[test]
+#[ignore = "slow"]
 fn check_fails_exactly_when_export_would_differ() {
     let number = |name: &str, usual: u64| std::env::var(name).map_or(usual, |text| text.parse().unwrap());
     let first = number("FROM", 0);

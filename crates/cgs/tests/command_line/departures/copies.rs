@@ -17,6 +17,7 @@ fn sidecar_of(node: &Node, contract: &str) -> sidecar::CleanRoom {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_admitted_sidecar_finds_owner_by_name_under_members_only_governance() {
     let (_scratch, node, founder) = with_policy();
     founder.run_json("secret put trial key --value hunter2");

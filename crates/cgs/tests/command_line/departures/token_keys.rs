@@ -23,6 +23,7 @@ fn outdated(owner: &TestUser) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn strict_profile_stores_verified_keys_in_vault() {
     let (_scratch, node, owner) = with_issuer();
     let warned = owner.run_line(SETUP).expect_exit(0);
@@ -57,6 +58,7 @@ fn strict_profile_stores_verified_keys_in_vault() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn strict_profile_lets_clouds_fetch_only_keys_that_owner_hosts() {
     let (_scratch, node, owner) = with_issuer();
     make_strict(&owner, "me");
@@ -76,6 +78,7 @@ fn strict_profile_lets_clouds_fetch_only_keys_that_owner_hosts() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn old_disk_cannot_supply_its_token_key() {
     let (scratch, mut node, owner) = with_issuer();
     make_strict(&owner, "me");

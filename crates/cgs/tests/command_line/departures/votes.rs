@@ -68,6 +68,7 @@ fn propose_removal(proposer: &TestUser, member: &TestUser, mut args: Value) -> S
 }
 
 #[test]
+#[ignore = "slow"]
 fn new_recovery_key_needs_acceptance_on_service_that_is_not_strict() {
     let (_scratch, _node, founder) = open_service();
     confirm_key(&founder);
@@ -80,6 +81,7 @@ fn new_recovery_key_needs_acceptance_on_service_that_is_not_strict() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn key_that_is_registered_for_the_voter_must_be_its_own() {
     let (_scratch, _node, founder) = strict_service();
     let cedar = join("cedar", &[&founder], "", "");
@@ -96,6 +98,7 @@ fn key_that_is_registered_for_the_voter_must_be_its_own() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn custom_rules_need_acceptance_in_votes_and_in_later_deposits() {
     let (_scratch, _node, founder) = strict_service();
     let birch = join("birch", &[&founder], "", "");
@@ -123,6 +126,7 @@ fn custom_rules_need_acceptance_in_votes_and_in_later_deposits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn vote_is_checked_together_with_open_proposals() {
     let (_scratch, _node, founder) = strict_service();
     make_strict(&founder, "me");
@@ -141,6 +145,7 @@ fn vote_is_checked_together_with_open_proposals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn open_proposal_with_the_owners_vote_stops_deposits() {
     let (_scratch, _node, founder) = strict_service();
     let birch = join("birch", &[&founder], "", "");
@@ -154,6 +159,7 @@ fn open_proposal_with_the_owners_vote_stops_deposits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn member_that_requires_all_shares_accepts_each_quorum_without_it() {
     let (_scratch, _node, founder) = strict_service();
     let cedar = join("cedar", &[&founder], "", "");

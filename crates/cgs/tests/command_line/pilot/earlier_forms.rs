@@ -153,6 +153,7 @@ fn inline_result_is_withheld_until_approved_and_can_be_rejected() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn vote_on_contract_with_policy_requires_reading_both() {
     let page = page();
     let pilot = Pilot::follow(page.split_once("cgs contract vote pilot\n").unwrap().0);

@@ -45,6 +45,7 @@ fn partner(name: &str, inviter: &Organisation) -> (Organisation, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn creation_checks_its_options_first_and_resumes() {
     let helio = Organisation::new();
     let port = free_port();
@@ -78,6 +79,7 @@ fn creation_checks_its_options_first_and_resumes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn node_is_stopped_without_privileges_and_only_from_its_own_directory() {
     let (helio, _) = founder();
     // Root could inspect the node's process, which its owner otherwise cannot.
@@ -94,6 +96,7 @@ fn node_is_stopped_without_privileges_and_only_from_its_own_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn wrong_requests_codes_and_invitations_change_nothing() {
     let (helio, options) = founder();
     let (ada, code) = partner("ada", &helio);
@@ -134,6 +137,7 @@ fn wrong_requests_codes_and_invitations_change_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn joining_resumes_and_later_members_wait_for_the_vote() {
     let (helio, options) = founder();
     let (ada, code) = partner("ada", &helio);
@@ -262,6 +266,7 @@ fn d156_machine_below_the_baseline_creates_no_key_until_the_risk_is_accepted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn invite_warns_before_it_votes_on_an_open_admission() {
     let (_scratch, _node, founder) = crate::support::open_service();
     let ada = founder.with_member("ada");

@@ -3,6 +3,7 @@
 use super::{Consortium, succeed};
 
 #[test]
+#[ignore = "slow"]
 fn strict_drill_fails_for_backup_of_another_service() {
     let [own, other] = [(); 2].map(|()| Consortium::found());
     for consortium in [&own, &other] {

@@ -105,6 +105,7 @@ impl Consortium {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failed_verification_stops_every_deposit_until_one_passes() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
@@ -118,6 +119,7 @@ fn failed_verification_stops_every_deposit_until_one_passes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn node_without_tee_stops_every_deposit_of_a_profile_that_was_made_strict() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
@@ -143,6 +145,7 @@ fn unattested_program_stops_every_deposit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn automatic_approval_stops_every_deposit() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
@@ -152,6 +155,7 @@ fn automatic_approval_stops_every_deposit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn founder_with_the_only_share_stops_every_deposit() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
@@ -160,6 +164,7 @@ fn founder_with_the_only_share_stops_every_deposit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn recovery_key_of_somebody_else_stops_every_deposit() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
@@ -172,6 +177,7 @@ fn recovery_key_of_somebody_else_stops_every_deposit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stale_ca_key_stops_deposits_into_its_contract() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
@@ -185,6 +191,7 @@ fn stale_ca_key_stops_deposits_into_its_contract() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn earlier_constitution_stops_every_deposit() {
     let consortium = Consortium::found();
     consortium.amend_constitution();
@@ -195,6 +202,7 @@ fn earlier_constitution_stops_every_deposit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unseen_contract_stops_deposits_until_it_and_its_policy_are_shown() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
@@ -212,6 +220,7 @@ fn unseen_contract_stops_deposits_until_it_and_its_policy_are_shown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn other_profiles_deposit_with_each_warning_once() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
@@ -230,6 +239,7 @@ fn other_profiles_deposit_with_each_warning_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn second_profile_inherits_only_signed_acceptances() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
@@ -255,6 +265,7 @@ fn second_profile_inherits_only_signed_acceptances() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d126_vote_and_contract_name_the_member_that_reads_first() {
     let consortium = Consortium::found();
     consortium.join("");

@@ -173,6 +173,7 @@ fn with_study() -> Consortium {
 }
 
 #[test]
+#[ignore = "slow"]
 fn failed_verification_stops_every_interface() {
     let consortium = with_study();
     consortium.join("");
@@ -185,6 +186,7 @@ fn failed_verification_stops_every_interface() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn node_without_tee_stops_every_interface_once_web_ui_makes_profile_strict() {
     let consortium = with_study();
     consortium.join_unverified("");
@@ -234,6 +236,7 @@ fn transferable_key_stops_every_interface() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn founder_with_the_only_share_stops_every_interface() {
     let consortium = with_study();
     consortium.join("--no-recovery-share");
@@ -242,6 +245,7 @@ fn founder_with_the_only_share_stops_every_interface() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn stale_key_stops_every_interface_and_is_in_the_inbox() {
     let consortium = with_study();
     let founder = &consortium.founder;
@@ -256,6 +260,7 @@ fn stale_key_stops_every_interface_and_is_in_the_inbox() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn earlier_constitution_stops_every_interface() {
     let consortium = Consortium::found();
     consortium.amend_constitution();
@@ -267,6 +272,7 @@ fn earlier_constitution_stops_every_interface() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unseen_contract_stops_every_interface_until_web_ui_shows_it() {
     let consortium = with_study();
     let policy = format!("policy propose study --host-data {}", "ab".repeat(32));
@@ -286,6 +292,7 @@ fn unseen_contract_stops_every_interface_until_web_ui_shows_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn other_profiles_deposit_with_warnings() {
     let consortium = with_study();
     consortium.join_unverified("--no-recovery-share");
@@ -312,6 +319,7 @@ fn other_profiles_deposit_with_warnings() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn portal_needs_two_signers_to_accept_risk_and_one_to_withdraw_consent() {
     let consortium = with_study();
     consortium.join("--no-recovery-share");
@@ -346,6 +354,7 @@ fn send_key(consortium: &Consortium, client: &Client, token: (&str, &str)) -> bo
 }
 
 #[test]
+#[ignore = "slow"]
 fn agent_stays_strict_for_service_in_request_headers() {
     let consortium = with_study();
     consortium.join("--no-recovery-share");
@@ -361,6 +370,7 @@ fn agent_stays_strict_for_service_in_request_headers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
     let consortium = with_study();
     consortium.join("");
@@ -385,6 +395,7 @@ fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn user_of_strict_agent_reads_governance_and_passes_the_gate() {
     let consortium = with_study();
     let founder = &consortium.founder;

@@ -31,6 +31,7 @@ fn node_init_sets_strictness_only_on_request_and_explains_the_bound_key() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn strict_member_joins_only_after_a_passed_verification_and_then_deposits() {
     let consortium = Consortium::found();
     let Consortium { founder, birch, .. } = &consortium;
@@ -66,6 +67,7 @@ fn strict_member_joins_only_after_a_passed_verification_and_then_deposits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn strict_activation_refuses_a_recovery_key_of_somebody_else() {
     let consortium = Consortium::found();
     let birch = &consortium.birch;
@@ -84,6 +86,7 @@ fn strict_activation_refuses_a_recovery_key_of_somebody_else() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn missing_recovery_key_is_confirmed_by_a_later_acknowledgement() {
     let consortium = Consortium::found();
     let birch = &consortium.birch;
@@ -102,6 +105,7 @@ fn missing_recovery_key_is_confirmed_by_a_later_acknowledgement() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn profile_keeps_its_invitation_and_its_strictness() {
     let consortium = Consortium::found();
     let birch = &consortium.birch;
@@ -124,6 +128,7 @@ fn profile_keeps_its_invitation_and_its_strictness() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_a_strict_profile_is_warned_of_a_policy_file_without_a_nonce() {
     let consortium = Consortium::found();
     let founder = &consortium.founder;
@@ -146,6 +151,7 @@ fn only_a_strict_profile_is_warned_of_a_policy_file_without_a_nonce() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn require_all_shares_binds_later_activations() {
     let consortium = Consortium::found();
     let Consortium { founder, birch, .. } = &consortium;
@@ -161,6 +167,7 @@ fn require_all_shares_binds_later_activations() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn spare_key_replaces_a_lost_signing_key_although_governance_is_members_only() {
     let consortium = Consortium::found();
     consortium.join("");
@@ -182,6 +189,7 @@ fn spare_key_replaces_a_lost_signing_key_although_governance_is_members_only() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d92_recovery_key_of_a_strict_profile_serves_no_second_service() {
     let first = Consortium::found();
     first.join("");

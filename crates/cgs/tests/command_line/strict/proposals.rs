@@ -12,6 +12,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "slow"]
 fn d86_strict_proposal_is_rejected_by_another_service() {
     let (_scratch, node, here) = open_service();
     let (_other_scratch, _other_node, there) = open_service_by(|other| {

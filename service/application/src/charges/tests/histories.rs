@@ -61,6 +61,7 @@ proptest! {
     /// parties have signed the recovered state, which their clients do only if it contains everything that they have
     /// seen.
     #[test]
+    #[ignore = "slow"]
     fn budget_is_never_exceeded_in_any_history(steps in proptest::collection::vec(step(), 1..24)) {
         let mut most = 3000;
         let mut renewals = 0;

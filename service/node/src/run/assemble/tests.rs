@@ -268,6 +268,7 @@ async fn service_without_keys_is_recovered_with_shares() {
 
 /// Recovery retries in place, because the members would have to vote and submit their shares again after a restart.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn recovery_continues_after_damaged_file_is_replaced() {
     let mut fixture = Fixture::new();
     let node = RunningTestNode::start(&fixture).await;

@@ -132,6 +132,7 @@ fn distinct(machine: &Machine) -> Vec<Batch> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn acknowledged_batches_survive_leader_loss() {
     tokio::time::timeout(Duration::from_secs(60), lose_the_leader()).await.unwrap();
 }

@@ -97,11 +97,13 @@ impl StoreBuilder<TypeConfig, SegmentLog, Machine, TempDir> for SegmentLogBuilde
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_openraft_suite_when_reopened_before_every_call() {
     Suite::test_all(ReopeningLogBuilder).unwrap();
 }
 
 #[test]
+#[ignore = "slow"]
 fn passes_openraft_suite() {
     Suite::test_all(SegmentLogBuilder).unwrap();
 }

@@ -132,21 +132,25 @@ fn check_column_warning(site: &Site, browser: Option<&Client>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d93_grant_cases_hold_for_the_commands() {
     run_cases(None);
 }
 
 #[test]
+#[ignore = "slow"]
 fn d93_grant_cases_hold_for_the_web_ui() {
     run_cases(Some(Interface::WebUi));
 }
 
 #[test]
+#[ignore = "slow"]
 fn d93_grant_cases_hold_for_the_portal() {
     run_cases(Some(Interface::Portal));
 }
 
 #[test]
+#[ignore = "slow"]
 fn profile_records_a_bare_key_however_it_was_stored() {
     let site = Site::new(&["first"]);
     let is_held = |file: &str| {

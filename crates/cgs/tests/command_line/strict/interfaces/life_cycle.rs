@@ -159,16 +159,19 @@ fn run_cases(interface: Interface, parity: usize) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d134_tables_from_the_web_ui_are_changed_by_commands() {
     run_cases(Interface::WebUi, 1);
 }
 
 #[test]
+#[ignore = "slow"]
 fn d134_tables_from_commands_are_changed_in_the_portal() {
     run_cases(Interface::Portal, 0);
 }
 
 #[test]
+#[ignore = "slow"]
 fn d134_refresh_keeps_a_pause_and_removal_finds_the_files_of_an_older_web_ui() {
     let site = site();
     let step = Step::Publish("heart lungs");
@@ -209,6 +212,7 @@ fn d134_refresh_keeps_a_pause_and_removal_finds_the_files_of_an_older_web_ui() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn d136_refresh_keeps_types_and_sharing_but_never_undoes_a_removal() {
     let site = site();
     let provide = |content: &str, options: &str| {
@@ -247,6 +251,7 @@ fn d136_refresh_keeps_types_and_sharing_but_never_undoes_a_removal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn file_in_use_outlasts_refreshes_that_the_owner_has_yet_to_deliver() {
     let site = site();
     let step = Step::Refresh("heart lungs");

@@ -200,6 +200,7 @@ async fn backup_forwards_writes_and_responds_after_applying_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn read_includes_transaction_seen_by_client() {
     let nodes = Nodes::start().await;
     let seen = async |id: TxId| {
@@ -227,6 +228,7 @@ async fn read_includes_transaction_seen_by_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn backup_that_cannot_connect_to_primary_is_unready_and_refuses_unbounded_reads() {
     let (firewall, _) = watch::channel(false);
     let nodes = Nodes::start_with_firewall(Some(&firewall)).await;

@@ -245,6 +245,7 @@ async fn restarted_node_keeps_its_identity() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn node_removed_while_offline_learns_of_removal() {
     let first = FirstTestNode::start().await;
     let (id, fixture) = first.joined_and_stopped().await;

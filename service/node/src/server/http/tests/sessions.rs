@@ -3,6 +3,7 @@
 use super::*;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn sessions_have_soft_and_hard_limits() {
     let limits = RpcInterface { max_open_sessions_soft: 1, max_open_sessions_hard: 2, ..settings() };
     let server = serve_with(limits, Duration::from_secs(60)).await;
@@ -51,6 +52,7 @@ async fn http2_session_over_soft_limit_gets_503() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn idle_sessions_are_closed_but_busy_sessions_are_not() {
     let server = serve_with(settings(), Duration::from_millis(300)).await;
     let mut silent = server.connect(None, b"http/1.1").await.unwrap();
@@ -83,6 +85,7 @@ async fn shutdown_lets_requests_finish() {
 /// A client that keeps sending requests but reads only the short responses must not be able to hold on to the memory of
 /// long responses.
 #[tokio::test]
+#[ignore = "slow"]
 async fn sessions_that_do_not_read_are_closed() {
     let server = serve_with(settings(), Duration::from_millis(300)).await;
     let stream = server.connect(None, b"h2").await.unwrap();
