@@ -4,29 +4,21 @@
 use std::{process::ExitCode, sync::OnceLock};
 
 use fuzz::{drive_with_executions, proposal};
+use libtest_mimic::{Arguments, Trial};
 use sandbox::{Pool, PoolOptions};
 
 const SCRIPT_HOST: &str = "script-host";
-const TEST: &str = "proposals_are_judged";
 const EXECUTIONS: u64 = 300;
 
 fn main() -> ExitCode {
     if std::env::args().nth(1).as_deref() == Some(SCRIPT_HOST) {
         return sandbox::script_host_main();
     }
-    // As in libtest, `--bench` lists the tests as ignored, and other words select tests by name.
-    if std::env::args().any(|argument| argument == "--bench") {
-        println!("test {TEST} ... ignored");
-        return ExitCode::SUCCESS;
-    }
-    let filters: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with('-')).collect();
-    if !filters.is_empty() && !filters.iter().any(|filter| TEST.contains(filter)) {
-        return ExitCode::SUCCESS;
-    }
-    drive_with_executions("proposal", validate_proposal, EXECUTIONS);
-    println!("test {TEST} ... ok");
-    println!("test result: ok. 1 passed; 0 failed");
-    ExitCode::SUCCESS
+    let test = Trial::test("proposals_are_judged", || {
+        drive_with_executions("proposal", validate_proposal, EXECUTIONS);
+        Ok(())
+    });
+    libtest_mimic::run(&Arguments::from_args(), vec![test]).exit_code()
 }
 
 /// Checks that any proposal is either valid or rejected with a reason.

@@ -5,16 +5,16 @@ mod coverage;
 
 use std::process::Command;
 
-use crate::places::{cargo, package_directory, repository};
+use crate::places::{cargo, command_output, package_directory, repository};
 use crate::report::Report;
-use crate::{Result, changes, test_build, test_run, tidy};
+use crate::{Result, test_build, test_run, tidy};
 
 const RERUN_COMMAND: &str = "cargo xtask check";
 
 /// Checks the given packages and paths, or else the files that have unpushed changes. Returns `true` if all checks pass.
-pub(crate) fn run(words: &[&str]) -> Result<bool> {
-    let files = match words {
-        [] => changes::unpushed()?,
+pub(crate) fn run(names: &[String]) -> Result<bool> {
+    let files = match names {
+        [] => unpushed_files()?,
         names => names.iter().map(|name| resolve(name)).collect::<Result<_>>()?,
     };
     if files.is_empty() {
@@ -26,11 +26,20 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     report.check("rustfmt", "cargo fmt --all", cargo().args(["fmt", "--all", "--check"]))?;
     report.complaints("tidy: the project's own rules", RERUN_COMMAND, tidy::complaints)?;
     test_build::enable_incremental_builds()?;
-    if test_run::run(&coverage::select(&files), &test_run::Options::default(), &mut report)? {
-        let mut demo = Command::new(test_build::program("cgs"));
-        report.check_quietly("The demo", RERUN_COMMAND, demo.args(["demo", "--fast"]))?;
+    if test_run::run(&coverage::Coverage::of(&files).selection(), &mut report)?.is_some() {
+        let demo = || command_output(Command::new(test_build::program("cgs")).args(["demo", "--fast"]));
+        report.complaints("The demo", RERUN_COMMAND, || Ok(demo().err().iter().map(ToString::to_string).collect()))?;
     }
     Ok(report.finish())
+}
+
+/// Returns the files that differ from the upstream branch, or from HEAD if there is none, and the untracked files.
+fn unpushed_files() -> Result<Vec<String>> {
+    let git = |words: &[&str]| command_output(Command::new("git").current_dir(repository()).args(words));
+    let base = git(&["merge-base", "HEAD", "@{upstream}"]).unwrap_or_else(|_| "HEAD".into());
+    let mut files = git(&["diff", "-z", "--name-only", "--no-renames", &base, "--"])?;
+    files += &git(&["ls-files", "-z", "--others", "--exclude-standard"])?;
+    Ok(files.split_terminator('\0').map(str::to_owned).collect())
 }
 
 /// Returns the repository path that an argument stands for. A package stands for its sources, and a directory's path
@@ -41,7 +50,7 @@ fn resolve(name: &str) -> Result<String> {
     match path.strip_prefix(repository()) {
         Ok(relative) if path.is_dir() => Ok(format!("{}/", relative.display())),
         Ok(relative) if path.is_file() => Ok(relative.display().to_string()),
-        _ => Err(format!("`{name}` is neither a package nor a path in the repository\n{}", crate::USAGE).into()),
+        _ => Err(format!("`{name}` is neither a package nor a path in the repository").into()),
     }
 }
 

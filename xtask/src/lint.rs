@@ -37,12 +37,13 @@ static PYTHON: LazyLock<std::result::Result<PathBuf, String>> =
 type Group = fn(&mut Report) -> Result<()>;
 
 /// The checks that need no build. They are ordered by their cost on a new machine, which includes installing the tools.
-const GROUPS: [Group; 9] = [
+const GROUPS: [Group; 10] = [
     check_rust_format,
     check_project_rules,
     check_javascript,
     |report| with_python(report, "ruff", check_python_style),
     check_workflows,
+    check_dependencies,
     book::check,
     |report| with_python(report, "kubernetes-validate", check_manifests),
     |report| with_python(report, "mypy", check_python_types),
@@ -84,14 +85,8 @@ fn check_project_rules(report: &mut Report) -> Result<()> {
 }
 
 fn with_python(report: &mut Report, tool: &str, check: fn(&mut Report, &Path) -> Result<()>) -> Result<()> {
-    match &*PYTHON {
-        Ok(python) => check(report, python),
-        Err(why) => {
-            report.missing_tool(tool, why, RERUN_COMMAND);
-            report.skip(tool, "needs Python packages");
-            Ok(())
-        }
-    }
+    let python = report.tool(tool, PYTHON.clone().map_err(Into::into));
+    python.map_or(Ok(()), |python| check(report, &python))
 }
 
 fn compilers(report: &mut Report) -> Result<()> {
@@ -115,14 +110,7 @@ fn compilers(report: &mut Report) -> Result<()> {
 
 /// Type-checks the TypeScript SDK and the independent audit.
 fn check_javascript(report: &mut Report) -> Result<()> {
-    let modules = match install_typescript() {
-        Ok(modules) => modules,
-        Err(why) => {
-            report.missing_tool("tsc", &why.to_string(), RERUN_COMMAND);
-            report.skip("tsc", "needs Node.js");
-            return Ok(());
-        }
-    };
+    let Some(modules) = report.tool("tsc", install_typescript()) else { return Ok(()) };
     for project in [TYPESCRIPT_SDK, "tools/audit"] {
         let mut tsc = Command::new(modules.join(".bin/tsc"));
         tsc.current_dir(repository()).args(["--noEmit", "--project", project]);
@@ -178,14 +166,8 @@ fn check_python_style(report: &mut Report, python: &Path) -> Result<()> {
 /// Compiles the job runner's Java classes with warnings as errors. Runners use the compiler in Spark's jars, which
 /// checks much less.
 fn check_java(report: &mut Report) -> Result<()> {
-    let jars = match tools::JAVA.ensure_installed().and_then(|()| python::spark_jars()) {
-        Ok(jars) => jars,
-        Err(why) => {
-            report.missing_tool("Java or PySpark", &why.to_string(), RERUN_COMMAND);
-            report.skip("javac", "needs Java, PySpark");
-            return Ok(());
-        }
-    };
+    let jars = tools::JAVA.ensure_installed().and_then(|()| python::spark_jars());
+    let Some(jars) = report.tool("javac with PySpark", jars) else { return Ok(()) };
     let mut javac = Command::new(tools::JAVA.path);
     // The `path` and `classfile` warnings are about Spark's jars.
     javac.args(["--release", "17", "-proc:none", "-Werror", "-Xlint:all,-path,-classfile"]);
@@ -202,13 +184,28 @@ fn check_java(report: &mut Report) -> Result<()> {
 
 /// Runs actionlint on the GitHub workflows.
 fn check_workflows(report: &mut Report) -> Result<()> {
-    match tools::actionlint() {
-        Ok(program) => report.check("actionlint", RERUN_COMMAND, Command::new(program).current_dir(repository())),
-        Err(why) => {
-            report.missing_tool("actionlint", &why.to_string(), RERUN_COMMAND);
-            report.skip("actionlint", "needs micromamba");
-            Ok(())
-        }
+    let Some(program) = report.tool("actionlint", tools::actionlint()) else { return Ok(()) };
+    report.check("actionlint", RERUN_COMMAND, Command::new(program).current_dir(repository()))
+}
+
+/// Checks the dependencies' licences and sources, and their security advisories if there is a copy of the database.
+fn check_dependencies(report: &mut Report) -> Result<()> {
+    let Some(program) = report.tool("cargo-deny", tools::cargo_plugin("cargo-deny", "")) else { return Ok(()) };
+    let deny = |words: &[&str]| {
+        let mut command = Command::new(&program);
+        command.current_dir(repository()).arg("--log-level=error").args(words);
+        command
+    };
+    report.check("cargo-deny", RERUN_COMMAND, &mut deny(&["check", "bans", "licenses", "sources"]))?;
+    let title = "security advisories";
+    // The path is `db-path` in deny.toml.
+    if std::env::var_os("CGS_FETCH_ADVISORIES").is_some() {
+        report.check(title, RERUN_COMMAND, &mut deny(&["check", "advisories"]))
+    } else if repository().join("target/advisory-dbs").read_dir().is_ok_and(|mut all| all.next().is_some()) {
+        report.check(title, RERUN_COMMAND, &mut deny(&["--offline", "check", "advisories"]))
+    } else {
+        report.skip(title, "needs the RustSec database (set CGS_FETCH_ADVISORIES=1)");
+        Ok(())
     }
 }
 

@@ -18,9 +18,13 @@ use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 /// `#[ignore = "needs …"]`.
 const SAMPLES: &str = "$CGS_SAMPLES/";
 
-/// What `cargo xtask test` always provides: the crates of all features, and environment variables.
-const PROVIDED: [&str; 7] = [
+/// The reason to ignore a test that needs nothing, but takes too long for plain `cargo test`.
+const SLOW: &str = "slow";
+
+/// What `cargo xtask test` always provides: the crates of all features, the SDKs and environment variables.
+const PROVIDED: [&str; 8] = [
     "cargo fetch",
+    "the SDKs",
     "CGS_BIN",
     "CGS_DEMO_BIN",
     "CGS_NODE_BIN",
@@ -54,6 +58,9 @@ const HOST_FEATURES: [HostFeature; 8] = [
 
 /// Splits an `#[ignore]` reason into prerequisites. Returns `None` if the reason lists anything that cannot be detected.
 pub(crate) fn parse(reason: &str) -> Option<Vec<&str>> {
+    if reason == SLOW {
+        return Some(Vec::new());
+    }
     let is_known = |name: &str| {
         name.starts_with(SAMPLES)
             || PROVIDED.contains(&name)
@@ -128,6 +135,7 @@ mod tests {
     #[test]
     fn reasons_must_list_known_prerequisites() {
         assert_eq!(parse("needs age, root, $CGS_SAMPLES/age").unwrap(), ["age", "root", "$CGS_SAMPLES/age"]);
+        assert!(parse("slow").unwrap().is_empty());
         for reason in ["", "flaky", "needs ", "needs luck", "needs age and root"] {
             assert_eq!(parse(reason), None, "{reason}");
         }

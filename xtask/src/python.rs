@@ -163,11 +163,15 @@ pub(crate) fn bytecode_cache() -> [(&'static str, PathBuf); 2] {
     [("PYTHONDONTWRITEBYTECODE", PathBuf::new()), ("PYTHONPYCACHEPREFIX", target().join("pycache"))]
 }
 
+pub(crate) fn mypy_cache() -> (&'static str, PathBuf) {
+    ("MYPY_CACHE_DIR", target().join("mypy"))
+}
+
 /// Returns a command that runs a Python tool in `folder` without writing caches there.
 pub(crate) fn tool(python: &Path, folder: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(python);
     command.current_dir(folder).arg("-m").args(words);
-    command.env("RUFF_NO_CACHE", "true").env("MYPY_CACHE_DIR", target().join("mypy")).envs(bytecode_cache());
+    command.env("RUFF_NO_CACHE", "true").envs([mypy_cache()]).envs(bytecode_cache());
     command
 }
 

@@ -6,14 +6,14 @@ mod hardware_check;
 mod kubernetes;
 mod spark;
 
-use std::process::Command;
+use std::num::NonZeroUsize;
 
+use crate::nextest::{prefix_filter, union};
 use crate::places::repository;
 use crate::report::Report;
-use crate::test_build::{self, Settings};
-use crate::test_plan::TestPlan;
-use crate::test_tools::{self, Installation};
-use crate::{Result, python, test, test_run};
+use crate::test_build::{self, Build, Settings};
+use crate::test_run::{self, Selection};
+use crate::{Result, python};
 
 /// `--only long` runs just these long end-to-end tests, which `cargo xtask test` also runs.
 const LONG: &str = "long";
@@ -44,51 +44,35 @@ struct Simulation {
 }
 
 impl Simulation {
-    /// Installs the declared prerequisites, and reports the tests that lack one as skipped. Returns the command that runs
-    /// the other tests, if they compile and there are any.
-    fn prepare(&self, binaries: &Settings, report: &mut Report) -> Result<Option<Command>> {
-        if self.suite == PYTHON {
-            let folder = repository().join("packages").join(self.package);
+    /// Runs the simulation with the variables that set its length.
+    fn run(&self, settings: Settings, report: &mut Report) -> Result<()> {
+        let Self { package, suite, test, .. } = *self;
+        println!("\n=== {package} {suite} {test} with {settings:?}");
+        if suite == PYTHON {
+            let folder = repository().join("packages").join(package);
             // Every Python simulation runs the query engine.
             let engine = repository().join("packages/answers");
             let lists = [&engine, &folder].map(|package| package.join("requirements.txt"));
-            let python = python::with_requirements(&lists, self.package)?;
-            let words = ["pytest", "-q", "-p", "no:cacheprovider", "-k", self.test];
-            return Ok(Some(python::tool(&python, &folder, &words)));
+            let python = python::with_requirements(&lists, package)?;
+            let mut pytest = python::tool(&python, &folder, &["pytest", "-q", "-p", "no:cacheprovider", "-k", test]);
+            return report.check(test, &format!("cargo xtask seeds --only {test}"), pytest.envs(settings));
         }
-        // Listing the tests would compile them without showing progress.
-        let title = format!("Build {} {}", self.package, self.suite);
-        let again = format!("cargo xtask seeds --only {}", self.test);
-        if !report.build(&title, &again, self.cargo_test().arg("--no-run"))? {
-            return Ok(None);
-        }
-        let plan = TestPlan::from_command(self.cargo_test().arg("--"))?;
-        // The suites use Python without declaring it.
-        let is_needed = |name: &str| plan.needs(name) || (name == test_tools::PYTHON && self.suite == "suites");
-        let (settings, mut availability) = Installation::start(is_needed).finish(report)?;
-        let (runnable, skipped) = plan.partition(&mut availability);
-        let mut command = self.cargo_test();
-        command.envs(settings.iter().chain(binaries).cloned());
-        command.args(["--", "--nocapture", "--include-ignored"]);
-        for (test, reason) in &skipped {
-            report.skip(test, reason);
-            command.args(["--skip", test]);
-        }
-        Ok((skipped.is_empty() || !runnable.is_empty()).then_some(command))
-    }
-
-    fn cargo_test(&self) -> Command {
-        let mut command = match self.package {
-            "replication" => test_build::optimised_tests(self.package),
-            package => test_build::package_tests(&[package], &[]),
+        let binary = if suite == "lib" { package.to_owned() } else { format!("{package}::{suite}") };
+        let selection = Selection {
+            build: match package {
+                "replication" => Build::Optimised(package),
+                _ => Build::Packages(vec![package.into()]),
+            },
+            step: Some((test.to_owned(), format!("cargo xtask seeds --only {test}"))),
+            jobs: Some(NonZeroUsize::MIN),
+            shows_output: true,
+            settings,
+            ..Selection::new(format!("binary_id(={binary}) & test({test})"))
         };
-        if self.suite == "lib" {
-            command.arg("--lib");
-        } else {
-            command.args(["--test", self.suite]);
+        match test_run::run(&selection, report)? {
+            Some(0) => Err(format!("{binary} has no test {test}").into()),
+            _ => Ok(()),
         }
-        command.arg(self.test);
-        command
     }
 }
 
@@ -259,38 +243,26 @@ pub(crate) fn among_package_tests() -> impl Iterator<Item = &'static str> {
         .map(|simulation| simulation.test)
 }
 
-#[derive(Debug, PartialEq, Eq)]
-struct Options {
+#[derive(Debug, clap::Args)]
+pub(crate) struct Options {
+    /// The number of seeds. The default depends on the simulation
+    #[arg(long)]
     count: Option<u64>,
+    /// The first seed
+    #[arg(long, value_name = "SEED", default_value_t = 0)]
     from: u64,
+    /// Run only this suite or test. An unknown name lists them all
+    #[arg(long, value_name = "TEST", value_parser = validate_name)]
     only: Option<String>,
 }
 
 impl Options {
-    fn parse(words: &[&str]) -> Result<Self> {
-        let mut options = Self { count: None, from: 0, only: None };
-        let mut rest = words.iter();
-        while let Some(word) = rest.next() {
-            let value = rest
-                .next()
-                .ok_or_else(|| format!("{word}: a value is missing, or it is no option\n{}", crate::USAGE))?;
-            let number = || value.parse().map_err(|_| format!("{word} {value}: not a number"));
-            match *word {
-                "--count" => options.count = Some(number()?),
-                "--from" => options.from = number()?,
-                "--only" => options.only = Some(validate_name(value)?),
-                other => return Err(format!("unknown option {other}\n{}", crate::USAGE).into()),
-            }
-        }
-        Ok(options)
-    }
-
     fn includes(&self, simulation: &Simulation) -> bool {
         self.only.as_ref().is_none_or(|only| only == simulation.suite || only == simulation.test)
     }
 }
 
-fn validate_name(name: &str) -> Result<String> {
+fn validate_name(name: &str) -> std::result::Result<String, String> {
     let is_named = |simulation: &Simulation| simulation.suite == name || simulation.test == name;
     if OTHER_NAMES.contains(&name) || SIMULATIONS.iter().any(is_named) {
         return Ok(name.to_owned());
@@ -300,50 +272,34 @@ fn validate_name(name: &str) -> Result<String> {
         .map(|simulation| format!("{} {}", simulation.suite, simulation.test))
         .chain(OTHER_NAMES.map(str::to_owned))
         .collect();
-    Err(format!("there is no simulation `{name}`; there are (suite and test):\n{}", all.join("\n")).into())
+    Err(format!("there is no simulation `{name}`; there are (suite and test):\n{}", all.join("\n")))
 }
 
 /// Runs the simulations one at a time, each on all CPUs. Returns `true` if none fails. A failing seed is printed with
 /// the command that reproduces it.
-pub(crate) fn run(words: &[&str]) -> Result<bool> {
-    let options = Options::parse(words)?;
+pub(crate) fn run(options: &Options) -> Result<bool> {
     let mut report = Report::default();
     if options.only.as_deref() == Some(LONG) {
-        let (selection, options) = test::parse(&LONG_TRIALS)?;
-        test_run::run(&selection, &options, &mut report)?;
+        test_run::run(&Selection::new(union(LONG_TRIALS.map(prefix_filter))), &mut report)?;
         return Ok(report.finish());
     }
     let Some(binaries) = test_build::build_binaries(&mut report)? else {
         return Ok(report.finish());
     };
     for simulation in SIMULATIONS.iter().filter(|candidate| options.includes(candidate)) {
-        let Simulation { package, suite, test, length } = simulation;
-        let Some(mut command) = simulation.prepare(&binaries, &mut report)? else {
-            continue;
-        };
-        let (title, again) = match length {
+        let settings = match simulation.length {
             Length::Seeds(usual) => {
-                let count = options.count.unwrap_or(*usual);
-                command.env("SEEDS", count.to_string()).env("FROM", options.from.to_string());
-                let again = format!("cargo xtask seeds --only {test} --from {} --count {count}", options.from);
-                (format!("{suite} {test}: {count} seeds from {} on", options.from), again)
+                let numbers = [("SEEDS", options.count.unwrap_or(usual)), ("FROM", options.from)];
+                numbers.map(|(variable, number)| (variable, number.to_string().into())).into()
             }
-            Length::Whole(variable, value) => {
-                command.env(variable, value);
-                (format!("{package} {suite} {test}: {variable}={value}"), format!("cargo xtask seeds --only {test}"))
-            }
+            Length::Whole(variable, value) => vec![(variable, value.into())],
         };
-        if *suite == PYTHON {
-            report.check(&title, &again, &mut command)?;
-        } else {
-            report.tests(&title, &again, &mut command)?;
-        }
+        simulation.run(settings, &mut report)?;
     }
     if options.only.as_deref().is_none_or(|only| [WORKLOADS, "suites"].contains(&only)) {
-        let (selection, mut options) =
-            test::parse(&["--only=packages", "packages::job_examples", "packages::machine_learning"])?;
-        options.settings.push(("EVERY_WORKLOAD", "1".into()));
-        test_run::run(&selection, &options, &mut report)?;
+        let filter = union(["packages::job_examples", "packages::machine_learning"].map(prefix_filter));
+        let settings = vec![("EVERY_WORKLOAD", "1".into())];
+        test_run::run(&Selection { settings, ..Selection::new(filter) }, &mut report)?;
     }
     if options.only.as_ref().is_none_or(|only| only == spark::NAME) {
         spark::run(&binaries, &mut report)?;
@@ -364,17 +320,14 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
 mod tests {
     use std::path::Path;
 
-    use super::{Options, PYTHON, SIMULATIONS};
+    use super::{Options, PYTHON, SIMULATIONS, validate_name};
     use crate::places::repository;
 
     #[test]
     fn options_accept_only_known_simulations() {
-        let options = Options::parse(&["--count", "5", "--from", "7", "--only", "power_loss"]).unwrap();
-        assert_eq!(options, Options { count: Some(5), from: 7, only: Some("power_loss".into()) });
+        let options = Options { count: None, from: 0, only: Some(validate_name("power_loss").unwrap()) };
         assert!(SIMULATIONS.iter().any(|simulation| options.includes(simulation)));
-        for wrong in [&["--count"][..], &["--count", "many"], &["--only", "nothing"], &["--seed", "1"]] {
-            assert!(Options::parse(wrong).is_err(), "{wrong:?}");
-        }
+        assert!(validate_name("nothing").is_err());
     }
 
     /// Returns the concatenated contents of all files under `place`, or of the single source file with that name.
@@ -387,7 +340,7 @@ mod tests {
         }
     }
 
-    /// If a test name is misspelt, Cargo runs no tests and still reports success.
+    /// A misspelt name would otherwise be found only hours into a run.
     #[test]
     fn every_simulation_exists() {
         for one in SIMULATIONS {

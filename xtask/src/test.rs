@@ -2,12 +2,10 @@
 
 use std::num::NonZeroUsize;
 
+use crate::nextest::{COMMAND_LINE, SUITES, UNIT, prefix_filter, union};
 use crate::report::Report;
-use crate::selection::{Filter, Selection};
-use crate::suites::SUITES;
-use crate::test_jobs::UNIT;
-use crate::test_run::{self, Options};
-use crate::{Result, changes, debian, gate, prerequisites, test_build};
+use crate::test_run::{self, Selection};
+use crate::{Result, debian, prerequisites, test_build};
 
 /// tests/README.md says how these figures were measured.
 const COSTS: &str = "\
@@ -16,105 +14,110 @@ This command builds and runs every test. `cargo test` is shorter, and needs only
   Disk       about 10 GB in target/, and 2 GB in the caches of Cargo, pip, npm and micromamba
   Downloads  about 2 GB of crates and test tools, from crates.io, PyPI, npm, conda-forge, Debian and Hugging Face";
 
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct Options {
+    /// Run only the tests whose names contain one of these, and show their output
+    names: Vec<String>,
+    /// Run only `unit`, `command_line` or a module of tests/suites
+    #[arg(long, value_name = "STEP", value_parser = step_filter)]
+    only: Vec<String>,
+    /// Run only the tests of the merge gate, which .config/nextest.toml lists
+    #[arg(long)]
+    gate: bool,
+    /// Leave out the tests that plain `cargo test` runs
+    #[arg(long)]
+    rest: bool,
+    /// The number of tests that run at once
+    #[arg(long)]
+    jobs: Option<NonZeroUsize>,
+    /// Keep the files of the tests that pass
+    #[arg(long)]
+    keep_files: bool,
+    /// Only build the tests and install their tools
+    #[arg(long)]
+    no_run: bool,
+    /// Print the variables with which Cargo shares this build
+    #[arg(long, exclusive = true)]
+    print_env: bool,
+}
+
+impl Options {
+    fn filter(&self) -> String {
+        let names = self.names.iter().map(|name| name_filter(name)).collect();
+        let any_of = |filters: Vec<String>| if filters.is_empty() { "all()".to_owned() } else { union(filters) };
+        format!("{} & {}", any_of(self.only.clone()), any_of(names))
+    }
+}
+
 /// Runs the selected tests. Returns `true` if all pass.
-pub(crate) fn run(words: &[&str]) -> Result<bool> {
-    if words == ["--print-env"] {
+pub(crate) fn run(options: &Options) -> Result<bool> {
+    if options.print_env {
         println!("CARGO_TARGET_DIR={}", test_build::directory().display());
         for (name, value) in test_build::environment() {
             println!("{name}={}", value.display());
         }
         return Ok(true);
     }
-    let (selection, options) = parse(words)?;
-    if selection == Selection::everything() {
-        if !options.only_rest {
+    let is_complete = options.only.is_empty() && options.names.is_empty();
+    let mut selection = Selection {
+        is_complete,
+        only_gate: options.gate,
+        only_rest: options.rest,
+        only_builds: options.no_run,
+        jobs: options.jobs,
+        shows_output: !options.names.is_empty() || options.keep_files,
+        ..Selection::new(options.filter())
+    };
+    selection.settings.extend(options.keep_files.then(|| ("CGS_KEEP_FILES", "1".into())));
+    if is_complete {
+        if !options.rest && !options.gate {
             let verb = if debian::may_install() { "are" } else { "are not" };
             println!("{COSTS}\n  System     missing Debian packages {verb} installed ({})", debian::MAY_INSTALL);
         }
         prerequisites::basic::require()?;
     }
     let mut report = Report::default();
-    test_run::run(&selection, &options, &mut report)?;
+    if test_run::run(&selection, &mut report)? == Some(0) {
+        return Err("no test matches. Give a part of a test's name, such as `help::` or `packages::pilot`".into());
+    }
     Ok(report.finish())
 }
 
-/// Parses the arguments of `cargo xtask test`.
-pub(crate) fn parse(words: &[&str]) -> Result<(Selection, Options)> {
-    let mut options = Options::default();
-    let mut steps = Vec::new();
-    let mut names = Vec::new();
-    let mut rest = words.iter().copied();
-    while let Some(word) = rest.next() {
-        let (option, attached) = word.split_once('=').map_or((word, None), |(option, value)| (option, Some(value)));
-        let mut value = || attached.or_else(|| rest.next()).unwrap_or_default();
-        match (option, attached) {
-            ("--only", _) => steps.push(validate_step(value())?),
-            ("--jobs", _) => {
-                let width: NonZeroUsize = value().parse().map_err(|_| "--jobs needs a positive number")?;
-                options.queue.width = width.get();
-            }
-            ("--since", _) => options.deferred = gate::unaffected(&changes::since(value())?),
-            ("--keep-files", None) => options.queue.keeps_files = true,
-            ("--no-run", None) => options.only_builds = true,
-            ("--rest", None) => options.only_rest = true,
-            _ if word.starts_with('-') => {
-                return Err(format!("unknown option {word}; see `cargo xtask --help`").into());
-            }
-            _ => names.push(word.to_owned()),
-        }
-    }
-    options.queue.shows_output = !names.is_empty() || options.queue.keeps_files;
-    let mut selection = Selection::everything();
-    if !steps.is_empty() {
-        selection.suites.retain(|suite| steps.contains(&suite.name));
-        selection.packages = (!steps.contains(&UNIT)).then(Vec::new);
-    }
-    if !names.is_empty() {
-        selection.unit_tests = Filter::Containing(names);
-        selection.suite_tests = selection.unit_tests.clone();
-    }
-    Ok((selection, options))
+/// Returns the filterset for the tests whose names contain `name`.
+fn name_filter(name: &str) -> String {
+    if name.starts_with("command_line::") { prefix_filter(name) } else { format!("test(/{}/)", regex::escape(name)) }
 }
 
-fn validate_step(name: &str) -> Result<&str> {
-    let known: Vec<&str> = std::iter::once(UNIT).chain(SUITES.iter().map(|suite| suite.name)).collect();
-    if known.contains(&name) {
-        return Ok(name);
+/// Returns the filterset for a step.
+fn step_filter(step: &str) -> std::result::Result<String, String> {
+    match step {
+        "unit" => Ok(UNIT.to_owned()),
+        "command_line" => Ok(COMMAND_LINE.to_owned()),
+        _ if suite_names().any(|suite| suite == step) => Ok(format!("{SUITES} & test(/^{step}::/)")),
+        _ => Err(format!("the steps are unit, command_line, {}", suite_names().collect::<Vec<_>>().join(", "))),
     }
-    Err(format!("there is no step `{name}`; there are {}", known.join(", ")).into())
+}
+
+/// Returns the modules of the `suites` test binary.
+pub(crate) fn suite_names() -> impl Iterator<Item = &'static str> {
+    let main = include_str!("../../tests/suites/tests/main.rs");
+    main.lines().filter_map(|line| line.strip_prefix("mod ")?.strip_suffix(';'))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Selection, parse};
+    use super::{Options, step_filter};
 
     #[test]
     fn options_accept_only_known_steps() {
-        let selection = parse(&["--only", "crash", "--only=unit"]).unwrap().0;
-        let suites: Vec<&str> = selection.suites.iter().map(|suite| suite.name).collect();
-        assert_eq!(suites, ["crash"]);
-        assert!(selection.has_unit_tests());
-        assert!(!parse(&["--only", "crash"]).unwrap().0.has_unit_tests());
-        assert_eq!(parse(&[]).unwrap().0, Selection::everything());
-        assert!(parse(&["--only", "nothing"]).is_err());
-        assert!(parse(&["--quick"]).is_err());
-    }
-
-    #[test]
-    fn nothing_is_left_out_by_default_and_bad_values_are_refused() {
-        let (_, options) = parse(&["--jobs=3"]).unwrap();
-        assert!(options.deferred.is_empty() && !options.only_rest);
-        assert_eq!(options.queue.width, 3);
-        for wrong in ["--jobs", "--jobs=0", "--since", "--since=no-such-commit", "--rest=no"] {
-            assert!(parse(&[wrong]).is_err(), "{wrong}");
-        }
+        assert_eq!(step_filter("crash").unwrap(), "binary_id(suites::suites) & test(/^crash::/)");
+        assert!(step_filter("nothing").unwrap_err().contains("conformance"));
     }
 
     #[test]
     fn names_select_unit_and_suite_tests() {
-        let selection = parse(&["sigkill"]).unwrap().0;
-        for filter in [selection.unit_tests, selection.suite_tests] {
-            assert!(filter.matches("crash::writes_survive_sigkill") && !filter.matches("crash::other"));
-        }
+        assert_eq!(Options::default().filter(), "all() & all()");
+        let options = Options { names: vec!["sigkill".into(), "command_line::help".into()], ..Options::default() };
+        assert_eq!(options.filter(), "all() & (test(/sigkill/) | binary_id(cgs::command_line) & test(/^help/))");
     }
 }

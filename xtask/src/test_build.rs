@@ -9,10 +9,12 @@ use std::sync::LazyLock;
 use crate::binaries::{ATTESTED_SELECTION, Binary};
 use crate::places::{self, target};
 use crate::report::Report;
-use crate::{Result, compiler};
+use crate::{Result, compiler, tools};
 
 /// The variable that gives the tests the path of `cgs` with the features of `cargo demo`.
 pub(crate) const DEMO_BINARY: &str = "CGS_DEMO_BIN";
+
+const COMPILER_ALLOCATOR: &str = "MALLOC_CONF";
 
 const RERUN_COMMAND: &str = "cargo xtask check";
 
@@ -20,7 +22,7 @@ const RERUN_COMMAND: &str = "cargo xtask check";
 const FEATURE_PACKAGES: [&str; 2] = ["--package=cgs", "--package=features"];
 
 /// Selects the two test binaries that contain the end-to-end suites.
-pub(crate) const SUITE_TARGETS: [&str; 2] = ["--test=suites", "--test=command_line"];
+const SUITE_TARGETS: [&str; 2] = ["--test=suites", "--test=command_line"];
 
 /// The binaries under test, each with the variable that gives its path to the tests.
 const BINARIES: [(&str, &str); 4] = [
@@ -56,7 +58,7 @@ pub(crate) fn environment() -> Settings {
         // source of randomness.
         ("AWS_LC_SYS_NO_JITTER_ENTROPY", "1".into()),
         // The compiler's allocator then uses huge pages and keeps freed memory, which avoids most page faults.
-        ("MALLOC_CONF", "thp:always,metadata_thp:always,dirty_decay_ms:-1".into()),
+        (COMPILER_ALLOCATOR, "thp:always,metadata_thp:always,dirty_decay_ms:-1".into()),
     ];
     if *RUNS_CLIPPY {
         // `clippy-driver` generates the same code as rustc, so one build serves both the lints and the tests.
@@ -92,20 +94,55 @@ pub(crate) fn workspace_tests(arguments: &[&str]) -> Command {
     command
 }
 
-/// Returns `cargo test` for some packages, with further arguments.
-pub(crate) fn package_tests(packages: &[impl AsRef<str>], arguments: &[&str]) -> Command {
-    let mut command = cargo("test");
-    command.args(FEATURE_PACKAGES);
-    command.args(packages.iter().map(|package| format!("--package={}", package.as_ref())));
-    command.args(arguments);
-    command
+/// The test binaries to build.
+#[derive(Debug, Default)]
+pub(crate) enum Build {
+    #[default]
+    Workspace,
+    /// The tests of these packages, and the end-to-end suites.
+    Packages(Vec<String>),
+    /// The tests of one package, in a separate, optimised build.
+    Optimised(&'static str),
 }
 
-/// Returns `cargo test` for one package, in a separate, optimised build.
-pub(crate) fn optimised_tests(package: &str) -> Command {
-    let mut command = cargo_with("test", "simulation", &directory());
-    command.args(["--package", package]);
-    command
+impl Build {
+    fn profile(&self) -> &'static str {
+        if matches!(self, Self::Optimised(_)) { "simulation" } else { "test" }
+    }
+
+    fn selection(&self) -> Vec<String> {
+        let package = |name: &str| format!("--package={name}");
+        let packages = match self {
+            Self::Workspace => vec!["--workspace".into()],
+            Self::Packages(names) => {
+                let names = names.iter().map(String::as_str).chain(["suites"]);
+                names.map(package).chain(FEATURE_PACKAGES.map(Into::into)).collect()
+            }
+            Self::Optimised(name) => return vec![package(name)],
+        };
+        // `--tests` would leave out the suites, which set `test = false`.
+        packages.into_iter().chain(["--lib", "--bins", "--test=*"].map(Into::into)).collect()
+    }
+
+    /// Builds these tests and the workspace's binaries. Returns the binaries' paths, or `None` if a build failed.
+    pub(crate) fn run(&self, report: &mut Report) -> Result<Option<Settings>> {
+        // Nothing runs the examples and benchmarks, but clippy must check them.
+        let all = ["--test=*", "--examples", "--bench=*"];
+        let targets = if matches!(self, Self::Workspace) { all.as_slice() } else { &SUITE_TARGETS };
+        let Some(binaries) = build_workspace(targets, report)? else { return Ok(None) };
+        let mut tests = cargo_with("test", self.profile(), &directory());
+        let is_built = report.build("Build: the tests", RERUN_COMMAND, tests.arg("--no-run").args(self.selection()))?;
+        Ok(is_built.then_some(binaries))
+    }
+
+    /// Returns the command `cargo nextest TASK` for these tests.
+    pub(crate) fn nextest(&self, task: &str) -> Result<Command> {
+        let mut command = Command::new(tools::nextest()?);
+        command.current_dir(places::repository()).envs(environment()).env_remove(COMPILER_ALLOCATOR);
+        command.args(["nextest", task, "--cargo-quiet", "--cargo-profile", self.profile()]).args(self.selection());
+        command.arg("--target-dir").arg(directory());
+        Ok(command)
+    }
 }
 
 /// Returns the path at which Cargo puts a binary.
@@ -124,18 +161,13 @@ pub(crate) fn report_missing_clippy(report: &mut Report) {
 
 /// Builds all libraries, binaries and end-to-end suites. Returns the binaries' paths, or `None` if the build failed.
 pub(crate) fn build_binaries(report: &mut Report) -> Result<Option<Settings>> {
-    build_workspace("Build: the libraries, the binaries and the suites", &[], report)
+    build_workspace(&SUITE_TARGETS, report)
 }
 
-/// Like [`build_binaries`], with all other tests. Nothing runs the examples and benchmarks, but clippy must check them.
-pub(crate) fn build_everything(report: &mut Report) -> Result<Option<Settings>> {
-    build_workspace("Build: the workspace and its tests", &["--tests", "--examples", "--bench=*"], report)
-}
-
-fn build_workspace(title: &str, targets: &[&str], report: &mut Report) -> Result<Option<Settings>> {
+fn build_workspace(targets: &[&str], report: &mut Report) -> Result<Option<Settings>> {
     let mut command = cargo("build");
-    command.args(["--workspace", "--lib", "--bins"]).args(SUITE_TARGETS).args(targets);
-    if !report.build(title, RERUN_COMMAND, &mut command)? {
+    command.args(["--workspace", "--lib", "--bins"]).args(targets);
+    if !report.build("Build: the libraries, the binaries and the suites", RERUN_COMMAND, &mut command)? {
         return Ok(None);
     }
     let copies = BINARIES.map(|(variable, name)| Ok((variable, copy_binary(&program(name), "tested")?)));
@@ -156,6 +188,11 @@ pub(crate) fn build_shipped_binaries(report: &mut Report) -> Result<Option<Setti
     let is_attested = |name: &str| Binary::ATTESTED.iter().any(|binary| binary.name() == name);
     let binaries: Vec<_> = BINARIES.into_iter().filter(|(_, name)| is_attested(name)).collect();
     build_variant("shipped", &[ATTESTED_SELECTION, &["--bins"]].concat(), &binaries, report)
+}
+
+/// Returns the directory in which [`build_shipped_binaries`] leaves the binaries.
+pub(crate) fn shipped_directory() -> PathBuf {
+    target().join("tested/shipped")
 }
 
 /// Builds binaries with other features. They share the workspace's compiled crates, but do not replace its binaries,

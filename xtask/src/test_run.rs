@@ -1,83 +1,115 @@
-//! Builds and runs a [`Selection`] of tests.
+//! Builds a [`Selection`] of tests, provides their prerequisites, and runs them with cargo-nextest.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
+use std::process::Command;
 
-use crate::gate::Topic;
-use crate::outcome::Outcome;
-use crate::places::{cargo, low_disk_space_warning};
-use crate::pytest::{RUNS, Run};
-use crate::queue::{Job, Queue};
-use crate::report::{Report, headline};
-use crate::selection::Selection;
-use crate::suites::{EXCLUSIVE, SHIPPED, SUITES};
-use crate::test_build::{self, DEMO_BINARY, Settings};
-use crate::test_jobs::{Selected, UNIT};
-use crate::test_tools::Installation;
-use crate::{Result, test_times};
+use serde::Deserialize;
 
-/// More failed jobs than this are not run again, because they are unlikely to be flaky.
-const MAX_RERUNS: usize = 3;
+use crate::Result;
+use crate::nextest::{self, Test, union};
+use crate::places::{cargo, command_output, low_disk_space_warning, target};
+use crate::report::Report;
+use crate::test_build::{self, Build, DEMO_BINARY, Settings};
+use crate::test_tools::{Installation, PYTHON, SDKS};
 
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Options {
-    pub(crate) queue: Queue,
-    /// Only build the tests and install their tools.
-    pub(crate) only_builds: bool,
+/// The tests that a task runs, and how it runs them.
+#[derive(Debug, Default)]
+pub(crate) struct Selection {
+    pub(crate) build: Build,
+    /// A nextest filterset.
+    pub(crate) filter: String,
+    /// Whether the filterset selects everything. The documentation's examples then run too.
+    pub(crate) is_complete: bool,
+    pub(crate) only_gate: bool,
     /// Leave out the tests that plain `cargo test` runs.
     pub(crate) only_rest: bool,
-    pub(crate) deferred: Vec<Topic>,
+    /// Only build the tests and install their tools.
+    pub(crate) only_builds: bool,
+    pub(crate) jobs: Option<NonZeroUsize>,
+    /// Show the output of the tests that pass. It is shown live if they run one at a time.
+    pub(crate) shows_output: bool,
+    /// The title of the run in the summary, and the command that repeats it.
+    pub(crate) step: Option<(String, String)>,
     /// Further variables for the tests.
     pub(crate) settings: Settings,
 }
 
-impl Options {
-    fn deferred_topic(&self, run: &Run) -> Option<Topic> {
-        run.topic.filter(|topic| self.deferred.contains(topic))
+impl Selection {
+    pub(crate) fn new(filter: String) -> Self {
+        Self { filter, ..Self::default() }
+    }
+
+    fn nextest(&self, task: &str, filter: &str) -> Result<Command> {
+        let mut command = self.build.nextest(task)?;
+        command.args(["--run-ignored=all", "--filterset", filter]).args(self.only_gate.then_some("--profile=gate"));
+        Ok(command)
+    }
+
+    fn run_options(&self) -> Vec<String> {
+        // Tests wait for processes and disks about half of the time. The upper limit bounds their use of memory.
+        let usual = || 2 * std::thread::available_parallelism().map_or(2, |count| count.get().min(8));
+        match (self.jobs.map_or_else(usual, NonZeroUsize::get), self.shows_output) {
+            (1, true) => vec!["--no-capture".into()],
+            (jobs, true) => vec![format!("--test-threads={jobs}"), "--success-output=immediate".into()],
+            (jobs, false) => vec![format!("--test-threads={jobs}")],
+        }
     }
 }
 
-/// Runs the selected tests whose prerequisites are available, and reports the others as skipped. Returns `false` if
-/// a build failed.
-pub(crate) fn run(selection: &Selection, options: &Options, report: &mut Report) -> Result<bool> {
-    let Some(binaries) = build(selection, options, report)? else {
-        return Ok(false);
+/// Runs the selected tests whose prerequisites are available, and reports the others as skipped. Returns the number of
+/// selected tests, or `None` if a build failed.
+pub(crate) fn run(selection: &Selection, report: &mut Report) -> Result<Option<usize>> {
+    let Some(mut settings) = build(selection, report)? else {
+        return Ok(None);
     };
-    if options.only_builds && report.has_failed() {
-        return Ok(false);
+    let mut filter = format!("({})", selection.filter);
+    let mut tests = nextest::list(&mut selection.nextest("list", &filter)?)?;
+    if selection.only_rest {
+        filter = format!("{filter} & {}", retain_rest(&mut tests)?);
     }
-    let mut selected = Selected::list(selection)?;
-    if options.only_rest {
-        selected.retain_rest();
+    let has_suites = tests.iter().any(Test::is_in_suites);
+    // The suites use Python without declaring it.
+    let is_needed = |name: &str| {
+        (name == PYTHON && has_suites) || tests.iter().flat_map(|test| &test.prerequisites).any(|need| need == name)
+    };
+    let (tools, mut available) = Installation::start(is_needed).finish(report)?;
+    settings.extend(tools);
+    settings.push(("CGS_SCRATCH", target().join("suites")));
+    if is_needed(DEMO_BINARY) {
+        let Some(demo) = test_build::build_without_web(report)? else { return Ok(None) };
+        settings.extend(demo);
     }
-    selected.pytest_runs.retain(|(_, run)| {
-        let topic = options.deferred_topic(run);
-        topic.inspect(|topic| report.defer(run.name, topic.name())).is_none()
-    });
-    let (tools, mut available) = Installation::start(|name| selected.needs(name)).finish(report)?;
-    if options.only_builds {
-        return build_variants(&selected, &mut [], report);
+    if has_suites {
+        let Some(_) = test_build::build_shipped_binaries(report)? else { return Ok(None) };
+        settings.push(("CGS_SHIPPED_BINARIES", test_build::shipped_directory()));
     }
-    let mut jobs = selected.jobs(&mut available, report);
-    for job in &mut jobs {
-        job.command.envs(tools.iter().chain(&binaries).chain(&options.settings).cloned());
+    if selection.only_builds {
+        return Ok(Some(tests.len()));
     }
 
-    // The unit tests find most faults, so they do not wait for the remaining builds.
-    let (unit_jobs, mut jobs): (Vec<Job>, Vec<Job>) = jobs.into_iter().partition(|job| job.step == UNIT);
-    let mut finished = run_jobs("Unit and property tests", options.queue, unit_jobs);
-    let is_built = build_variants(&selected, &mut jobs, report)?;
-    if is_built {
-        let (exclusive, shared) = jobs.into_iter().partition(|job| EXCLUSIVE.contains(&job.step));
-        finished.extend(run_jobs("End-to-end tests", options.queue, shared));
-        finished.extend(run_jobs("Tests that run alone", Queue { width: 1, ..options.queue }, exclusive));
+    let mut skipped = Vec::new();
+    for test in &tests {
+        if let Some(reason) = available.reason_to_skip(&test.prerequisites) {
+            report.skip(&format!("{} {}", test.binary_id, test.name), &reason);
+            skipped.push(test.filter());
+        }
     }
-    label_failures(&mut finished);
-    summarise(finished, report)?;
-    Ok(is_built)
+    if selection.is_complete && !selection.only_rest {
+        let mut examples = test_build::workspace_tests(&["--doc", "--no-fail-fast"]);
+        report.check("The documentation's examples", "cargo test --doc", &mut examples)?;
+    }
+    if skipped.len() < tests.len() {
+        let mut command = selection.nextest("run", &format!("{filter} - {}", union(skipped)))?;
+        command.args(selection.run_options()).envs(settings).envs(selection.settings.clone());
+        let (title, again) = selection.step.clone().unwrap_or(("Tests".into(), "cargo xtask test NAME".into()));
+        report.check(&title, &again, &mut command)?;
+    }
+    Ok(Some(tests.len()))
 }
 
 /// Builds the selected tests. Returns the paths of the workspace's binaries, or `None` if a build failed.
-fn build(selection: &Selection, options: &Options, report: &mut Report) -> Result<Option<Settings>> {
+fn build(selection: &Selection, report: &mut Report) -> Result<Option<Settings>> {
     if let Some(lack) = low_disk_space_warning() {
         println!("{lack}");
     }
@@ -85,91 +117,25 @@ fn build(selection: &Selection, options: &Options, report: &mut Report) -> Resul
     let title = "Fetch: the crates of all features and targets";
     report.check(title, "cargo fetch --locked", cargo().args(["fetch", "--locked"]))?;
     test_build::report_missing_clippy(report);
-    if let Some(packages) = &selection.packages {
-        let binaries = test_build::build_binaries(report)?;
-        if binaries.is_none() || !selection.has_unit_tests() {
-            return Ok(binaries);
-        }
-        let again = format!("cargo xtask check {}", packages.join(" "));
-        let is_built =
-            report.build("Build: the tests", &again, &mut test_build::package_tests(packages, &["--no-run"]))?;
-        return Ok(binaries.filter(|_| is_built));
-    }
-    // A full run installs its tools while the compiler runs. Other runs first find out which tools they need.
-    let is_deferred =
-        |tool: &str| RUNS.iter().any(|run| run.needs.contains(&tool) && options.deferred_topic(run).is_some());
-    let installation = (*selection == Selection::everything()).then(|| Installation::start(|tool| !is_deferred(tool)));
-    let binaries = test_build::build_everything(report);
+    // The tools that are certain to be needed are installed while the compiler runs.
+    let installation =
+        Installation::start(|name| selection.is_complete && (!selection.only_gate || [PYTHON, SDKS].contains(&name)));
+    let binaries = selection.build.run(report);
     // Wait for the installers even after a failed build, because an interrupted installation would start over.
-    if let Some(installation) = installation {
-        installation.wait();
-    }
+    installation.wait();
     binaries
 }
 
-/// Builds the binaries with other features that the tests need, and gives the jobs their paths. Returns `false` if a
-/// build failed.
-fn build_variants(selected: &Selected, jobs: &mut [Job], report: &mut Report) -> Result<bool> {
-    if selected.needs(DEMO_BINARY) {
-        let Some(demo) = test_build::build_without_web(report)? else {
-            return Ok(false);
-        };
-        for job in jobs.iter_mut() {
-            job.command.envs(demo.iter().cloned());
-        }
+/// Removes the tests that plain `cargo test` runs, and returns the filterset for the others.
+fn retain_rest(tests: &mut Vec<Test>) -> Result<String> {
+    #[derive(Deserialize)]
+    struct Metadata {
+        workspace_default_members: Vec<String>,
     }
-    if selected.has_step(|step| SHIPPED.contains(&step)) {
-        let Some(shipped) = test_build::build_shipped_binaries(report)? else {
-            return Ok(false);
-        };
-        for job in jobs.iter_mut().filter(|job| SHIPPED.contains(&job.step)) {
-            job.command.envs(shipped.iter().cloned());
-        }
-    }
-    Ok(true)
-}
-
-fn run_jobs(title: &str, queue: Queue, jobs: Vec<Job>) -> Vec<(Job, Outcome)> {
-    if !jobs.is_empty() {
-        headline(title);
-    }
-    queue.run(jobs)
-}
-
-/// Runs each failed job once more on its own, to tell a flaky test from a repeatable failure. Both fail the run.
-fn label_failures(finished: &mut [(Job, Outcome)]) {
-    let total = finished.len();
-    let failed: Vec<_> = finished.iter_mut().filter(|(_, outcome)| outcome.failed > 0).collect();
-    if total == 1 || !(1..=MAX_RERUNS).contains(&failed.len()) {
-        return;
-    }
-    headline("The failed tests again, one at a time");
-    for (job, _) in failed {
-        match Queue::default().run_one(job).0.failed {
-            0 => println!("FLAKY  {} passes on its own", job.name),
-            _ => println!("REPEATABLE  {} also fails on its own", job.name),
-        }
-    }
-}
-
-/// Records one line for each step, and reports the times of the tests.
-fn summarise(finished: Vec<(Job, Outcome)>, report: &mut Report) -> Result<()> {
-    let mut steps: BTreeMap<&str, (Outcome, String)> = BTreeMap::new();
-    for (job, outcome) in finished {
-        let (total, failed_names) = steps.entry(job.step).or_default();
-        if outcome.failed > 0 && job.step != UNIT {
-            *failed_names += &format!(" {}", job.name);
-        }
-        total.add(outcome);
-    }
-    let mut tests = Vec::new();
-    for (step, (outcome, failed_names)) in steps {
-        let title = match SUITES.iter().find(|suite| suite.name == step) {
-            Some(suite) => format!("Suite {step}: {}", suite.about),
-            None => "Unit and property tests".to_owned(),
-        };
-        report.outcome(&title, &format!("cargo xtask test --only {step}{failed_names}"), &outcome);
-        tests.extend(outcome.tests);
-    }
-    if tests.is_empty() { Ok(()) } else { test_times::report(tests) }
+    let metadata = command_output(cargo().args(["metadata", "--no-deps", "--format-version=1"]))?;
+    let defaults = serde_json::from_str::<Metadata>(&metadata)?.workspace_default_members;
+    let is_default = |test: &Test| defaults.contains(&test.package_id);
+    tests.retain(|test| test.is_ignored || !is_default(test));
+    let filter = |test: &Test| if is_default(test) { test.filter() } else { format!("binary_id(={})", test.binary_id) };
+    Ok(union(tests.iter().map(filter).collect::<BTreeSet<_>>()))
 }

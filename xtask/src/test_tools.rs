@@ -11,8 +11,8 @@ use crate::{Result, python};
 
 /// The name by which tests declare the Python environment, which is also the variable that gives its interpreter.
 pub(crate) const PYTHON: &str = "CGS_PYTHON";
-/// Stands for the environment of `tests/packages`, which the `packages` and `browser` suites use.
-pub(crate) const PYTHON_PACKAGES: &str = "installed packages";
+/// The name by which tests declare the environment of `tests/packages`, in which the SDKs are installed.
+pub(crate) const SDKS: &str = "the SDKs";
 
 const INSTALLER_PANICKED: &str = "a thread that installs a program for the tests panicked";
 
@@ -29,7 +29,7 @@ pub(crate) struct Installation {
 impl Installation {
     /// Starts to install each prerequisite for whose name `is_needed` returns `true`.
     pub(crate) fn start(is_needed: impl Fn(&str) -> bool) -> Self {
-        let needs_packages = is_needed(PYTHON_PACKAGES);
+        let needs_packages = is_needed(SDKS);
         let install_python = move || install_python(needs_packages).map_err(|why| why.to_string());
         let tools = TOOLS.iter().filter(|tool| is_needed(tool.name)).map(|tool| {
             let install = || (tool.find)(tool.variable).map_err(|why| why.to_string());
@@ -58,7 +58,7 @@ impl Installation {
     /// Waits for the installations, and reports the tools that could not be installed. Returns the variables for the
     /// tests and the prerequisites that are available.
     pub(crate) fn finish(self, report: &mut Report) -> Result<(Settings, Availability)> {
-        let mut settings = vec![("RUST_BACKTRACE", "0".into())];
+        let mut settings = vec![("RUST_BACKTRACE", "0".into()), python::mypy_cache()];
         if let Some(python) = self.python {
             settings.push((PYTHON, python.join().map_err(|_| INSTALLER_PANICKED)??));
         }

@@ -1,10 +1,6 @@
 //! Enforces the project's own rules, which no other tool checks.
 
-mod circles;
-mod cycles;
-mod sentences;
 mod skips;
-mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -46,8 +42,6 @@ pub(crate) fn complaints() -> Result<Vec<String>> {
         check_leftovers(name, text, &mut found);
         skips::check(name, text, &mut found);
     }
-    sentences::complaints(&files, &mut found);
-    found.extend(cycles::complaints(&files));
     found.extend(pages::complaints(&files, &tests));
     Ok(found)
 }

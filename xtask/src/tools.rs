@@ -4,7 +4,7 @@ use std::env::consts::ARCH;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::places::{install_once, succeed, target};
+use crate::places::{install_once, on_path, succeed, target};
 use crate::{Result, bubblewrap, chromium, debian, python};
 
 /// Environment variable that passes the path of umoci, the Open Container Initiative's image tool, to the tests.
@@ -153,6 +153,20 @@ pub(crate) fn actionlint() -> Result<PathBuf> {
     provide("CGS_ACTIONLINT", install)
 }
 
+/// Returns the path of cargo-nextest. `.config/nextest.toml` has the same minimum version.
+pub(crate) fn nextest() -> Result<PathBuf> {
+    cargo_plugin("cargo-nextest", ">=0.9.132")
+}
+
+/// Returns the path of a Cargo subcommand. If it is not on `PATH`, installs it from conda-forge, which has it built.
+pub(crate) fn cargo_plugin(name: &str, version: &str) -> Result<PathBuf> {
+    let install = || match conda_packages(name, &[&format!("{name}{version}")]) {
+        Ok(directory) => Ok(directory.join("bin").join(name)),
+        Err(why) => Err(format!("{why}. Install micromamba, or run `cargo install --locked {name}`").into()),
+    };
+    on_path(name).map_or_else(install, Ok)
+}
+
 /// Downloads [`ONNX_MODEL`], and returns the model's directory.
 fn onnx_model() -> Result<PathBuf> {
     let directory = target().join("onnx-model");
@@ -193,8 +207,7 @@ fn npm_package(name: &str, package: &str) -> Result<PathBuf> {
 pub(crate) fn conda_packages(name: &str, packages: &[&str]) -> Result<PathBuf> {
     let directory = target().join(name);
     install_once(&directory, &packages.join("\n"), || {
-        // A micromamba process can fail if another one rewrites their cached copy of the channel's index. `.ci/run`
-        // locks the same file.
+        // A micromamba process can fail if another one rewrites their cached copy of the channel's index.
         let turn = std::fs::File::create(target().join("micromamba.lock"))?;
         turn.lock()?;
         let mut create = Command::new("micromamba");

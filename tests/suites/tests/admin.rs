@@ -13,6 +13,13 @@ use suites::{API_VERSION, Consortium, KeyFolder, Node, Result, Settings, action,
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::pytest::{DEFAULT, Run, pytest_runs};
+
+pytest_runs! {
+    #[ignore = "needs Prometheus"]
+    alerts: Run { directory: "tests/alarms", ..DEFAULT },
+}
+
 const CONTRACTS: u64 = 20;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 

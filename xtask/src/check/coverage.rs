@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use crate::nextest::{UNIT, prefix_filter, union};
 use crate::places::package_directory;
 use crate::seeds;
-use crate::selection::{Filter, Selection};
-use crate::suites::SUITES;
+use crate::test_build::Build;
+use crate::test_run::Selection;
 
 /// The quick tests that take most commands through a real node.
 const COMMANDS: &[&str] = &[
@@ -69,6 +70,7 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("tests/data/member-removed.tar.xz", &["recompute::"]),
     ("tests/data/released/", &["command_line::released::", "drill::", "recompute::"]),
     ("tests/hardware-check/", &["packages::hardware_check"]),
+    ("tests/support/servers.py", &["admin::alerts", "nodes::cluster_checks", "packages::pilot"]),
     ("tests/workloads/", &["packages::job_examples", "packages::machine_learning"]),
     ("tools/audit/", &["recompute::"]),
     ("tools/hardware-check/", &["packages::hardware_check"]),
@@ -143,20 +145,32 @@ const NAMED_AFTER_TESTS: [(&str, &str); 4] = [
     ("tests/", ""),
 ];
 
-/// Returns the tests of the files' packages, without the simulations, and the end-to-end tests that cover the files.
-pub(super) fn select(files: &[String]) -> Selection {
-    // A deleted package's files also show up as changed.
-    let packages: BTreeSet<&str> = (files.iter().filter_map(|file| package(file)))
-        .chain(files.iter().flat_map(|file| look_up(READERS, file)))
-        .filter(|name| package_directory(name).is_some())
-        .collect();
-    let prefixes: BTreeSet<String> = files.iter().flat_map(|file| end_to_end_tests(file)).collect();
-    let is_covering = |suite: &str| prefixes.iter().any(|prefix| prefix.split("::").next() == Some(suite));
-    Selection {
-        packages: Some(packages.into_iter().map(str::to_owned).collect()),
-        unit_tests: Filter::NotContaining(seeds::among_package_tests().map(str::to_owned).collect()),
-        suites: SUITES.iter().filter(|suite| is_covering(suite.name)).collect(),
-        suite_tests: Filter::StartingWith(prefixes.into_iter().collect()),
+/// The tests that cover some files.
+pub(super) struct Coverage<'a> {
+    /// The packages that contain or read the files.
+    packages: BTreeSet<&'a str>,
+    /// The prefixes of end-to-end tests' names.
+    prefixes: BTreeSet<String>,
+}
+
+impl<'a> Coverage<'a> {
+    pub(super) fn of(files: &'a [String]) -> Self {
+        // A deleted package's files also show up as changed.
+        let packages = (files.iter().filter_map(|file| package(file)))
+            .chain(files.iter().flat_map(|file| look_up(READERS, file)))
+            .filter(|name| package_directory(name).is_some());
+        Self { packages: packages.collect(), prefixes: files.iter().flat_map(|file| end_to_end_tests(file)).collect() }
+    }
+
+    /// Selects the tests of the packages without their simulations, and the end-to-end tests.
+    pub(super) fn selection(&self) -> Selection {
+        let packages = union(self.packages.iter().map(|name| format!("package(={name})")));
+        let simulations = union(seeds::among_package_tests().map(|name| format!("test({name})")));
+        let end_to_end = union(self.prefixes.iter().map(|prefix| prefix_filter(prefix)));
+        Selection {
+            build: Build::Packages(self.packages.iter().map(ToString::to_string).collect()),
+            ..Selection::new(format!("({packages} & {UNIT} - {simulations}) | {end_to_end}"))
+        }
     }
 }
 
@@ -198,11 +212,7 @@ fn module_below<'a>(directory: &str, file: &'a str) -> Option<&'a str> {
 mod tests {
     use super::*;
     use crate::places::repository;
-    use crate::suites::COMMAND_LINE;
-
-    fn select_one(file: &str) -> Selection {
-        select(&[file.to_owned()])
-    }
+    use crate::test::suite_names;
 
     #[test]
     fn files_map_to_their_packages() {
@@ -216,7 +226,7 @@ mod tests {
             ("bench/loadgen/src/main.rs", &[]),
             ("README.md", &[]),
         ] {
-            assert_eq!(select_one(file).packages.unwrap(), packages, "{file}");
+            assert_eq!(Vec::from_iter(Coverage::of(&[file.into()]).packages), packages, "{file}");
         }
     }
 
@@ -233,12 +243,12 @@ mod tests {
             ("tests/suites/tests/rekey/strict.rs", "rekey::strict::rekeys"),
             ("tools/audit/custody.mjs", "recompute::decisions"),
         ] {
-            let selection = select_one(file);
-            let suites: Vec<&str> = selection.suites.iter().map(|suite| suite.name).collect();
-            assert_eq!(suites, [test.split("::").next().unwrap()], "{file}");
-            assert!(selection.suite_tests.matches(test), "{file}");
+            let prefixes = Coverage::of(&[file.into()]).prefixes;
+            let suite = test.split("::").next();
+            assert!(prefixes.iter().all(|prefix| prefix.split("::").next() == suite), "{file}");
+            assert!(prefixes.iter().any(|prefix| test.starts_with(prefix)), "{file}");
         }
-        assert!(select_one("docs/SUMMARY.md").suites.is_empty());
+        assert!(Coverage::of(&["docs/SUMMARY.md".into()]).prefixes.is_empty());
     }
 
     fn file_names(directory: &str) -> impl Iterator<Item = String> {
@@ -250,14 +260,14 @@ mod tests {
         let read = |file: &str| std::fs::read_to_string(repository().join(file)).unwrap();
         let (suite, rest) = prefix.split_once("::").unwrap();
         match (suite, rest.split_once("::")) {
-            _ if rest.is_empty() => SUITES.iter().any(|known| known.name == suite),
-            (COMMAND_LINE, Some(("manual", page))) => {
+            _ if rest.is_empty() => suite_names().any(|known| known == suite),
+            ("command_line", Some(("manual", page))) => {
                 read("crates/cgs/tests/command_line/manual/mod.rs").contains(&format!(" {page}: "))
             }
-            (COMMAND_LINE, Some((module, _))) => {
+            ("command_line", Some((module, _))) => {
                 read("crates/cgs/tests/command_line/main.rs").contains(&format!("mod {module};"))
             }
-            _ => crate::pytest::RUNS.iter().any(|run| run.name.starts_with(prefix)),
+            _ => read(&format!("tests/suites/tests/{suite}.rs")).contains(&format!("    {rest}: Run")),
         }
     }
 
@@ -287,8 +297,12 @@ mod tests {
     #[test]
     fn all_test_data_selects_tests() {
         for name in file_names("tests/data") {
-            let selection = select_one(&format!("tests/data/{name}/"));
-            assert!(selection.has_unit_tests() || !selection.suites.is_empty(), "add {name} to READERS or END_TO_END");
+            let files = [format!("tests/data/{name}/")];
+            let Coverage { packages, prefixes } = Coverage::of(&files);
+            assert!(
+                !packages.is_empty() || prefixes.iter().any(|prefix| prefix != "data::"),
+                "add {name} to READERS or END_TO_END"
+            );
         }
     }
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::places::{install_once, repository, succeed, target};
 use crate::report::Report;
 use crate::test_build::Settings;
-use crate::test_tools::{Installation, PYTHON, PYTHON_PACKAGES};
+use crate::test_tools::{Installation, PYTHON, SDKS};
 use crate::{Result, python};
 
 /// The name by which `--only` selects these tests.
@@ -24,8 +24,7 @@ const AZURE_CLI: &str = "azure-cli==2.91.0";
 
 /// Runs the tests, or reports them as skipped if this machine cannot run them.
 pub(super) fn run(binaries: &Settings, report: &mut Report) -> Result<()> {
-    let installation =
-        Installation::start(|name| matches!(name, PYTHON | PYTHON_PACKAGES) || PREREQUISITES.contains(&name));
+    let installation = Installation::start(|name| matches!(name, PYTHON | SDKS) || PREREQUISITES.contains(&name));
     let (settings, mut availability) = installation.finish(report)?;
     if let Some(missing) = PREREQUISITES.iter().find(|name| !availability.has(name)) {
         report.skip(TITLE, &format!("needs {missing}"));

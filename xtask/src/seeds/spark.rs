@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::places::{install_once, repository, succeed, target};
 use crate::report::Report;
 use crate::test_build::Settings;
-use crate::test_tools::{Installation, PYTHON, PYTHON_PACKAGES};
+use crate::test_tools::{Installation, PYTHON, SDKS};
 use crate::tools::{JAVA, SPARK};
 use crate::{Result, python};
 
@@ -18,8 +18,7 @@ const PREREQUISITES: [&str; 4] = ["bubblewrap", "a working job sandbox", JAVA.na
 
 /// Runs the tests, or reports them as skipped if this machine cannot run them.
 pub(super) fn run(binaries: &Settings, report: &mut Report) -> Result<()> {
-    let installation =
-        Installation::start(|name| matches!(name, PYTHON | PYTHON_PACKAGES) || PREREQUISITES.contains(&name));
+    let installation = Installation::start(|name| matches!(name, PYTHON | SDKS) || PREREQUISITES.contains(&name));
     let (settings, mut availability) = installation.finish(report)?;
     if let Some(missing) = PREREQUISITES.iter().find(|name| !availability.has(name)) {
         report.skip("Spark jobs", &format!("needs {missing}"));

@@ -1,8 +1,9 @@
 //! Finds tests that could count as passed without running.
 //!
-//! The only accepted way to skip a test is `#[ignore = "needs …"]`, because both libtest and xtask report it.
+//! The only accepted way to skip a test is `#[ignore]` with a known reason, because both libtest and xtask report it.
 
-use super::tokens::{Token, tokens};
+use proc_macro2::{Delimiter, TokenStream, TokenTree};
+
 use crate::prerequisites;
 
 /// Prefix of a comment that exempts an early `return` in a test from being reported as a hidden skip. The comment must
@@ -26,6 +27,8 @@ const SCRIPT_SKIPS: [&str; 10] = [
     "it.skip(",
     SKIP_MESSAGE,
 ];
+const EARLY_RETURN: &str = "early return from a test";
+const PRINTED_SKIP: &str = "skip that is only printed";
 const ADVICE: &str = r#"a test must fail without its prerequisite, and declare it with #[ignore = "needs …"]"#;
 
 pub(super) fn check(file: &str, text: &str, complaints: &mut Vec<String>) {
@@ -47,69 +50,59 @@ fn script_skips(text: &str) -> Vec<(usize, &'static str)> {
 }
 
 fn rust_skips(file: &str, text: &str) -> Vec<(usize, &'static str)> {
-    let (lines, tokens): (Vec<usize>, Vec<Token>) = tokens(text).into_iter().unzip();
+    let mut skips = Vec::new();
+    // rustfmt reports a file that cannot be parsed.
+    find_skips(text.parse().unwrap_or_default(), false, &mut skips);
     let is_exempt = |line: usize| {
         let previous = text.lines().nth(line.saturating_sub(2));
         previous.is_some_and(|previous| previous.trim_start().starts_with(EXEMPTION))
     };
-    let mut skips = Vec::new();
-    let mut end_of_test = 0;
-    for (index, line) in lines.into_iter().enumerate() {
-        let rest = tokens.get(index..).unwrap_or_default();
-        match rest {
-            [Token::Sign('#'), Token::Sign('['), attribute @ ..] if is_test_attribute(attribute) => {
-                end_of_test = index + end_of_first_block(attribute);
+    skips.retain(|&(line, problem)| match problem {
+        EARLY_RETURN => !is_exempt(line),
+        PRINTED_SKIP => !MAY_PRINT_SKIPS.contains(&file),
+        _ => true,
+    });
+    skips
+}
+
+/// Searches tokens instead of a syntax tree, because macros define many of the tests.
+fn find_skips(tokens: TokenStream, is_in_test: bool, skips: &mut Vec<(usize, &'static str)>) {
+    let tokens: Vec<TokenTree> = tokens.into_iter().collect();
+    let mut follows_test_attribute = false;
+    for (index, token) in tokens.iter().enumerate() {
+        let line = token.span().start().line;
+        match token {
+            TokenTree::Group(group) => {
+                let is_body = group.delimiter() == Delimiter::Brace && std::mem::take(&mut follows_test_attribute);
+                find_skips(group.stream(), is_in_test || is_body, skips);
+                if group.delimiter() == Delimiter::Bracket {
+                    let attribute = group.stream().to_string();
+                    let path = attribute.split('(').next().unwrap_or_default().trim();
+                    follows_test_attribute |= path == "test" || path.ends_with(":: test");
+                    if attribute.split(' ').next() == Some("ignore") && !lists_prerequisites(&attribute) {
+                        skips.push((line, "unknown reason to ignore a test"));
+                    }
+                }
             }
-            [Token::Sign('#'), Token::Sign('['), Token::Name(name), value @ ..]
-                if name == "ignore" && !lists_prerequisites(value) =>
-            {
-                skips.push((line, "unknown reason to ignore a test"));
+            TokenTree::Ident(name) if is_in_test && name == "return" && is_success(tokens.get(index + 1..)) => {
+                skips.push((line, EARLY_RETURN));
             }
-            [Token::Name(name), value @ ..]
-                if name == "return" && index < end_of_test && is_success(value) && !is_exempt(line) =>
-            {
-                skips.push((line, "early return from a test"));
-            }
-            [Token::Text(message), ..] if message.starts_with(SKIP_MESSAGE) && !MAY_PRINT_SKIPS.contains(&file) => {
-                skips.push((line, "skip that is only printed"));
+            TokenTree::Literal(text) if text.to_string().trim_start_matches('"').starts_with(SKIP_MESSAGE) => {
+                skips.push((line, PRINTED_SKIP));
             }
             _ => {}
         }
     }
-    skips
 }
 
-/// Returns whether an attribute is `#[test]`, or has a path that ends in `test`, such as `#[tokio::test]`.
-fn is_test_attribute(attribute: &[Token]) -> bool {
-    let path = attribute.iter().take_while(|token| matches!(token, Token::Name(_) | Token::Sign(':')));
-    matches!(path.last(), Some(Token::Name(name)) if name == "test")
-}
-
-fn lists_prerequisites(value: &[Token]) -> bool {
-    matches!(value, [Token::Sign('='), Token::Text(reason), ..] if prerequisites::parse(reason).is_some())
-}
-
-fn end_of_first_block(tokens: &[Token]) -> usize {
-    let mut depth = 0;
-    let end = tokens.iter().position(|token| {
-        match token {
-            Token::Sign('{') => depth += 1,
-            Token::Sign('}') => depth -= 1,
-            _ => return false,
-        }
-        depth == 0
-    });
-    end.map_or(tokens.len(), |end| end + 2)
+fn lists_prerequisites(attribute: &str) -> bool {
+    attribute.split('"').nth(1).and_then(prerequisites::parse).is_some()
 }
 
 /// Returns whether the tokens after `return` are nothing, `Ok(())` or a print macro.
-fn is_success(value: &[Token]) -> bool {
-    match value {
-        [Token::Sign(';' | '}' | ','), ..] => true,
-        [Token::Name(name), Token::Sign('('), Token::Sign('('), Token::Sign(')'), ..] => name == "Ok",
-        [Token::Name(name), Token::Sign('!'), ..] => name.ends_with("println"),
-        _ => false,
-    }
+fn is_success(value: Option<&[TokenTree]>) -> bool {
+    let value: String = value.unwrap_or_default().iter().take(2).map(ToString::to_string).collect();
+    value.is_empty() || value.starts_with([';', ',']) || value == "Ok(())" || value.ends_with("println!")
 }
 
 #[cfg(test)]

@@ -4,6 +4,12 @@ use std::process::Command;
 
 use suites::{Result, python, repository, run};
 
+use crate::pytest::{DEFAULT, Run, pytest_runs};
+
+pytest_runs! {
+    cluster_checks: Run { directory: "tests/cluster", ..DEFAULT },
+}
+
 fn script(words: &[&str]) -> Result<String> {
     let mut command = Command::new(python());
     command.current_dir(repository().join("tests/cluster")).args(words);
