@@ -81,7 +81,6 @@ fn d42_mismatch_with_invitation_is_reported() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "one story from the draft to the vote")]
 fn contract_is_amended_without_lost_updates_and_accepted() {
     let (scratch, _node, founder) = open_service();
     let ada = invite(&founder, "ada");
