@@ -1,32 +1,89 @@
 //! Command-line parsing for the load generator.
 
-use std::time::Duration;
+use clap::builder::NonEmptyStringValueParser;
+use std::num::NonZeroUsize;
+use std::time::{Duration, SystemTime};
 
-pub const USAGE: &str = "usage: loadgen --url https://host:port/path [options]
-  --method M             request method (GET)
-  --body TEXT            request body; {n} is a counter, {r} the run identifier
-  --body-file FILE       the same, read from a file
-  --header 'name: value' extra header, may be repeated
-  --cert PEM --key PEM   client certificate and its private key
-  --ca PEM               certificate authorities to trust
-  --insecure             do not verify the server certificate
-  --connections N        connections, one request in flight on each (1)
-  --seconds S            measuring time (10)
-  --warmup S             time before measuring (1)
-  --requests N           stop after N requests in all, those of the warm-up
-                         included, if the time is not up before (0: no limit)
-  --first N              first value of the counter (0)
-  --run-id TEXT          value of {r} (milliseconds since the epoch)
-  --threads N            worker threads (1)
-  --no-keepalive         a new connection for every request
-  --commit-path PATH     after each 2xx, poll this path until committed; {tx}
-  --commit-header NAME   response header holding {tx} (x-ms-ccf-transaction-id)
-  --commit-marker TEXT   text in the polled body that means committed (Committed)
-  --commit-poll-ms MS    pause between polls (1)
-  --json                 print one JSON object instead of text
-  --help                 this text";
+use crate::BoxError;
 
+/// A closed-loop HTTPS load generator
+///
+/// In the path, the headers and the body, {n} is a counter and {r} is the run ID.
+#[derive(clap::Parser)]
+#[command(args_override_self = true)]
+pub struct Args {
+    /// The URL to request, such as `https://host:port/path`
+    #[arg(long = "url", value_name = "URL", value_parser = parse_url)]
+    pub target: Target,
+    /// The request method
+    #[arg(long, default_value = "GET")]
+    pub method: hyper::Method,
+    /// The request body
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    body: Option<String>,
+    /// Read the request body from a file
+    #[arg(long, value_name = "FILE", overrides_with = "body")]
+    #[arg(value_parser = |file: &str| std::fs::read_to_string(file))]
+    body_file: Option<String>,
+    /// An extra header; can be repeated
+    #[arg(long = "header", value_name = "NAME: VALUE", value_parser = parse_header)]
+    pub headers: Vec<(String, String)>,
+    /// The client certificate
+    #[arg(long, value_name = "PEM", requires = "key")]
+    pub cert: Option<String>,
+    /// The client certificate's private key
+    #[arg(long, value_name = "PEM", requires = "cert")]
+    pub key: Option<String>,
+    /// The certificate authorities to trust
+    #[arg(long, value_name = "PEM")]
+    pub ca: Option<String>,
+    /// Do not verify the server certificate
+    #[arg(long)]
+    pub insecure: bool,
+    /// The number of connections, each with one request in flight
+    #[arg(long, default_value = "1")]
+    pub connections: NonZeroUsize,
+    /// The measuring time
+    #[arg(long, default_value = "10", value_parser = parse_seconds)]
+    pub seconds: Duration,
+    /// The seconds before measuring starts
+    #[arg(long, default_value = "1", value_parser = parse_seconds)]
+    pub warmup: Duration,
+    /// Stop after this many requests, including those of the warm-up; 0 means no limit
+    #[arg(long, default_value = "0")]
+    pub requests: u64,
+    /// The first value of {n}
+    #[arg(long, default_value = "0")]
+    pub first: u64,
+    /// The value of {r}; by default, the milliseconds since the epoch
+    #[arg(long, default_value_t = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis().to_string())]
+    run_id: String,
+    /// The number of worker threads
+    #[arg(long, default_value = "1")]
+    pub threads: NonZeroUsize,
+    /// Open a new connection for every request
+    #[arg(long)]
+    pub no_keepalive: bool,
+    /// After each 2xx response, poll this path until the transaction {tx} is committed
+    #[arg(long)]
+    pub commit_path: Option<String>,
+    /// The response header that holds {tx}
+    #[arg(long, default_value = "x-ms-ccf-transaction-id")]
+    pub commit_header: String,
+    /// The text in the polled body that means committed
+    #[arg(long, default_value = "Committed", value_parser = NonEmptyStringValueParser::new())]
+    pub commit_marker: String,
+    /// The pause between polls
+    #[arg(long, default_value = "1")]
+    pub commit_poll_ms: u64,
+    /// Print one JSON object instead of text
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Clone)]
 pub struct Target {
+    pub url: String,
     pub tls: bool,
     pub host: String,
     pub port: u16,
@@ -34,107 +91,10 @@ pub struct Target {
     pub path: String,
 }
 
-pub struct Args {
-    pub target: Target,
-    pub url: String,
-    pub method: String,
-    pub body: String,
-    pub headers: Vec<(String, String)>,
-    pub cert: Option<String>,
-    pub key: Option<String>,
-    pub ca: Option<String>,
-    pub insecure: bool,
-    pub connections: usize,
-    pub duration: Duration,
-    pub warmup: Duration,
-    pub requests: u64,
-    pub first: u64,
-    pub run_id: String,
-    pub threads: usize,
-    pub no_keepalive: bool,
-    pub commit_path: Option<String>,
-    pub commit_header: String,
-    pub commit_marker: String,
-    pub commit_poll: Duration,
-    pub json: bool,
-}
-
 impl Args {
-    pub fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
-        let mut url = None;
-        let mut args = Args {
-            target: Target { tls: false, host: String::new(), port: 0, authority: String::new(), path: String::new() },
-            url: String::new(),
-            method: "GET".into(),
-            body: String::new(),
-            headers: Vec::new(),
-            cert: None,
-            key: None,
-            ca: None,
-            insecure: false,
-            connections: 1,
-            duration: Duration::from_secs(10),
-            warmup: Duration::from_secs(1),
-            requests: 0,
-            first: 0,
-            run_id: String::new(),
-            threads: 1,
-            no_keepalive: false,
-            commit_path: None,
-            commit_header: "x-ms-ccf-transaction-id".into(),
-            commit_marker: "Committed".into(),
-            commit_poll: Duration::from_millis(1),
-            json: false,
-        };
-        while let Some(word) = words.next() {
-            let mut value = || words.next().ok_or_else(|| format!("{word} needs a value"));
-            match word.as_str() {
-                "--url" => url = Some(value()?),
-                "--method" => args.method = value()?,
-                "--body" => args.body = value()?,
-                "--body-file" => {
-                    let name = value()?;
-                    args.body = std::fs::read_to_string(&name).map_err(|e| format!("{name}: {e}"))?;
-                }
-                "--header" => {
-                    let text = value()?;
-                    let (name, rest) = text.split_once(':').ok_or_else(|| format!("not a header: {text}"))?;
-                    args.headers.push((name.trim().to_owned(), rest.trim().to_owned()));
-                }
-                "--cert" => args.cert = Some(value()?),
-                "--key" => args.key = Some(value()?),
-                "--ca" => args.ca = Some(value()?),
-                "--insecure" => args.insecure = true,
-                "--connections" => args.connections = number(&value()?)?,
-                "--seconds" => args.duration = seconds(&value()?)?,
-                "--warmup" => args.warmup = seconds(&value()?)?,
-                "--requests" => args.requests = number(&value()?)?,
-                "--first" => args.first = number(&value()?)?,
-                "--run-id" => args.run_id = value()?,
-                "--threads" => args.threads = number(&value()?)?,
-                "--no-keepalive" => args.no_keepalive = true,
-                "--commit-path" => args.commit_path = Some(value()?),
-                "--commit-header" => args.commit_header = value()?,
-                "--commit-marker" => args.commit_marker = value()?,
-                "--commit-poll-ms" => args.commit_poll = Duration::from_millis(number(&value()?)?),
-                "--json" => args.json = true,
-                _ => return Err(format!("unknown option {word}\n{USAGE}")),
-            }
-        }
-        args.url = url.ok_or_else(|| USAGE.to_owned())?;
-        args.target = parse_url(&args.url)?;
-        if args.connections == 0 || args.threads == 0 || args.commit_marker.is_empty() {
-            return Err("--connections and --threads must be at least 1, and --commit-marker must not be empty".into());
-        }
-        if args.cert.is_some() != args.key.is_some() {
-            return Err("--cert and --key must be used together".into());
-        }
-        if args.run_id.is_empty() {
-            let now = std::time::SystemTime::now();
-            let since = now.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-            args.run_id = since.as_millis().to_string();
-        }
-        Ok(args)
+    /// Returns the template of the request body.
+    pub fn body(&self) -> &str {
+        self.body.as_deref().or(self.body_file.as_deref()).unwrap_or_default()
     }
 
     /// Expands a request template, replacing `{n}` with the request counter and `{r}` with the run ID.
@@ -146,45 +106,46 @@ impl Args {
     }
 }
 
-fn number<T: std::str::FromStr>(text: &str) -> Result<T, String> {
-    text.parse().map_err(|_| format!("not a number: {text}"))
+fn parse_header(text: &str) -> Result<(String, String), BoxError> {
+    let (name, value) = text.split_once(':').ok_or("expected NAME: VALUE")?;
+    Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
-    let value: f64 = number(text)?;
-    Duration::try_from_secs_f64(value).map_err(|_| format!("not a time: {text}"))
+fn parse_seconds(text: &str) -> Result<Duration, BoxError> {
+    Ok(Duration::try_from_secs_f64(text.parse()?)?)
 }
 
-fn parse_url(url: &str) -> Result<Target, String> {
-    let (tls, rest) = if let Some(rest) = url.strip_prefix("https://") {
-        (true, rest)
-    } else if let Some(rest) = url.strip_prefix("http://") {
-        (false, rest)
-    } else {
-        return Err(format!("not an http(s) URL: {url}"));
+fn parse_url(url: &str) -> Result<Target, BoxError> {
+    let (tls, default_port, rest) = match url.split_once("://") {
+        Some(("https", rest)) => (true, 443, rest),
+        Some(("http", rest)) => (false, 80, rest),
+        _ => return Err("expected an http or https URL".into()),
     };
-    let (authority, path) = match rest.find(['/', '?']) {
-        Some(at) if rest[at..].starts_with('/') => (&rest[..at], rest[at..].to_owned()),
-        Some(at) => (&rest[..at], format!("/{}", &rest[at..])),
-        None => (rest, "/".to_owned()),
-    };
-    let default_port = if tls { 443 } else { 80 };
+    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
     let (host, port) = match authority.rsplit_once(':') {
-        Some((host, port)) if !port.ends_with(']') => (host, number(port)?),
+        Some((host, port)) if !port.ends_with(']') => (host, port.parse()?),
         _ => (authority, default_port),
     };
     if host.is_empty() {
-        return Err(format!("no host in {url}"));
+        return Err("the URL has no host".into());
     }
-    Ok(Target { tls, host: host.trim_matches(['[', ']']).to_owned(), port, authority: authority.to_owned(), path })
+    let path = format!("/{}", path.strip_prefix('/').unwrap_or(path));
+    Ok(Target {
+        url: url.into(),
+        tls,
+        host: host.trim_matches(['[', ']']).into(),
+        port,
+        authority: authority.into(),
+        path,
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(words: &[&str]) -> Result<Args, String> {
-        Args::parse(words.iter().map(|w| w.to_string()))
+    fn parse(words: &[&str]) -> Result<Args, clap::Error> {
+        clap::Parser::try_parse_from(["loadgen"].iter().chain(words))
     }
 
     #[test]

@@ -17,12 +17,15 @@ mod tls;
 
 use args::Args;
 use bytes::Bytes;
+use clap::Parser;
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::header::{HeaderName, HeaderValue, CONTENT_LENGTH, HOST};
+use hyper::header::{CONTENT_LENGTH, HOST};
+use hyper::http::response::Parts;
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
 use report::Sample;
+use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,21 +34,11 @@ use tokio::net::TcpStream;
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 type Sender = SendRequest<Full<Bytes>>;
 
-fn main() {
-    if std::env::args().any(|word| word == "--help" || word == "-h") {
-        println!("{}", args::USAGE);
-        return;
-    }
-    let args = match Args::parse(std::env::args().skip(1)) {
-        Ok(args) => args,
-        Err(message) => {
-            eprintln!("{message}");
-            std::process::exit(2);
-        }
-    };
-    let mut builder = if args.threads > 1 {
+fn main() -> ExitCode {
+    let args = Args::parse();
+    let mut builder = if args.threads.get() > 1 {
         let mut b = tokio::runtime::Builder::new_multi_thread();
-        b.worker_threads(args.threads);
+        b.worker_threads(args.threads.get());
         b
     } else {
         tokio::runtime::Builder::new_current_thread()
@@ -53,21 +46,19 @@ fn main() {
     let runtime = builder.enable_all().build().expect("cannot start runtime");
     if let Err(error) = runtime.block_on(run(Arc::new(args))) {
         eprintln!("loadgen: {error}");
-        std::process::exit(1);
+        return ExitCode::FAILURE;
     }
+    ExitCode::SUCCESS
 }
 
 async fn run(args: Arc<Args>) -> Result<(), BoxError> {
-    let tls = match args.target.tls {
-        true => Some(tls::connector(&args)?),
-        false => None,
-    };
+    let tls = args.target.tls.then(|| tls::connector(&args)).transpose()?;
     let counter = Arc::new(AtomicU64::new(args.first));
 
     // Establish all connections before starting the clock.
-    let mut connections = Vec::with_capacity(args.connections);
-    let mut handshakes = Vec::with_capacity(args.connections);
-    for _ in 0..args.connections {
+    let mut connections = Vec::new();
+    let mut handshakes = Vec::new();
+    for _ in 0..args.connections.get() {
         let started = Instant::now();
         connections.push(connect(&args, tls.as_ref()).await?);
         handshakes.push(started.elapsed());
@@ -75,13 +66,17 @@ async fn run(args: Arc<Args>) -> Result<(), BoxError> {
 
     let start = Instant::now();
     let measure_from = start + args.warmup;
-    let deadline = measure_from + args.duration;
-    let mut workers = Vec::with_capacity(args.connections);
+    let deadline = measure_from + args.seconds;
+    let mut workers = Vec::new();
     for connection in connections {
-        let args = args.clone();
-        let tls = tls.clone();
-        let counter = counter.clone();
-        workers.push(tokio::spawn(async move { worker(args, tls, counter, connection, measure_from, deadline).await }));
+        workers.push(tokio::spawn(worker(
+            args.clone(),
+            tls.clone(),
+            counter.clone(),
+            connection,
+            measure_from,
+            deadline,
+        )));
     }
     let mut total = report::Totals::default();
     for worker in workers {
@@ -109,9 +104,7 @@ where
 {
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // This task drives the HTTP connection, and exits when `sender` is dropped.
-    tokio::spawn(async move {
-        let _ = connection.await;
-    });
+    tokio::spawn(connection);
     Ok(sender)
 }
 
@@ -135,23 +128,19 @@ async fn worker(
         if !issued(n) {
             return totals;
         }
-        let ready = match connection.take() {
-            Some(c) if !c.is_closed() => Ok(c),
-            _ => {
-                totals.reconnects += 1;
-                connect(&args, tls.as_ref()).await
-            }
-        };
-        let outcome = match ready {
-            Ok(mut c) => match exchange(&args, &mut c, n, sent).await {
-                Ok(sample) => {
-                    connection = (!args.no_keepalive).then_some(c);
-                    Ok(sample)
+        let outcome: Result<Sample, BoxError> = async {
+            let mut sender = match connection.take() {
+                Some(sender) if !sender.is_closed() => sender,
+                _ => {
+                    totals.reconnects += 1;
+                    connect(&args, tls.as_ref()).await?
                 }
-                Err(error) => Err(error),
-            },
-            Err(error) => Err(error),
-        };
+            };
+            let sample = exchange(&args, &mut sender, n, sent).await?;
+            connection = (!args.no_keepalive).then_some(sender);
+            Ok(sample)
+        }
+        .await;
         let counted = sent >= measure_from;
         match outcome {
             Ok(sample) if counted => totals.add(sample, Instant::now() < deadline),
@@ -169,63 +158,34 @@ async fn worker(
 /// Sends request number `n` and reads the full response. If commit polling is enabled, also waits until the reported
 /// transaction is committed.
 async fn exchange(args: &Args, connection: &mut Sender, n: u64, sent: Instant) -> Result<Sample, BoxError> {
-    let path = args.fill(&args.target.path, n);
-    let body = Bytes::from(args.fill(&args.body, n));
-    let request = request(args, &args.method, &path, body, n)?;
-    connection.ready().await?;
-    let response = connection.send_request(request).await?;
-    let status = response.status().as_u16();
-    let tx = response.headers().get(args.commit_header.as_str()).and_then(|v| v.to_str().ok()).map(str::to_owned);
-    let answer = response.into_body().collect().await?.to_bytes();
+    let body = Bytes::from(args.fill(args.body(), n));
+    let mut request = Request::builder().method(&args.method).uri(args.fill(&args.target.path, n));
+    request = request.header(HOST, &args.target.authority);
+    if !body.is_empty() || args.method != Method::GET {
+        request = request.header(CONTENT_LENGTH, body.len());
+    }
+    for (name, value) in &args.headers {
+        request = request.header(name, args.fill(value, n));
+    }
+    let (head, answer) = send(connection, request.body(Full::new(body))?).await?;
     let latency = sent.elapsed();
 
     let mut commit = None;
-    if let (Some(path), true) = (&args.commit_path, (200..300).contains(&status)) {
-        let tx = tx.ok_or("the response has no transaction ID header")?;
-        let path = path.replace("{tx}", &tx);
-        loop {
-            let poll = plain_get(args, &path)?;
-            connection.ready().await?;
-            let response = connection.send_request(poll).await?;
-            let body = response.into_body().collect().await?.to_bytes();
-            if contains(&body, args.commit_marker.as_bytes()) {
-                commit = Some(sent.elapsed());
-                break;
-            }
-            tokio::time::sleep(args.commit_poll).await;
+    if let (Some(path), true) = (&args.commit_path, head.status.is_success()) {
+        let tx = head.headers.get(&args.commit_header).ok_or("the response has no transaction ID header")?;
+        let poll = Request::get(path.replace("{tx}", tx.to_str()?)).header(HOST, &args.target.authority);
+        let poll = poll.body(Full::default())?;
+        while !String::from_utf8_lossy(&send(connection, poll.clone()).await?.1).contains(&args.commit_marker) {
+            tokio::time::sleep(Duration::from_millis(args.commit_poll_ms)).await;
         }
+        commit = Some(sent.elapsed());
     }
-    let excerpt = if (200..300).contains(&status) {
-        None
-    } else {
-        Some(String::from_utf8_lossy(&answer[..answer.len().min(300)]).into_owned())
-    };
-    Ok(Sample { status, latency, commit, bytes: answer.len() as u64, excerpt })
+    let excerpt = (!head.status.is_success()).then(|| String::from_utf8_lossy(&answer[..answer.len().min(300)]).into());
+    Ok(Sample { status: head.status.as_u16(), latency, commit, bytes: answer.len() as u64, excerpt })
 }
 
-fn request(args: &Args, method: &str, path: &str, body: Bytes, n: u64) -> Result<Request<Full<Bytes>>, BoxError> {
-    let mut builder = Request::builder()
-        .method(Method::from_bytes(method.as_bytes())?)
-        .uri(path)
-        .header(HOST, args.target.authority.as_str());
-    if !body.is_empty() || method != "GET" {
-        builder = builder.header(CONTENT_LENGTH, body.len());
-    }
-    for (name, value) in &args.headers {
-        builder =
-            builder.header(HeaderName::from_bytes(name.as_bytes())?, HeaderValue::from_str(&args.fill(value, n))?);
-    }
-    Ok(builder.body(Full::new(body))?)
-}
-
-fn plain_get(args: &Args, path: &str) -> Result<Request<Full<Bytes>>, BoxError> {
-    Ok(Request::builder()
-        .method(Method::GET)
-        .uri(path)
-        .header(HOST, args.target.authority.as_str())
-        .body(Full::new(Bytes::new()))?)
-}
-
-fn contains(haystack: &[u8], needle: &[u8]) -> bool {
-    haystack.windows(needle.len()).any(|w| w == needle)
+async fn send(connection: &mut Sender, request: Request<Full<Bytes>>) -> hyper::Result<(Parts, Bytes)> {
+    connection.ready().await?;
+    let (head, body) = connection.send_request(request).await?.into_parts();
+    Ok((head, body.collect().await?.to_bytes()))
 }

@@ -1,6 +1,7 @@
 //! Collects request samples and prints summary statistics.
 
 use crate::args::Args;
+use serde_json::{json, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -97,29 +98,15 @@ pub fn print(args: &Args, measured: Duration, mut totals: Totals, handshakes: &m
     let handshake = summary(handshakes);
 
     if args.json {
-        let object = |values: &[(&str, f64)]| {
-            let fields: Vec<String> = values.iter().map(|(name, value)| format!("\"{name}\":{value:.4}")).collect();
-            format!("{{{}}}", fields.join(","))
-        };
-        let statuses: Vec<String> =
-            totals.statuses.iter().map(|(status, count)| format!("\"{status}\":{count}")).collect();
-        println!(
-            "{{\"method\":{},\"url\":{},\"connections\":{},\"seconds\":{elapsed:.3},\"requests\":{},\
-             \"rps\":{rate:.1},\"latency_ms\":{},\"commit_ms\":{},\"handshake_ms\":{},\
-             \"statuses\":{{{}}},\"non_2xx\":{non_2xx},\"errors\":{errors},\"reconnects\":{},\
-             \"body_bytes\":{},\"first_failure\":{}}}",
-            quote(&args.method),
-            quote(&args.url),
-            args.connections,
-            totals.latencies.len(),
-            object(&latency),
-            commit.map_or("null".to_owned(), |c| object(&c)),
-            object(&handshake),
-            statuses.join(","),
-            totals.reconnects,
-            totals.bytes,
-            totals.first_failure.as_deref().map_or("null".to_owned(), quote),
-        );
+        let report = json!({
+            "method": args.method.as_str(), "url": args.target.url, "connections": args.connections,
+            "seconds": elapsed, "requests": totals.latencies.len(), "rps": rate,
+            "latency_ms": Value::from_iter(latency), "commit_ms": commit.map(Value::from_iter),
+            "handshake_ms": Value::from_iter(handshake), "statuses": totals.statuses, "non_2xx": non_2xx,
+            "errors": errors, "reconnects": totals.reconnects, "body_bytes": totals.bytes,
+            "first_failure": totals.first_failure,
+        });
+        println!("{report}");
         return;
     }
 
@@ -127,7 +114,7 @@ pub fn print(args: &Args, measured: Duration, mut totals: Totals, handshakes: &m
         let fields: Vec<String> = values.iter().map(|(name, value)| format!("{name} {value:.3}")).collect();
         fields.join("  ")
     };
-    println!("{} {}  connections {}  {elapsed:.3} s", args.method, args.url, args.connections);
+    println!("{} {}  connections {}  {elapsed:.3} s", args.method, args.target.url, args.connections);
     println!("requests   {}  ({rate:.1}/s)", totals.latencies.len());
     println!("latency    {} ms", line(&latency));
     if let Some(commit) = commit {
@@ -144,23 +131,6 @@ pub fn print(args: &Args, measured: Duration, mut totals: Totals, handshakes: &m
     if let Some(excerpt) = &totals.first_failure {
         println!("first non-2xx body: {excerpt}");
     }
-}
-
-/// Encodes `text` as a JSON string literal.
-fn quote(text: &str) -> String {
-    let mut out = String::from("\"");
-    for c in text.chars() {
-        match c {
-            '"' | '\\' => {
-                out.push('\\');
-                out.push(c);
-            }
-            c if (c as u32) < 0x20 => out.push_str(&format!("\\u{:04x}", c as u32)),
-            c => out.push(c),
-        }
-    }
-    out.push('"');
-    out
 }
 
 #[cfg(test)]
@@ -197,10 +167,5 @@ mod tests {
         assert_eq!(a.bytes, 4);
         assert_eq!(a.first_failure.as_deref(), Some("no"));
         assert_eq!(a.errors.get("closed"), Some(&1));
-    }
-
-    #[test]
-    fn quote_escapes_json_special_characters() {
-        assert_eq!(quote("a\"b\\c\n"), "\"a\\\"b\\\\c\\u000a\"");
     }
 }

@@ -20,6 +20,7 @@ use axum::routing::get;
 use axum::Router;
 use axum_server::accept::NoDelayAcceptor;
 use axum_server::tls_rustls::{RustlsAcceptor, RustlsConfig};
+use clap::Parser;
 use durable::Log;
 use std::future::Future;
 use std::net::TcpListener;
@@ -34,18 +35,7 @@ const BODY_LIMIT: usize = 1024 * 1024;
 const STOP_WAIT: Duration = Duration::from_secs(1);
 
 fn main() {
-    if std::env::args().any(|word| word == "--help" || word == "-h") {
-        println!("{}", args::USAGE);
-        return;
-    }
-    let args = match Args::parse(std::env::args().skip(1)) {
-        Ok(args) => args,
-        Err(message) => {
-            eprintln!("floor: {message}");
-            std::process::exit(2);
-        }
-    };
-    if let Err(error) = run(&args) {
+    if let Err(error) = run(&Args::parse()) {
         eprintln!("floor: {error}");
         std::process::exit(1);
     }
@@ -55,14 +45,9 @@ fn run(args: &Args) -> Result<(), BoxError> {
     // Validate the TLS settings and bind the port first, so that a failure leaves no log file behind.
     let tls = tls::config(&args.cert, &args.key)?;
     let listener = TcpListener::bind(args.address).map_err(|e| format!("{}: {e}", args.address))?;
-    let (log, writer) = match &args.durable {
-        Some(path) => {
-            let (log, writer) = Log::create(path)?;
-            (Some(log), Some(writer))
-        }
-        None => (None, None),
-    };
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(args.threads).enable_all().build()?;
+    let (log, writer) = args.durable.as_deref().map(Log::create).transpose()?.unzip();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(args.threads.get()).enable_all().build()?;
     println!("floor: https://{} {args}", listener.local_addr()?);
     let app = router(args.answer(), log);
     let served = runtime.block_on(serve(listener, RustlsConfig::from_config(tls), app));
