@@ -14,7 +14,6 @@ mod dice;
 pub mod forge;
 mod group;
 mod idp;
-mod log;
 mod member;
 mod node;
 mod processor;
@@ -36,7 +35,6 @@ pub use consortium::{Consortium, action, open_service};
 pub use dice::SeededRng;
 pub use group::{Group, trust_node_action};
 pub use idp::{Idp, IssuerBehaviour};
-pub use log::wait_for_text;
 pub use member::{KeyFolder, Member};
 pub use node::Node;
 pub use processor::{Processor, guest_evidence};
@@ -45,12 +43,12 @@ pub use recovery::wait_until_recovered;
 pub use servers::{Azurite, Minio, ServerCertificate, Vault};
 pub use session::{Protocol, Session};
 pub use settings::Settings;
-pub use test_support::ports::reserve_port;
+pub use test_support::{node::NodeProcess, ports::reserve_port, wait::wait_for_text};
 pub use tokens::TokenKey;
 pub use tools::{
     ChildGuard, PROGRAM_TIMEOUT, ProgramOutput, audit_report, cgs, cgs_binary, copy_directory, evidence, launched_by,
     node_binary, python, read_ledger_with_ccf, recompute, repository, run, run_with_ccf, run_with_statements, scratch,
-    sidecar_binary, simulated_guest_binary,
+    sidecar_binary, simulated_guest_binary, target_directory,
 };
 pub use world::World;
 

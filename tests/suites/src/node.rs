@@ -1,30 +1,20 @@
-//! Starts, stops and inspects a `cgs node` process.
+//! Configures a node, and reaches its API and files.
 
 use std::ffi::OsString;
-use std::fs::{File, OpenOptions};
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use test_support::node::{NodeProcess, TIMEOUT};
 
-use crate::{
-    Api, Member, ProgramOutput, Result, Settings, cgs, cgs_binary, chunks, launched_by, node_binary, run, wait_for_text,
-};
+use crate::{Api, Member, ProgramOutput, Result, Settings, cgs, cgs_binary, chunks, launched_by, node_binary, run};
 
-/// Long enough for a node to start or stop even on a heavily loaded machine.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
-const STOP_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-const LOG_LINES_SHOWN: usize = 40;
-
-/// A `cgs node` process in its own directory. Dropping it kills the process; the directory remains.
+/// A node in its own directory. It dereferences to its process, which is killed on drop. The directory remains.
 pub struct Node {
-    directory: PathBuf,
+    process: NodeProcess,
     settings: Settings,
     binary: PathBuf,
     launcher: Vec<OsString>,
-    child: Option<Child>,
 }
 
 impl Node {
@@ -43,7 +33,7 @@ impl Node {
     /// match `settings`.
     #[must_use]
     pub fn from_directory(directory: &Path, settings: Settings) -> Self {
-        Self { directory: directory.to_path_buf(), settings, binary: node_binary(), launcher: Vec::new(), child: None }
+        Self { process: NodeProcess::new(directory), settings, binary: node_binary(), launcher: Vec::new() }
     }
 
     /// Makes later starts run `binary` instead of [`node_binary`].
@@ -77,8 +67,7 @@ impl Node {
     /// # Errors
     /// If the binary cannot be executed.
     pub fn spawn(&mut self) -> Result<()> {
-        let log = OpenOptions::new().create(true).append(true).open(self.log_file())?;
-        self.spawn_with(log.try_clone()?, log)
+        self.process.launch(&mut self.node_command())
     }
 
     /// Like [`Self::spawn`], but redirects standard output to `output` and standard error to `log`.
@@ -86,18 +75,13 @@ impl Node {
     /// # Errors
     /// See [`Self::spawn`].
     pub fn spawn_with(&mut self, output: impl Into<Stdio>, log: impl Into<Stdio>) -> Result<()> {
-        let binary = &self.binary;
-        let child = launched_by(&self.launcher, binary)
-            .args(["node", "--config", "node.json"])
-            .envs(self.settings.log.iter().map(|log| ("CGS_LOG", log)))
-            .current_dir(&self.directory)
-            .stdin(Stdio::null())
-            .stdout(output)
-            .stderr(log)
-            .spawn()
-            .map_err(|why| format!("{} cannot be run ({why}): cargo build -p cgs", binary.display()))?;
-        self.child = Some(child);
-        Ok(())
+        self.process.launch_unlogged(self.node_command().stdout(output).stderr(log))
+    }
+
+    fn node_command(&self) -> Command {
+        let mut command = self.process.command(launched_by(&self.launcher, &self.binary));
+        command.envs(self.settings.log.iter().map(|log| ("CGS_LOG", log)));
+        command
     }
 
     /// Starts the node process and waits until it responds.
@@ -114,88 +98,20 @@ impl Node {
     /// # Errors
     /// See [`Self::start`].
     pub async fn wait_until_responding(&mut self) -> Result<()> {
-        let started = Instant::now();
-        let mut client = None;
-        while started.elapsed() < START_TIMEOUT {
-            if self.has_exited()? {
-                return Err(format!("the node ended instead of starting:\n{}", self.log_tail()).into());
+        let (url, file) = (self.url(), self.service_certificate());
+        // Creating a client takes longer than a refused connection does, so keep it until the certificate changes.
+        let mut client: Option<(Vec<u8>, Api)> = None;
+        let is_responding = async move || {
+            let Ok(certificate) = std::fs::read(&file) else { return false };
+            if client.as_ref().is_none_or(|(trusted, _)| *trusted != certificate) {
+                client = Api::new(&url, &file, None).ok().map(|api| (certificate, api));
             }
-            if self.is_responding(&mut client).await {
-                return Ok(());
+            match &client {
+                Some((_, api)) => api.get("/node/network").await.is_ok_and(|answer| answer.status == 200),
+                None => false,
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Err(format!("the node does not answer after {START_TIMEOUT:?}:\n{}", self.log_tail()).into())
-    }
-
-    /// Returns whether the node responds. `client` caches the HTTP client and the certificate that it trusts between
-    /// attempts, because creating a client takes longer than a refused connection does.
-    async fn is_responding(&self, client: &mut Option<(Vec<u8>, Api)>) -> bool {
-        let Ok(certificate) = std::fs::read(self.service_certificate()) else {
-            return false;
         };
-        if client.as_ref().is_none_or(|(trusted, _)| *trusted != certificate) {
-            *client = self.api(None).ok().map(|api| (certificate, api));
-        }
-        match client {
-            Some((_, api)) => api.get("/node/network").await.is_ok_and(|answer| answer.status == 200),
-            None => false,
-        }
-    }
-
-    /// Returns whether the node process has exited.
-    ///
-    /// # Errors
-    /// If a system call fails.
-    pub fn has_exited(&mut self) -> Result<bool> {
-        match &mut self.child {
-            Some(child) => Ok(child.try_wait()?.is_some()),
-            None => Ok(true),
-        }
-    }
-
-    /// Kills the node process with SIGKILL.
-    ///
-    /// # Errors
-    /// If a system call fails.
-    pub fn kill(&mut self) -> Result<()> {
-        if let Some(mut child) = self.child.take() {
-            child.kill()?;
-            child.wait()?;
-        }
-        Ok(())
-    }
-
-    /// Sends a signal to the node process.
-    ///
-    /// # Errors
-    /// If the node is not running, or a system call fails.
-    pub fn signal(&self, signal: Signal) -> Result<()> {
-        let child = self.child.as_ref().ok_or("the node does not run")?;
-        Ok(kill_process(Pid::from_child(child), signal)?)
-    }
-
-    /// Suspends the node, if it is running, while `read` accesses its files. The files are then consistent with each
-    /// other, as in a disk snapshot.
-    ///
-    /// # Errors
-    /// If a system call fails, or `read` fails.
-    pub fn run_while_suspended<T>(&self, read: impl FnOnce() -> Result<T>) -> Result<T> {
-        let Some(child) = &self.child else { return read() };
-        let process = WaitId::Pid(Pid::from_child(child));
-        let exited = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        // Send no signals unless the node is still running. Its process ID is stale if `has_exited` has already reaped
-        // the process.
-        if !matches!(waitid(process.clone(), exited | WaitIdOptions::NOHANG), Ok(None)) {
-            return read();
-        }
-        self.signal(Signal::STOP)?;
-        // Signals are asynchronous, so wait until the node has actually stopped. The kernel reports the stop once every
-        // thread has stopped.
-        waitid(process, exited | WaitIdOptions::STOPPED)?;
-        let result = read();
-        self.signal(Signal::CONT)?;
-        result
+        self.process.wait_until(TIMEOUT, is_responding).await
     }
 
     /// Reads the ledger while the node is suspended, so that the node cannot append to a chunk or rename it during the
@@ -205,48 +121,6 @@ impl Node {
     /// If a system call fails, or the ledger is malformed.
     pub fn read_ledger(&self) -> Result<Vec<chunks::Entry>> {
         self.run_while_suspended(|| chunks::read(&self.ledger()))
-    }
-
-    /// Takes the read end of the standard error pipe, if [`Self::spawn_with`] was called with a pipe.
-    pub fn take_log(&mut self) -> Option<ChildStderr> {
-        self.child.as_mut()?.stderr.take()
-    }
-
-    /// Terminates the node process with SIGABRT, as if it had detected an internal error.
-    ///
-    /// # Errors
-    /// If the node is not running, or a system call fails.
-    pub fn abort(&mut self) -> Result<ExitStatus> {
-        let mut child = self.child.take().ok_or("the node does not run")?;
-        kill_process(Pid::from_child(&child), Signal::ABORT)?;
-        Ok(child.wait()?)
-    }
-
-    /// Sends SIGTERM and waits until the node process exits.
-    ///
-    /// # Errors
-    /// If the wait times out, or the process exits with a non-zero status.
-    pub async fn stop(&mut self) -> Result<()> {
-        let Some(child) = &mut self.child else { return Ok(()) };
-        let pid = Pid::from_child(child);
-        kill_process(pid, Signal::TERM)?;
-        let asked = Instant::now();
-        while asked.elapsed() < STOP_TIMEOUT {
-            if let Some(status) = child.try_wait()? {
-                self.child = None;
-                if status.success() {
-                    return Ok(());
-                }
-                return Err(format!("the node stopped with {status}:\n{}", self.log_tail()).into());
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Err(format!("the node does not stop within {STOP_TIMEOUT:?} of SIGTERM:\n{}", self.log_tail()).into())
-    }
-
-    #[must_use]
-    pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
     }
 
     /// Creates an HTTP client for this node. The client presents the certificate of `member`, if given.
@@ -273,21 +147,16 @@ impl Node {
         self.settings.port
     }
 
-    #[must_use]
-    pub fn directory(&self) -> &Path {
-        &self.directory
-    }
-
     /// Returns the directory that contains the ledger chunk files.
     #[must_use]
     pub fn ledger(&self) -> PathBuf {
-        self.directory.join("ledger")
+        self.directory().join("ledger")
     }
 
     /// Returns the path of the service certificate, which the node writes when it first starts.
     #[must_use]
     pub fn service_certificate(&self) -> PathBuf {
-        self.directory.join("service_cert.pem")
+        self.directory().join("service_cert.pem")
     }
 
     /// Runs `cgs login PROFILE` as `member`, with the extra arguments in `more`.
@@ -310,36 +179,18 @@ impl Node {
     pub fn verify_ledger(&self) -> Result<ProgramOutput> {
         run(Command::new(cgs_binary()).args(["ledger", "verify"]).arg(self.ledger()))
     }
+}
 
-    fn log_file(&self) -> PathBuf {
-        self.directory.join("node.log")
-    }
+impl Deref for Node {
+    type Target = NodeProcess;
 
-    fn log(&self) -> String {
-        File::open(self.log_file()).and_then(std::io::read_to_string).unwrap_or_default()
-    }
-
-    /// Waits until the node's log contains `text`.
-    ///
-    /// # Errors
-    /// If `text` does not appear before the timeout.
-    pub fn wait_for_log(&self, text: &str) -> Result<()> {
-        wait_for_text(|| self.log(), text)
-    }
-
-    /// Returns the last lines of the log.
-    #[must_use]
-    pub fn log_tail(&self) -> String {
-        let text = self.log();
-        let lines: Vec<&str> = text.lines().collect();
-        lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n")
+    fn deref(&self) -> &NodeProcess {
+        &self.process
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Err(why) = self.kill() {
-            eprintln!("the node in {} may still be running: {why}", self.directory.display());
-        }
+impl DerefMut for Node {
+    fn deref_mut(&mut self) -> &mut NodeProcess {
+        &mut self.process
     }
 }

@@ -13,6 +13,7 @@
 pub mod azure;
 pub mod ccf;
 pub mod http;
+pub mod node;
 pub mod oidc;
 pub mod ports;
 pub mod service;

@@ -1,7 +1,7 @@
 //! Ports for servers that a test starts as separate processes.
 //!
 //! A port is unbound until its server starts, and again while the server restarts. Two rules keep it free meanwhile,
-//! and `tests/browser/ports.py` follows both:
+//! and `tests/support/ports.py` follows both:
 //!
 //! - The range lies above Linux's ephemeral ports, so neither the kernel nor `cgs` itself picks a port from it.
 //! - A test reserves a TCP port by binding the UDP port with the same number, which excludes all other tests.

@@ -15,22 +15,24 @@ pub mod recorder;
 pub mod shell;
 
 use std::{
+    fmt::Display,
     fs::{self, File},
+    net::TcpStream,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    process::{Command, Stdio},
+    time::Duration,
 };
 
 use client::{Action, Ballot, PinPolicy, Service};
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::node::NodeProcess;
 
 pub const CGS: &str = env!("CARGO_BIN_EXE_cgs");
 /// Replaces the system's root certificates, which a minimal system lacks. No test server has this certificate.
 pub const ROOT_CERTIFICATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/key-files/member.pem");
 /// Cached member keys are replaced long before their certificates expire.
 const MAX_KEY_AGE: Duration = Duration::from_secs(24 * 60 * 60);
-const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub struct CommandOutput {
@@ -219,7 +221,7 @@ pub fn free_port() -> u16 {
 pub struct Node {
     pub directory: PathBuf,
     pub url: String,
-    child: Option<Child>,
+    process: NodeProcess,
 }
 
 impl Node {
@@ -231,12 +233,12 @@ impl Node {
         person.run_line(&format!("node init node --address 127.0.0.1:{port}")).expect_exit(0);
         write_keys("member0", &directory);
         any_admin_port(&directory.join("node.json"));
-        Self { directory, url: format!("https://127.0.0.1:{port}"), child: None }
+        Self::in_directory(directory, &format!("127.0.0.1:{port}"))
     }
 
     /// Uses a directory that is already configured for a node at `address`.
     pub fn in_directory(directory: PathBuf, address: &str) -> Self {
-        Self { directory, url: format!("https://{address}"), child: None }
+        Self { process: NodeProcess::new(&directory), directory, url: format!("https://{address}") }
     }
 
     /// Starts a node that asks to join `first`'s service, without waiting for it to be admitted.
@@ -246,7 +248,7 @@ impl Node {
         let init = format!("node init {name} --address 127.0.0.1:{port} --service-cert node/service_cert.pem");
         TestUser::new(scratch, "nobody").run_line(&format!("{init} --join {}", first.url)).expect_exit(0);
         any_admin_port(&directory.join("node.json"));
-        let mut node = Self { directory, url: format!("https://127.0.0.1:{port}"), child: None };
+        let mut node = Self::in_directory(directory, &format!("127.0.0.1:{port}"));
         node.spawn();
         node
     }
@@ -266,11 +268,10 @@ impl Node {
         self.spawn_with(Command::new(program))
     }
 
-    fn spawn_with(&mut self, mut command: Command) -> u32 {
-        let log = fs::OpenOptions::new().create(true).append(true).open(self.directory.join("node.log")).unwrap();
-        command.args(["node", "--config", "node.json", "--stop-with-parent"]).current_dir(&self.directory);
-        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        self.child.insert(command.spawn().unwrap()).id()
+    fn spawn_with(&mut self, program: Command) -> u32 {
+        let mut command = self.process.command(program);
+        or_panic(self.process.launch(command.arg("--stop-with-parent")));
+        self.process.pid().unwrap()
     }
 
     pub fn start(&mut self) {
@@ -286,59 +287,44 @@ impl Node {
 
     /// Waits until the node responds and reports a service status that starts with `status`.
     pub fn wait_for_status(&mut self, status: &str) {
-        let started = Instant::now();
-        while !self.reports(status) {
-            let ended = self.child.as_mut().unwrap().try_wait().unwrap();
-            assert!(ended.is_none() && started.elapsed() < START_TIMEOUT, "{ended:?}\n{}", self.log());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        let expected = format!(r#""service_status":"{status}"#);
+        self.wait_until(|url| http::get(url, "/node/network").is_ok_and(|response| response.text.contains(&expected)));
     }
 
-    /// Returns whether the node reports this service status.
-    fn reports(&self, status: &str) -> bool {
-        let expected = format!(r#""service_status":"{status}"#);
-        self.directory.join("service_cert.pem").exists()
-            && http::get(&self.url, "/node/network").is_ok_and(|response| response.text.contains(&expected))
+    /// Waits until the node accepts connections, whatever its status.
+    pub fn wait_until_listening(&mut self) {
+        self.wait_until(|url| TcpStream::connect(url.trim_start_matches("https://")).is_ok());
+    }
+
+    /// Waits until the node has written its service certificate, and `is_ready` accepts its URL.
+    fn wait_until(&mut self, is_ready: impl Fn(&str) -> bool) {
+        let certificate = self.directory.join("service_cert.pem");
+        or_panic(self.process.block_until(|| certificate.exists() && is_ready(&self.url)));
     }
 
     /// Waits for the node to exit on its own, and returns its exit code.
     pub fn exit_code(&mut self) -> Option<i32> {
-        let started = Instant::now();
-        while started.elapsed() < START_TIMEOUT {
-            if let Some(status) = self.child.as_mut().unwrap().try_wait().unwrap() {
-                return status.code();
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        panic!("the node still runs\n{}", self.log());
+        or_panic(self.process.wait_for_exit()).code()
     }
 
     /// Kills the node with SIGKILL and waits for it to exit.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().unwrap();
-            child.wait().unwrap();
-        }
+        or_panic(self.process.kill());
     }
 
-    /// Waits until the log contains `text`. A background thread writes the log, so a line can follow its effect.
+    /// Waits until the log contains `text`.
     pub fn wait_for_log(&self, text: &str) {
-        let started = Instant::now();
-        while !self.log().contains(text) {
-            assert!(started.elapsed() < START_TIMEOUT, "{text} is not in {}", self.log());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        or_panic(self.process.wait_for_log(text));
     }
 
     pub fn log(&self) -> String {
-        fs::read_to_string(self.directory.join("node.log")).unwrap_or_default()
+        self.process.log()
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        self.kill();
-    }
+/// Like `unwrap`, but keeps the line breaks of the log that the error quotes.
+fn or_panic<T>(result: Result<T, impl Display>) -> T {
+    result.unwrap_or_else(|why| panic!("{why}"))
 }
 
 /// Writes the files that `cgs member keygen NAME` produces. They are slow to generate, so all test processes share one
