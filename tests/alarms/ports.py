@@ -1,1 +1,1 @@
-../browser/ports.py
+../support/ports.py

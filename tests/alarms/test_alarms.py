@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 import yaml  # type: ignore[import-untyped]
 
-from watched import Prometheus, Service, wait_until
+from servers import wait_until
+from watched import Prometheus, Service
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

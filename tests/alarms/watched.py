@@ -3,30 +3,15 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 import threading
-import time
 import urllib.request
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from ports import free_port
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-REPOSITORY = Path(__file__).resolve().parents[2]
-LIMIT = 60.0
-
-
-def wait_until(what: str, done: Callable[[], bool]) -> None:
-    """Waits for a state, and fails after the limit."""
-    deadline = time.monotonic() + LIMIT
-    while not done():
-        assert time.monotonic() < deadline, f"not within {LIMIT:g} s: {what}"
-        time.sleep(0.1)
+from servers import TIMEOUT, Server, binary, start_node
 
 
 def free_address() -> str:
@@ -43,24 +28,6 @@ def read(url: str) -> str:
         return ""
 
 
-class Process:
-    """A program that ends with the test."""
-
-    def __init__(self, directory: Path, *line: str | Path) -> None:
-        self._log = directory / "log"
-        with self._log.open("wb") as log:
-            self._process = subprocess.Popen(line, cwd=directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-    def check(self) -> None:
-        """Fails if it has ended."""
-        assert self._process.poll() is None, self._log.read_text()
-
-    def stop(self) -> None:
-        """Ends it."""
-        self._process.terminate()
-        self._process.wait(LIMIT)
-
-
 class Node:
     """A node, whose figures are at another port than the rest."""
 
@@ -72,7 +39,7 @@ class Node:
         settings = json.loads(file.read_text())
         settings["admin"] = {"bind_address": self.admin}
         file.write_text(json.dumps(settings))
-        self._process = Process(directory, node_binary(), "node", "--config", "node.json")
+        self.process = start_node(directory, directory / "log")
 
     def figures(self) -> str:
         """Returns the page for Prometheus."""
@@ -80,7 +47,7 @@ class Node:
 
     def stop(self) -> None:
         """Ends it."""
-        self._process.stop()
+        self.process.stop()
 
 
 class Service:
@@ -101,7 +68,7 @@ class Service:
         """Starts the first node, and has the member open the service."""
         self._cgs("member", "keygen", "ada", "--dir", "first", "--encryption-key")
         node = self._start("first", "--founder", "ada")
-        wait_until("the first node", lambda: bool(read(f"http://{node.admin}/readyz")))
+        node.process.wait_until(lambda: read(f"http://{node.admin}/readyz"))
         certificate, key = node.directory / "ada_cert.pem", node.directory / "ada_privk.pem"
         trusted = node.directory / "service_cert.pem"
         login: list[str | Path] = ["login", "ada", "--url", f"https://{node.address}", "--service-cert", trusted]
@@ -131,7 +98,7 @@ class Service:
 
     def _cgs(self, *words: str | Path) -> None:
         line = [binary(), "--profile-dir", self.directory / "profiles", *words]
-        done = subprocess.run(line, cwd=self.directory, capture_output=True, text=True, timeout=LIMIT, check=False)
+        done = subprocess.run(line, cwd=self.directory, capture_output=True, text=True, timeout=TIMEOUT, check=False)
         assert done.returncode == 0, f"{words} ended with {done.returncode}\n{done.stdout}{done.stderr}"
 
 
@@ -172,7 +139,7 @@ class Prometheus:
         }
         (self.directory / "prometheus.yml").write_text(json.dumps(settings))
         options = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={self._address}"]
-        self._process = Process(self.directory, program, *options)
+        self._process = Server([program, *options], self.directory / "log", self.directory)
 
     def __enter__(self) -> Self:
         return self
@@ -201,14 +168,3 @@ class Prometheus:
         self._process.check()
         answer = read(f"http://{self._address}/api/v1/{path}")
         return dict(json.loads(answer)["data"]) if answer else {"alerts": [], "result": []}
-
-
-def binary() -> Path:
-    """Returns the program under test."""
-    target = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"))
-    return Path(os.environ.get("CGS_BIN", target / "debug/cgs")).resolve()
-
-
-def node_binary() -> Path:
-    """Returns the binary that runs nodes."""
-    return Path(os.environ.get("CGS_NODE_BIN", binary())).resolve()

@@ -12,8 +12,9 @@ from pathlib import Path
 
 from playwright.sync_api import Browser, Page
 
-from harness import Consortium, running, wait_for
+from harness import Consortium, running
 from ports import free_port
+from servers import Server
 from watchdog import watched
 
 PROVIDER = "CGS_OIDC_PROVIDER"
@@ -81,21 +82,11 @@ def company(consortium: Consortium, profile: str, name: str = "desk", two_people
     (directory / "desk.json").write_text(json.dumps(settings))
     log = directory / "provider.log"
     script = Path(__file__).with_name("provider.mjs")
-    with log.open("ab") as output:
-        process = subprocess.Popen(
-            ["node", script, str(provider), company.desk],
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-        )
-    try:
-        wait_for(f"{company.provider}/.well-known/openid-configuration", process, log)
+    with Server(["node", script, str(provider), company.desk], log) as process:
+        process.wait_for_url(f"{company.provider}/.well-known/openid-configuration")
         desk_log = directory / "desk.log"
         words: list[str | Path] = ["--profile-dir", consortium.profiles, "agent", "serve"]
         words += ["--config", directory / "desk.json"]
         with watched(process, log), running(desk_log, *words) as serving:
-            wait_for(f"{company.desk}/ready", serving, desk_log)
+            serving.wait_for_url(f"{company.desk}/ready")
             yield company
-    finally:
-        process.kill()
-        process.wait()

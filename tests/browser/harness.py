@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import shutil
-import ssl
 import subprocess
 import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -20,12 +18,11 @@ from typing import Any
 
 from playwright.sync_api import Browser, sync_playwright
 
+import servers
 from ports import free_port
+from servers import Server, binary, start_node
 from watchdog import watched
 
-REPOSITORY = Path(__file__).resolve().parents[2]
-START_LIMIT = 20.0
-POLL = 0.02
 # Processor time of `slowness` on an idle processor of 2 GHz.
 USUAL_SECONDS = 0.13
 # Otherwise the browser calls servers of its maker.
@@ -38,22 +35,9 @@ WITHOUT_GRAPHICS = ["--disable-gpu", "--disable-software-rasterizer"]
 RUNNING: set[int] = set()
 
 
-def target() -> Path:
-    """Returns the directory for files of the tests."""
-    return Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"))
-
-
-def binary() -> Path:
-    """Returns the program under test."""
-    return Path(os.environ.get("CGS_BIN", target() / "debug/cgs")).resolve()
-
-
 def scratch(name: str) -> Path:
-    """Creates an empty directory in `CGS_SCRATCH`, or else in `target/suites`."""
-    directory = Path(os.environ.get("CGS_SCRATCH") or target() / "suites") / f"browser-{name}"
-    shutil.rmtree(directory, ignore_errors=True)
-    directory.mkdir(parents=True)
-    return directory.resolve()
+    """Creates an empty directory for a browser test."""
+    return servers.scratch(f"browser-{name}")
 
 
 def cgs(*words: str | Path, profiles: Path | None = None, profile: str | None = None, stdin: str = "") -> str:
@@ -68,25 +52,19 @@ def cgs(*words: str | Path, profiles: Path | None = None, profile: str | None = 
     return done.stdout
 
 
-@contextmanager
-def running(log: Path, *words: str | Path, directory: Path | None = None) -> Iterator[subprocess.Popen[bytes]]:
+def running(log: Path, *words: str | Path, directory: Path | None = None) -> AbstractContextManager[Server]:
     """Runs a command in the background until the end of the block. The test fails if the command exits earlier."""
-    with log.open("ab") as output:
-        process = subprocess.Popen(
-            [binary(), *words], cwd=directory, stdin=subprocess.DEVNULL, stdout=output, stderr=output
-        )
-    RUNNING.add(process.pid)
-    try:
-        with watched(process, log):
-            yield process
-    finally:
-        RUNNING.discard(process.pid)
-        process.terminate()
+    return _kept_running(Server([binary(), *words], log, directory))
+
+
+@contextmanager
+def _kept_running(server: Server) -> Iterator[Server]:
+    RUNNING.add(server.pid)
+    with server, watched(server, server.log):
         try:
-            process.wait(5)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
+            yield server
+        finally:
+            RUNNING.discard(server.pid)
 
 
 def processor_seconds() -> float:
@@ -101,21 +79,6 @@ def slowness(clock: Callable[[], float] = time.process_time) -> float:
     for number in range(1_000_000):
         number * number % 7
     return max(1.0, (clock() - before) / USUAL_SECONDS)
-
-
-def wait_for(url: str, process: subprocess.Popen[bytes], log: Path) -> None:
-    """Waits until a server answers, with whatever status."""
-    deadline = time.monotonic() + START_LIMIT
-    while process.poll() is None and time.monotonic() < deadline:
-        try:
-            # Whether it is the right server is checked by those who use it.
-            urllib.request.urlopen(url, timeout=5, context=ssl._create_unverified_context()).close()
-            return
-        except urllib.error.HTTPError:
-            return
-        except OSError:
-            time.sleep(POLL)
-    raise AssertionError(f"{url} does not answer:\n{log.read_text()}")
 
 
 @dataclass
@@ -156,7 +119,7 @@ def agent(profiles: Path, profile: str | None = None) -> Iterator[str]:
     log = profiles.parent / f"agent-{profile}.log"
     words: list[str | Path] = ["--profile-dir", profiles, *(["--profile", profile] if profile else [])]
     with running(log, *words, "agent", "serve", "--address", address) as process:
-        wait_for(f"http://{address}/ready", process, log)
+        process.wait_for_url(f"http://{address}/ready")
         yield f"http://{address}/ui"
 
 
@@ -167,13 +130,7 @@ def user_interface(profiles: Path, profile: str | None = None) -> Iterator[str]:
     log = profiles.parent / f"ui-{profile or profiles.name}.log"
     words: list[str | Path] = ["--profile-dir", profiles, *(["--profile", profile] if profile else [])]
     with running(log, *words, "ui", "--no-browser") as process:
-        deadline = time.monotonic() + START_LIMIT
-        while process.poll() is None and time.monotonic() < deadline:
-            if address := re.search(r"http://\S+", log.read_text()):
-                yield address[0]
-                return
-            time.sleep(POLL)
-        raise AssertionError(f"cgs ui prints no address:\n{log.read_text()}")
+        yield process.wait_for_log(r"http://\S+")[0]
 
 
 @cache
@@ -198,9 +155,8 @@ def node(directory: Path) -> Iterator[str]:
     """Runs the node of a directory, and returns its address once it serves."""
     interfaces = json.loads((directory / "node.json").read_text())["network"]["rpc_interfaces"]
     address = f"https://{interfaces['primary_rpc_interface']['bind_address']}"
-    log = directory / "node.log"
-    with running(log, "node", "--config", "node.json", directory=directory) as process:
-        wait_for(f"{address}/node/network", process, log)
+    with _kept_running(start_node(directory, directory / "node.log", binary())) as process:
+        process.wait_for_url(f"{address}/node/network")
         yield address
 
 
@@ -245,5 +201,5 @@ def clean_room(consortium: Consortium, contract: str) -> Iterator[CleanRoom]:
     words: list[str | Path] = ["--endpoint", consortium.endpoint, "--service-cert", node / "service_cert.pem"]
     words += ["--contract", contract, "--attestation-report", room / "attestation.json", "--port", str(port)]
     with running(log, "sidecar", *words) as process:
-        wait_for(f"{address}/ready", process, log)
+        process.wait_for_url(f"{address}/ready")
         yield CleanRoom(address)

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import os
 import re
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from unittest.mock import patch
 
-from harness import REPOSITORY, cgs, running, scratch, target
+from harness import cgs, running, scratch
 from ports import free_port
+from servers import REPOSITORY, target
 
 # The libraries may have to be installed first, once for each machine.
 START_SECONDS = 180.0
@@ -55,10 +55,7 @@ def sample(name: str) -> Iterator[Sample]:
     path = f"{target() / 'packages/venv/bin'}:{os.environ['PATH']}"
     words: list[str | Path] = ["dev", "--answers", "--dir", directory / "dev", "--port", str(free_port())]
     with patch.dict(os.environ, PATH=path), running(log, *words) as process:
-        deadline = time.monotonic() + START_SECONDS
-        while not (link := re.search(r"Next: birch runs .* ada reviews .*\s+(http://\S+)\n", log.read_text())):
-            assert process.poll() is None and time.monotonic() < deadline, log.read_text()
-            time.sleep(0.1)
+        link = process.wait_for_log(r"Next: birch runs .* ada reviews .*\s+(http://\S+)\n", START_SECONDS)
         yield Sample(directory, link[1])
 
 

@@ -13,11 +13,12 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from harness import cgs, running, scratch, target, user_interface
+from harness import cgs, running, scratch, user_interface
 from looks import faults
 from navigation import give_consent, reload
 from onboarding import approve, invite, join, make_key, stop_services
 from ports import free_port
+from servers import target
 
 CONTRACT = "/ui/contracts/study"
 DATA = f"{CONTRACT}/data"

@@ -84,13 +84,8 @@ def trial(browser: Browser, monkeypatch: pytest.MonkeyPatch, options: list[str])
 
     words = ["dev", "--jobs", *options, *data, "--dir", "dev", "--port", str(free_port())]
     with running(log, *words, directory=directory) as process:
-        deadline = time.monotonic() + START_SECONDS
-        while process.poll() is None and time.monotonic() < deadline:
-            if links := re.search(r"ada: (http://\S+)\s+birch: (http://\S+)\n", log.read_text()):
-                yield Trial(directory, arrive(links[1], 1280, True), arrive(links[2], 390, False))
-                return
-            time.sleep(0.05)
-        raise AssertionError(f"cgs dev --jobs did not start:\n{log.read_text()}")
+        links = process.wait_for_log(r"ada: (http://\S+)\s+birch: (http://\S+)\n", START_SECONDS)
+        yield Trial(directory, arrive(links[1], 1280, True), arrive(links[2], 390, False))
 
 
 def press(page: Page, button: str) -> None:

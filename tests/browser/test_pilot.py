@@ -11,11 +11,12 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from harness import binary, cgs, scratch, user_interface
+from harness import cgs, scratch, user_interface
 from looks import faults, internal_names
 from navigation import open_tab
 from onboarding import approve, join, make_key, stop_services
 from ports import free_port
+from servers import binary
 
 TEXT = "# Pilot\n\nPurpose: count the visits of 2025.\n"
 ROWS = "patient,ward\nP-1041,cardiology\nP-1042,oncology\nP-1043,cardiology\n"

@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 from greenlet import getcurrent  # type: ignore[import-untyped]
 
+from servers import log_end
+
 CHECK_SECONDS = 0.2
-LOG_LINES = 40
 
 # The servers that must keep running, with their logs.
 SERVERS: dict[subprocess.Popen[bytes], Path] = {}
@@ -44,8 +45,7 @@ class Watchdog:
         """Returns the reason why the test must stop, if there is one."""
         for process, log in SERVERS.items():
             if self.needs_servers and process.poll() is not None:
-                end = "\n".join(log.read_text(errors="replace").splitlines()[-LOG_LINES:])
-                return f"a server exited with code {process.returncode}. Its log, {log}, ends with:\n{end}"
+                return f"a server exited with code {process.returncode}. Its log, {log}, ends with:\n{log_end(log)}"
         if time.monotonic() > self.deadline:
             return f"the test did not finish within {self.seconds:g} seconds"
         return None

@@ -10,8 +10,8 @@ import sys
 
 from network import Network, enter_namespaces, obstacle
 from node import START_LIMIT, Node
-from places import REPOSITORY, binary, scratch
-from service import Service, wait_until
+from servers import REPOSITORY, Server, binary, scratch, wait_until
+from service import Service
 
 GUIDE = REPOSITORY / "docs/operate/high-availability.md"
 # The members' machine is another one.
@@ -52,18 +52,9 @@ class Reader:
         machine = next(number for number in range(MACHINES) if self.network.address(number) == address)
         node = Node(self.network, machine, self.service.directory / f"machine-{address}")
         (node.directory / "service_cert.pem").write_bytes(self.service.certificate.read_bytes())
-        with node.log.open("wb") as log:
-            line = [*self.network.on(machine), "bash", "-ec", block]
-            # With the shell, the group has the node.
-            node.process = subprocess.Popen(
-                line,
-                cwd=node.directory,
-                env=environment(),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-            )
+        line = [*self.network.on(machine), "bash", "-ec", block]
+        # With the shell, the group has the node.
+        node.process = Server(line, node.log, node.directory, environment(), start_new_session=True)
         self.service.nodes.append(node)
         wait_until(f"a request of {address} to join", lambda: bool(self.service.pending()), START_LIMIT)
 

@@ -7,14 +7,13 @@ import os
 import shutil
 import signal
 import subprocess
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 from clocks import Clock
 from network import Network
-from places import node_binary
+from servers import Server, log_end, start_node
 
 CLIENT_PORT, NODE_PORT = 8080, 8090
 # The default of `cgs node init`, on each machine
@@ -22,8 +21,6 @@ ADMIN = "http://127.0.0.1:8081"
 START_LIMIT = 60.0
 # Each question takes a new connection, so shorter pauses would keep a processor busy.
 POLL = 0.1
-# The end of a log that a failure shows
-LOG_LINES = 30
 
 
 class Node:
@@ -35,7 +32,7 @@ class Node:
         # In bytes; 0 stands for the disk of the test.
         self.disk_size = disk_size
         self.directory = directory
-        self.process: subprocess.Popen[bytes] | None = None
+        self.process: Server | None = None
         self.id = ""
         # Another program than the one under test
         self.program: Path | None = None
@@ -164,12 +161,8 @@ class Node:
 
     def start(self) -> None:
         """Starts the process without waiting for it."""
-        with self.log.open("ab") as output:
-            line = [*self.network.on(self.machine), *(self.clock.command() if self.clock else [])]
-            line += [str(self.program or node_binary()), "node", "--config", "node.json"]
-            self.process = subprocess.Popen(
-                line, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=output, stderr=output
-            )
+        launcher = [*self.network.on(self.machine), *(self.clock.command() if self.clock else [])]
+        self.process = start_node(self.directory, self.log, self.program, launcher)
 
     @property
     def is_running(self) -> bool:
@@ -184,14 +177,12 @@ class Node:
     def kill(self) -> None:
         """Ends the process with SIGKILL."""
         if self.process:
-            self.process.kill()
-            self.process.wait()
+            self.process.crash()
 
     def stop(self, limit: float = 20.0) -> None:
         """Ends the process with SIGTERM, after which it has to succeed."""
         assert self.process
-        self.process.terminate()
-        assert self.process.wait(limit) == 0, f"SIGTERM ended {self.directory.name}: {self.log_end()}"
+        assert self.process.stop(limit) == 0, f"SIGTERM ended {self.directory.name}: {self.log_end()}"
 
     def memory(self) -> int:
         """Returns the resident memory in KiB."""
@@ -213,14 +204,9 @@ class Node:
 
     def log_end(self) -> str:
         """Returns the last lines of the log."""
-        lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
-        return "\n".join(lines[-LOG_LINES:])
+        return log_end(self.log)
 
-
-def wait_until_alive(node: Node, done: Callable[[], bool], limit: float = START_LIMIT) -> None:
-    """Waits for a state of a node that may end instead."""
-    deadline = time.monotonic() + limit
-    while not done():
-        assert node.is_running, f"{node.directory.name} has ended:\n{node.log_end()}"
-        assert time.monotonic() < deadline, f"{node.directory.name} is not ready after {limit:g} s:\n{node.log_end()}"
-        time.sleep(POLL)
+    def wait_until(self, done: Callable[[], bool]) -> None:
+        """Waits for a state of the node, and fails if the node exits instead."""
+        assert self.process
+        self.process.wait_until(done, START_LIMIT, POLL)

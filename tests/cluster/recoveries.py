@@ -15,8 +15,8 @@ import checks
 from client import Event
 from network import Network, enter_namespaces, obstacle
 from node import START_LIMIT
-from places import REPOSITORY, scratch
-from service import BUDGET, CONTRACT, Service, wait_until
+from servers import REPOSITORY, scratch, wait_until
+from service import BUDGET, CONTRACT, Service
 
 if TYPE_CHECKING:
     from pathlib import Path

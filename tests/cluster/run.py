@@ -22,7 +22,6 @@ from client import Client, Event
 from faults import afflicted
 from network import Network, enter_namespaces, obstacle
 from node import Node
-from places import REPOSITORY, scratch
 from schedule import (
     DEAD_ROUTES,
     FULL_DISK,
@@ -39,7 +38,8 @@ from schedule import (
     kinds,
     schedule,
 )
-from service import BUDGET, CONTRACT, Service, size, wait_until
+from servers import REPOSITORY, scratch, wait_until
+from service import BUDGET, CONTRACT, Service, size
 from workload import SHARED, Workload, race
 
 # Machines for nodes; new nodes take those of lost ones.

@@ -20,8 +20,8 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from client import Client, Event, History, Identity
 from clocks import Clock
 from network import Network
-from node import CLIENT_PORT, POLL, START_LIMIT, Node, wait_until_alive
-from places import REPOSITORY, binary
+from node import CLIENT_PORT, POLL, START_LIMIT, Node
+from servers import REPOSITORY, binary, wait_until
 
 EVIDENCE = REPOSITORY / "tests/data/attestation/caci/encryption/attestation.json"
 MEMBERS = ("ada", "birch", "cedar")
@@ -33,14 +33,6 @@ CHANGE_PAUSE = 0.5
 COMMAND_LIMIT = 60.0
 # Pause of a service manager before it starts a failed node again
 RESTART_PAUSE = 0.5
-
-
-def wait_until(what: str, done: Callable[[], bool], limit: float) -> None:
-    """Waits for a state of the service, and fails after the limit."""
-    deadline = time.monotonic() + limit
-    while not done():
-        assert time.monotonic() < deadline, f"not within {limit:g} s: {what}"
-        time.sleep(POLL)
 
 
 @dataclass
@@ -262,7 +254,7 @@ class Service:
         node.program = self.program
         node.configure(joins)
         node.start()
-        wait_until_alive(node, lambda: bool(self.pending()))
+        node.wait_until(lambda: bool(self.pending()))
         self.cgs("ada", "node", "trust", self.pending()[0], "--vote")
         self.decide()
         self.wait_until_answering(node)
@@ -316,7 +308,7 @@ class Service:
         node.configure(lambda _: None)
         node.start()
         self.nodes.append(node)
-        wait_until_alive(node, (node.directory / "service_cert.pem").exists)
+        node.wait_until((node.directory / "service_cert.pem").exists)
         shutil.copy(node.directory / "service_cert.pem", self.certificate)
         self.wait_until_answering(node)
         # Each command waits for the others.
@@ -325,7 +317,7 @@ class Service:
                 lambda who: self.run("member", "recover", "--url", self.url(node), member=who), self.members
             ):
                 assert said.status == 0, said
-        wait_until_alive(node, lambda: self.network_status(node) == "Open")
+        node.wait_until(lambda: self.network_status(node) == "Open")
 
     def refusal(self, node: Node) -> str:
         """Returns why curl, which trusts the certificate of the service, refuses a node; empty if it does not."""
@@ -378,7 +370,7 @@ class Service:
 
     def wait_until_answering(self, node: Node) -> None:
         """Waits until a node answers."""
-        wait_until_alive(node, lambda: self.ask(node, "/node/network").status == 200)
+        node.wait_until(lambda: self.ask(node, "/node/network").status == 200)
         node.id = str(self.ask(node, "/node/state").answer["node_id"])
 
 

@@ -21,9 +21,9 @@ from typing import Any
 import checks
 from network import Network, enter_namespaces, obstacle
 from node import START_LIMIT, Node
-from places import REPOSITORY, scratch
 from run import Trial
-from service import Service, wait_until
+from servers import REPOSITORY, scratch, wait_until
+from service import Service
 from workload import Workload
 
 RELEASED = REPOSITORY / "tests/data/released"

@@ -15,7 +15,7 @@ from pathlib import Path
 from checks import order
 from client import TIMEOUT, Client, Event
 from node import Node
-from places import sidecar_binary
+from servers import Server, sidecar_binary
 from service import CONTRACT, EVIDENCE, MEMBERS, Service
 
 SEEN = "x-cgs-seen"
@@ -274,14 +274,13 @@ class Sidecar(Worker):
         self.client = Client(name, service.history)
         self.process = self.launch(service.nodes[0])
 
-    def launch(self, first: Node) -> subprocess.Popen[bytes]:
+    def launch(self, first: Node) -> Server:
         """Starts the process with the address of a node. It learns those of the others."""
         service = self.service
         line: list[str | Path] = [sidecar_binary(), "sidecar", "--endpoint", service.url(first)]
         line += ["--service-cert", service.certificate]
         line += ["--contract", CONTRACT, "--attestation-report", EVIDENCE, "--port", str(SIDECAR_PORT)]
-        with (service.directory / f"{self.name}.log").open("ab") as output:
-            return subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        return Server(line, service.directory / f"{self.name}.log")
 
     def work(self) -> None:
         kind, path = self.dice.choice(
@@ -293,10 +292,8 @@ class Sidecar(Worker):
 
     def end(self) -> None:
         """Ends the sidecar, which prints its pin."""
-        self.process.terminate()
         with suppress(subprocess.TimeoutExpired):
-            self.process.wait(10)
-        self.process.kill()
+            self.process.stop(10)
 
 
 def race(service: Service, seed: int, programs: int) -> None:

@@ -11,13 +11,13 @@ import shlex
 import shutil
 import signal
 import subprocess
-import time
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import tools
 from ports import free_port
+from servers import Server
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -38,12 +38,18 @@ class Organisation:
     """The codes that the members read out by telephone, by name."""
     started: list[subprocess.Popen[bytes]] = field(default_factory=list)
 
+    @property
+    def environment(self) -> dict[str, str]:
+        """The variables of the organisation's commands."""
+        path = f"{tools.CGS.parent}:{os.environ['PATH']}:{tools.BWRAP.parent}"
+        return os.environ | tools.COMPILED | {"XDG_CONFIG_HOME": str(self.home / ".config"), "PATH": path}
+
     def spawn(self, command: str, stdin: int, stdout: int, stderr: int) -> subprocess.Popen[bytes]:
         """Starts a command of cgs, which includes the word `cgs`."""
-        environment = os.environ | tools.COMPILED | {"XDG_CONFIG_HOME": str(self.home / ".config")}
-        environment["PATH"] = f"{tools.CGS.parent}:{os.environ['PATH']}:{tools.BWRAP.parent}"
         words = shlex.split(command)
-        process = subprocess.Popen(words, cwd=self.home, env=environment, stdin=stdin, stdout=stdout, stderr=stderr)
+        process = subprocess.Popen(
+            words, cwd=self.home, env=self.environment, stdin=stdin, stdout=stdout, stderr=stderr
+        )
         self.started.append(process)
         return process
 
@@ -91,13 +97,10 @@ class Organisation:
     def start(self, command: str, ready: str) -> tuple[subprocess.Popen[bytes], Path]:
         """Starts a command that keeps running, and waits until its log contains `ready`."""
         log = self.home / f"{len(self.started)}.log"
-        with log.open("wb") as file:
-            process = self.spawn(command, stdin=subprocess.DEVNULL, stdout=file.fileno(), stderr=file.fileno())
-        deadline = time.monotonic() + 3 * tools.LIMIT
-        while ready not in log.read_text():
-            assert process.poll() is None and time.monotonic() < deadline, f"{command}:\n{log.read_text()}"
-            time.sleep(0.05)
-        return process, log
+        server = Server(shlex.split(command), log, self.home, self.environment)
+        self.started.append(server)
+        server.wait_for_log(re.escape(ready), 3 * tools.LIMIT)
+        return server, log
 
 
 @dataclass

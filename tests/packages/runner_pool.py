@@ -6,7 +6,6 @@ import json
 import os
 import shlex
 import signal
-import subprocess
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 import tools
 from ports import free_port
+from servers import Server
 from test_jobs import Consortium, paused_script, wait_for
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class Runner:
     variant: Variant
     resources: ExitStack
     sidecar_port: int = field(default_factory=free_port)
-    process: subprocess.Popen[bytes] = field(init=False)
+    process: Server = field(init=False)
 
     def start_sidecar(self, url: str, certificate: Path) -> None:
         """Starts a sidecar for a trusted host, because sidecars with sample evidence would share one key."""
@@ -50,8 +50,7 @@ class Runner:
 
     def kill(self) -> None:
         """Ends the runner without warning."""
-        self.process.kill()
-        self.process.wait()
+        self.process.crash()
 
     def log(self) -> str:
         """Returns what the runner has logged."""
@@ -66,17 +65,15 @@ class Runner:
         """Continues the script once it has stopped itself."""
         os.kill(self.paused_script(run), signal.SIGCONT)
 
-    def _spawn(self, name: str, words: list[str | Path]) -> subprocess.Popen[bytes]:
+    def _spawn(self, name: str, words: list[str | Path]) -> Server:
         settings = tools.COMPILED | {
             "GOVERNANCE_PORT": str(self.sidecar_port),
             "PATH": f"{os.environ['PATH']}:{tools.BWRAP.parent}",
             "PYTHONPATH": f"{PACKAGES}/jobs/src:{PACKAGES}/python/src",
             "TMPDIR": str(self.directory),
         }
-        with (self.directory / f"{name}.log").open("a") as log:
-            process = subprocess.Popen(words, cwd=self.directory, env=os.environ | settings, stdout=log, stderr=log)
-        self.resources.callback(process.wait)
-        self.resources.callback(process.kill)
+        process = Server(words, self.directory / f"{name}.log", self.directory, os.environ | settings)
+        self.resources.callback(process.crash)
         return process
 
 
