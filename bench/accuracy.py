@@ -6,7 +6,6 @@ python3 bench/accuracy.py
 
 from __future__ import annotations
 
-import argparse
 import io
 import math
 import sqlite3
@@ -22,7 +21,9 @@ from random import Random
 
 import snsql
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "packages/answers/src"))
+from common import REPOSITORY, argument_parser
+
+sys.path.insert(0, str(REPOSITORY / "packages/answers/src"))
 
 from answers.database import Database
 from answers.people_2.answer import GaussianMechanism
@@ -110,7 +111,7 @@ def smartnoise(connection: sqlite3.Connection, sql: str, answers: int) -> Callab
 
 def main() -> None:
     """Prints a table of errors."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argument_parser(__doc__)
     parser.add_argument("--draws", type=int, default=300, help="answers from which each error is estimated")
     draws = parser.parse_args().draws
     warnings.simplefilter("ignore")

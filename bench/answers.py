@@ -8,7 +8,6 @@ python3 bench/answers.py --time-of-day      # each claim also has a time, to the
 
 from __future__ import annotations
 
-import argparse
 import multiprocessing
 import os
 import resource
@@ -22,7 +21,9 @@ from pathlib import Path
 
 import duckdb
 
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "packages/answers/src"))
+from common import REPOSITORY, argument_parser
+
+sys.path.insert(0, str(REPOSITORY / "packages/answers/src"))
 
 from answers.database import Database
 from answers.language import parse
@@ -120,16 +121,14 @@ def with_answers(settings: Settings) -> Measured:
     """Loads the tables and asks, as the clean room does."""
     tables = described(settings)
     with Database(settings.folder, memory=settings.memory * MIB, threads=settings.threads) as database:
-        began = time.monotonic()
-        cpu_began = time.process_time()
-        for name, table in tables.items():
-            with (settings.folder / name).open("rb") as rows:
-                database.load(table, rows, uses_sha256=settings.uses_sha256)
-        loaded = time.monotonic() - began
-        load_cpu = time.process_time() - cpu_began
+
+        def load() -> None:
+            for name, table in tables.items():
+                with (settings.folder / name).open("rb") as rows:
+                    database.load(table, rows, uses_sha256=settings.uses_sha256)
+
         plan = parse(QUESTION, {}, tables)
-        ask, people = asked(settings.asked, lambda: sum(group.people for group in counts(database, plan)))
-    return Measured(loaded, load_cpu, ask, most_memory(), people)
+        return measure(settings, load, lambda: sum(group.people for group in counts(database, plan)))
 
 
 def with_duckdb(settings: Settings) -> Measured:
@@ -142,53 +141,42 @@ def with_duckdb(settings: Settings) -> Measured:
     }
     with duckdb.connect(config=config) as database:
         database.execute("SET enable_progress_bar = false")
-        began = time.monotonic()
-        cpu_began = time.process_time()
-        for name, plain in TYPES.items():
-            types = {**plain, "day.time": "BIGINT"} if settings.has_time and "day" in plain else plain
-            source = f"read_csv('{settings.folder / name}', delim='\t', quote='', header=true, columns={types})"
-            database.execute(f"CREATE TABLE {name} AS FROM {source}")
-        loaded = time.monotonic() - began
-        load_cpu = time.process_time() - cpu_began
-        ask, people = asked(settings.asked, lambda: sum(row[2] for row in database.execute(BY_HAND).fetchall()))
-    return Measured(loaded, load_cpu, ask, most_memory(), people)
+
+        def load() -> None:
+            for name, plain in TYPES.items():
+                types = {**plain, "day.time": "BIGINT"} if settings.has_time and "day" in plain else plain
+                source = f"read_csv('{settings.folder / name}', delim='\t', quote='', header=true, columns={types})"
+                database.execute(f"CREATE TABLE {name} AS FROM {source}")
+
+        return measure(settings, load, lambda: sum(row[2] for row in database.execute(BY_HAND).fetchall()))
 
 
-def asked(times: int, ask: Callable[[], int]) -> tuple[float, int]:
-    """Returns the seconds of a question, and its answer."""
+def measure(settings: Settings, load: Callable[[], None], ask: Callable[[], int]) -> Measured:
+    """Times the load, and then the question, whose answer is a number of people."""
+    began, cpu_began = time.monotonic(), time.process_time()
+    load()
+    loaded, load_cpu = time.monotonic() - began, time.process_time() - cpu_began
     seconds = []
-    people = 0
-    for _ in range(times):
+    for _ in range(settings.asked):
         began = time.monotonic()
         people = ask()
         seconds.append(time.monotonic() - began)
-    return statistics.median(seconds), people
+    memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 10
+    return Measured(loaded, load_cpu, statistics.median(seconds), memory, people)
 
 
-def most_memory() -> int:
-    """Returns the most memory that this process had, in MiB."""
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 10
-
-
-def in_a_process(work: Callable[[Settings], Measured], settings: Settings) -> Measured:
-    """Runs a measurement in a process of its own, since memory is counted for a whole process."""
-    with multiprocessing.get_context("spawn").Pool(1) as pool:
-        return pool.apply(work, (settings,))
-
-
-def write_rows(folder: Path, rows: int, people: int, has_time: bool) -> int:
-    """Writes both tables in the form that rooms read, and returns their size in MiB."""
+def write_rows(folder: Path, rows: int, people: int, has_time: bool) -> None:
+    """Writes both tables in the form that rooms read."""
     with duckdb.connect() as database:
         database.execute("SET enable_progress_bar = false")
         for name, select in ROWS.items():
             made = select.format(rows=rows, people=people, time=TIME if has_time else "")
             database.execute(f"COPY ({made}) TO '{folder / name}' (FORMAT csv, DELIMITER '\t', HEADER, QUOTE '')")
-    return sum((folder / name).stat().st_size for name in ROWS) // MIB
 
 
 def main() -> None:
     """Prints a table."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argument_parser(__doc__)
     parser.add_argument("--rows", type=int, default=10_000_000)
     parser.add_argument("--people", type=int, default=2_000_000)
     parser.add_argument("--times", type=int, default=10, help="size of the larger tables, compared with the usual ones")
@@ -200,31 +188,29 @@ def main() -> None:
     print(f"{options.threads} threads, load average {os.getloadavg()[0]:.1f}\n")
     print("| | text, MiB | DuckDB may use, MiB | load, s | question, s | most memory, MiB |\n|---|---|---|---|---|---|")
 
-    def show(title: str, size: int, memory: int, found: Measured) -> None:
-        print(f"| {title} | {size} | {memory} | {found.load:.1f} | {found.ask:.1f} | {found.memory} |", flush=True)
+    def show(title: str, work: Callable[[Settings], Measured], settings: Settings) -> Measured:
+        # Each measurement has a process of its own, since memory is counted for a whole process.
+        with multiprocessing.get_context("spawn").Pool(1) as pool:
+            found = pool.apply(work, (settings,))
+        size = sum((settings.folder / name).stat().st_size for name in ROWS) // MIB
+        figures = f"{found.load:.1f} | {found.ask:.1f} | {found.memory}"
+        print(f"| {title} | {size} | {settings.memory} | {figures} |", flush=True)
+        return found
 
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        size = write_rows(folder, options.rows, options.people, options.time_of_day)
+        write_rows(folder, options.rows, options.people, options.time_of_day)
         ample = Settings(folder, options.memory, options.threads, has_time=options.time_of_day)
         little = replace(ample, memory=options.little)
-        answers = in_a_process(with_answers, ample)
-        show(f"{options.rows} rows, {options.people} people", size, options.memory, answers)
-        alone = in_a_process(with_duckdb, ample)
-        show("the same in DuckDB alone", size, options.memory, alone)
+        answers = show(f"{options.rows} rows, {options.people} people", with_answers, ample)
+        alone = show("the same in DuckDB alone", with_duckdb, ample)
         if answers.people != alone.people:
             sys.exit(f"the answers differ: {answers.people} and {alone.people} people")
-        hashed = in_a_process(with_answers, replace(ample, uses_sha256=True))
-        show("for a join with hashed addresses", size, options.memory, hashed)
-        show("with little memory", size, options.little, in_a_process(with_answers, little))
+        show("for a join with hashed addresses", with_answers, replace(ample, uses_sha256=True))
+        show("with little memory", with_answers, little)
         if options.times > 1:
-            size = write_rows(folder, options.rows * options.times, options.people * options.times, options.time_of_day)
-            show(
-                f"{options.times} times as many",
-                size,
-                options.little,
-                in_a_process(with_answers, replace(little, asked=1)),
-            )
+            write_rows(folder, options.rows * options.times, options.people * options.times, options.time_of_day)
+            show(f"{options.times} times as many", with_answers, replace(little, asked=1))
     ratio = f"{answers.load / alone.load:.1f} for the load, and {answers.ask / alone.ask:.1f} for the question"
     print(f"\nTime compared with DuckDB alone: {ratio}.")
     print(f"CPU time compared with DuckDB alone: {answers.load_cpu / alone.load_cpu:.1f} for the load.")

@@ -10,13 +10,14 @@ from __future__ import annotations
 
 import argparse
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
 import time
 from dataclasses import dataclass
 from pathlib import Path
+
+from common import argument_parser, describe_machine, run_again
 
 MEMORY_GOAL_MIB = 300
 #: Ten times the data may take twelve times as long.
@@ -109,22 +110,22 @@ def measure_shape(binary: str, is_example: bool, shape: str, sizes: list[int]) -
 
 def main() -> int:
     """Starts a service with this script as its command, unless only the importer is measured."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("binary", help="the cgs binary, or the example")
+    parser = argument_parser(__doc__, "the cgs binary, or the example")
     parser.add_argument("--example", action="store_true", help="the binary is the example `import` of `tabular`")
     parser.add_argument("--only", choices=SHAPES, help="measure one table")
     parser.add_argument("--megabytes", type=int, nargs="+", default=[100, 1000], help="the sizes, smallest first")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
-    binary = str(Path(shutil.which(options.binary) or options.binary).absolute())
+    binary = options.binary
     shapes = [options.only] if options.only else list(SHAPES)
     if not options.inside:
-        inside = [sys.executable, str(Path(__file__).resolve()), binary, "--inside"]
-        inside += ["--megabytes", *map(str, options.megabytes), *(["--only", options.only] if options.only else [])]
-        command = [*inside, "--example"] if options.example else [binary, "dev", "--", *inside]
+        inside = [binary, "--inside", "--megabytes", *map(str, options.megabytes)]
+        inside += ["--only", options.only] if options.only else []
         with tempfile.TemporaryDirectory() as folder:
-            return subprocess.run(command, cwd=folder, check=False).returncode
-    print(f"\n{os.cpu_count()} processors, load average {os.getloadavg()[0]:.1f}\n")
+            if options.example:
+                return run_again([], [*inside, "--example"], folder)
+            return run_again([binary, "dev", "--"], inside, folder)
+    print(f"\n{describe_machine()}\n")
     print("| table | CSV | elapsed | CPU | peak memory | DuckDB's CPU | DuckDB's memory | CPU ratio |")
     print("|---|---|---|---|---|---|---|---|")
     results = [measure_shape(binary, options.example, shape, options.megabytes) for shape in shapes]

@@ -10,7 +10,6 @@ training    The CPU time of `examples/jobs/training` as a job, and as a plain Py
 from __future__ import annotations
 
 import argparse
-import contextlib
 import json
 import os
 import random
@@ -21,17 +20,27 @@ import subprocess
 import sys
 import tempfile
 import time
-from dataclasses import dataclass
 from pathlib import Path
+
+from common import (
+    REPOSITORY,
+    TIMEOUT_SECONDS,
+    Parties,
+    argument_parser,
+    describe_machine,
+    find_child,
+    read_command,
+    read_stat,
+    run_again,
+)
 
 LATENCY_GOAL_SECONDS = 2.0
 WITHDRAWAL_GOAL_SECONDS = 15.0
 TRAINING_GOAL_RATIO = 1.15
 RENEWAL_SECONDS = 5
-TIMEOUT_SECONDS = 600
 TRAINING_PEOPLE = (3200, 1_000_000)
 
-EXAMPLES = Path(__file__).resolve().parents[1] / "examples/jobs"
+EXAMPLES = REPOSITORY / "examples/jobs"
 PARTIES = ("ada", "birch")
 ONE_ROW_INPUTS = [f"--input={party}/{party}_rows" for party in PARTIES]
 EMPTY_SCRIPTS = {"python.py": "pass\n", "sql.sql": "SELECT 1\n"}
@@ -50,48 +59,22 @@ outputs = Path("plain")
 """
 
 
-@dataclass(frozen=True)
-class Parties:
-    """Runs commands under the contract `trial`."""
+def approve(parties: Parties, name: str, source: str, options: list[str]) -> None:
+    """Proposes a job, and approves it as both parties."""
+    parties.cgs("birch", "job", "propose", "trial", source, "--name", name, "--environment=ml", "--runs=100", *options)
+    for party in PARTIES:
+        parties.cgs(party, "job", "approve", "trial", name, "--unread")
 
-    binary: str
 
-    def cgs(self, party: str, *words: str) -> str:
-        """Returns a command's standard output, and exits if the command fails."""
-        command = [self.binary, "--profile", party, *words]
-        done = subprocess.run(
-            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False, timeout=TIMEOUT_SECONDS
-        )
-        if done.returncode:
-            sys.exit(f"cgs {' '.join(words)} failed:\n{done.stdout}{done.stderr}")
-        return done.stdout.strip()
-
-    def approve(self, name: str, source: str, options: list[str]) -> None:
-        """Proposes a job, and approves it as both parties."""
-        self.cgs("birch", "job", "propose", "trial", source, "--name", name, "--environment=ml", "--runs=100", *options)
-        for party in PARTIES:
-            self.cgs(party, "job", "approve", "trial", name, "--unread")
-
-    def run(self, name: str, *options: str) -> str:
-        """Requests a run, and returns its ID."""
-        return self.cgs("birch", "job", "run", "trial", name, *options)
-
-    def wait_for_stage(self, run: str, stage: str) -> None:
-        """Waits until `cgs job list` reports this stage."""
-        deadline = time.monotonic() + TIMEOUT_SECONDS
-        while time.monotonic() < deadline:
-            runs = json.loads(self.cgs("ada", "job", "list", "trial", "--output=json"))["runs"]
-            if any(listed["id"] == run and listed["stage"] == stage for listed in runs):
-                return
-            time.sleep(0.5)
-        sys.exit(f"the run {run} has not reached the stage {stage}")
-
-    def read(self, run: str, file: str) -> str:
-        """Returns a file from the output of a run, which must have succeeded."""
-        shown = self.cgs("ada", "result", "review", "trial", run, "--to", run)
-        if json.loads(Path(run, "run.json").read_text())["outcome"] != "succeeded":
-            sys.exit(shown)
-        return Path(run, file).read_text()
+def wait_for_stage(parties: Parties, run: str, stage: str) -> None:
+    """Waits until `cgs job list` reports this stage."""
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while time.monotonic() < deadline:
+        runs = json.loads(parties.cgs("ada", "job", "list", "trial", "--output=json"))["runs"]
+        if any(listed["id"] == run and listed["stage"] == stage for listed in runs):
+            return
+        time.sleep(0.5)
+    sys.exit(f"the run {run} has not reached the stage {stage}")
 
 
 def spread(figures: list[float]) -> str:
@@ -105,7 +88,7 @@ def measure_latency(parties: Parties, runs: int) -> bool:
     slowest = 0.0
     for script, text in EMPTY_SCRIPTS.items():
         name = Path(script).stem
-        parties.approve(name, script, ONE_ROW_INPUTS)
+        approve(parties, name, script, ONE_ROW_INPUTS)
         # The first run can overlap with the runner's start-up.
         parties.run(name, "--wait")
         seconds = []
@@ -122,40 +105,24 @@ def measure_latency(parties: Parties, runs: int) -> bool:
 
 def measure_withdrawal(parties: Parties, runs: int) -> bool:
     """Times from the start of `cgs consent withdraw` to the first statement of a script that was already waiting."""
-    parties.approve("clock", "clock.py", ONE_ROW_INPUTS)
+    approve(parties, "clock", "clock.py", ONE_ROW_INPUTS)
     seconds = []
     for number in range(runs):
         name = f"endless-{number}"
-        parties.approve(name, "endless.py", ONE_ROW_INPUTS)
-        parties.wait_for_stage(parties.run(name), "running")
+        approve(parties, name, "endless.py", ONE_ROW_INPUTS)
+        wait_for_stage(parties, parties.run(name), "running")
         waiting = parties.run("clock")
         # The runner notices a withdrawal when it renews its lease, so spread the withdrawals over that cycle.
         time.sleep(RENEWAL_SECONDS * (number + random.random()) / runs)
         began = time.time()
         parties.cgs("ada", "consent", "withdraw", "trial", "--document", f"trial.{name}.job-1")
-        parties.wait_for_stage(waiting, "in_review")
+        wait_for_stage(parties, waiting, "in_review")
         seconds.append(float(parties.read(waiting, "stdout.txt")) - began)
     if min(seconds) < 0:
         sys.exit("the endless script ended before the withdrawal")
     print("\n| | fastest, s | median, s | slowest, s | goal, s |\n|---|---|---|---|---|")
     print(f"| withdrawal to next script | {spread(seconds)} | {WITHDRAWAL_GOAL_SECONDS} |", flush=True)
     return max(seconds) <= WITHDRAWAL_GOAL_SECONDS
-
-
-def read_stat(process: Path) -> list[str]:
-    """Returns the fields of a process's `stat` file, starting with its state (proc_pid_stat(5))."""
-    return (process / "stat").read_text().rpartition(")")[2].split()
-
-
-def find_component(argument: str) -> tuple[Path, str]:
-    """Returns the /proc directory and the program of the process that `cgs dev` started with this argument."""
-    for process in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            if int(read_stat(process)[1]) == os.getppid():
-                words = (process / "cmdline").read_text().split("\0")
-                if argument in words:
-                    return process, words[0]
-    sys.exit(f"cgs dev has no process with the argument {argument}")
 
 
 def cpu_seconds(*processes: Path) -> float:
@@ -171,7 +138,7 @@ def approve_training(parties: Parties, count: int) -> None:
         tables["write_table"](file, tables[columns], people)
         parties.cgs(party, "data", "provide", "trial", file, "--to", os.environ["CGS_DATA_DIR"])
     options = "--main train.py --input ada/patients --input birch/claims --private-output model.json=birch:200KiB"
-    parties.approve("training", "project", options.split())
+    approve(parties, "training", "project", options.split())
 
 
 def measure_training(parties: Parties, runs: int) -> bool:
@@ -179,7 +146,7 @@ def measure_training(parties: Parties, runs: int) -> bool:
 
     The job's time includes the runner, which supervises the script, and the sidecar, which decrypts the inputs.
     """
-    parties.approve("variables", "variables.py", ONE_ROW_INPUTS)
+    approve(parties, "variables", "variables.py", ONE_ROW_INPUTS)
     variables = json.loads(parties.read(parties.run("variables", "--wait"), "stdout.txt"))
     threads = {name: value for name, value in variables.items() if name.endswith(("_THREADS", "_WAIT_POLICY"))}
     shutil.copytree(EXAMPLES / "training/project", "project")
@@ -187,8 +154,8 @@ def measure_training(parties: Parties, runs: int) -> bool:
     plain.mkdir()
     (plain / "cgs_job.py").write_text(PLAIN_JOB_MODULE)
     environment = threads | {"HOME": str(plain), "PYTHONPATH": str(plain), "PATH": os.environ["PATH"]}
-    runner, python = find_component("cgs_jobs")
-    sidecar, _ = find_component("sidecar")
+    runner, sidecar = (find_child(os.getppid(), argument) for argument in ("cgs_jobs", "sidecar"))
+    python = read_command(runner)[0]
     benchmark = Path("/proc/self")
 
     def measure_pair() -> tuple[float, float]:
@@ -224,26 +191,24 @@ BENCHMARKS = {"latency": measure_latency, "withdrawal": measure_withdrawal, "tra
 
 def main() -> int:
     """Starts the simulated clean room with this script as its command, and returns the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("cgs", help="the cgs binary")
+    parser = argument_parser(__doc__, "the cgs binary")
     parser.add_argument("--only", choices=BENCHMARKS, help="run one benchmark")
     parser.add_argument("--runs", type=int, default=20, choices=range(1, 41), metavar="1..40", help="runs per case")
     parser.add_argument("--inside", choices=BENCHMARKS, help=argparse.SUPPRESS)
     options = parser.parse_args()
-    binary = str(Path(shutil.which(options.cgs) or options.cgs).absolute())
+    binary = options.binary
     if options.inside:
-        print(f"\n{os.cpu_count()} processors, load average {os.getloadavg()[0]:.1f}, {options.runs} runs per case")
+        print(f"\n{describe_machine()}, {options.runs} runs per case")
         return int(not BENCHMARKS[options.inside](Parties(binary), options.runs))
     data = [f"--data={party}/{party}_rows=rows.csv" for party in PARTIES]
     dev = [binary, "dev", "--jobs", "--environment=ml", "--allow-private-outputs", *data, "--"]
-    inside = [sys.executable, str(Path(__file__).resolve()), binary, "--runs", str(options.runs), "--inside"]
     codes = []
     # Each benchmark gets a new service, so that it is not affected by the runs that another has left open.
     for benchmark in [options.only] if options.only else BENCHMARKS:
         with tempfile.TemporaryDirectory() as folder:
             for name, text in FILES.items():
                 Path(folder, name).write_text(text)
-            codes.append(subprocess.run([*dev, *inside, benchmark], cwd=folder, check=False).returncode)
+            codes.append(run_again(dev, [binary, f"--runs={options.runs}", "--inside", benchmark], folder))
     return int(any(codes))
 
 

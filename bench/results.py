@@ -8,10 +8,8 @@ executed: this program takes the runner's place, and submits an answer of the si
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
-import shutil
 import signal
 import socket
 import subprocess
@@ -23,7 +21,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "packages/python/src"))
+from common import REPOSITORY, argument_parser, find_child
+
+sys.path.insert(0, str(REPOSITORY / "packages/python/src"))
 import cgs
 
 GOAL_KB = 10
@@ -72,15 +72,6 @@ class Service:
         return int(line.split()[1]) * 1.024
 
 
-def find_child(parent: int, argument: str) -> Path:
-    """Returns the /proc directory of the process that `cgs dev` has started with this argument."""
-    for children in Path(f"/proc/{parent}/task").glob("*/children"):
-        for process in (Path("/proc", child) for child in children.read_text().split()):
-            if argument in (process / "cmdline").read_text().split("\0"):
-                return process
-    sys.exit(f"cgs dev has no process with the argument {argument}")
-
-
 def measure(service: Service, counts: list[int]) -> bool:
     """Prints the growth of the node's memory after each number of runs."""
     with ThreadPoolExecutor(4) as pool:
@@ -99,11 +90,10 @@ def measure(service: Service, counts: list[int]) -> bool:
 
 def main() -> int:
     """Starts `cgs dev`, has the jobs approved, and returns the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("cgs", help="the cgs binary")
+    parser = argument_parser(__doc__, "the cgs binary")
     parser.add_argument("--runs", type=int, nargs="+", default=[1000, 10_000], help="numbers of runs to measure at")
     options = parser.parse_args()
-    binary = str(Path(shutil.which(options.cgs) or options.cgs).absolute())
+    binary = options.binary
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
     with tempfile.TemporaryDirectory() as folder:

@@ -17,7 +17,6 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -25,9 +24,12 @@ from typing import Any
 import duckdb
 import pyspark
 
-from jobs import TIMEOUT_SECONDS, Parties
+from common import REPOSITORY, TIMEOUT_SECONDS, Parties, argument_parser, describe_machine, run_again
 from spark_queries import QUERIES, as_text
 from spark_usage import COUNTED, DRIVER, EXECUTORS, Usage
+
+sys.path.append(str(REPOSITORY / "tests/support"))
+from servers import Server
 
 CPU_GOAL_RATIO = 1.3
 READ_GOAL_RATIO = 1.2
@@ -80,19 +82,11 @@ class Run:
         return " ".join(word for word in words if re.match(r"-X(?!mx)|-D(io\.netty|java\.net)\.", word))
 
 
-@contextlib.contextmanager
-def started(command: list[str], log: Path, ready: str, environment: dict[str, str] | None = None) -> Iterator[int]:
-    """Runs a server, and yields its process ID once it has logged the text `ready`."""
-    with log.open("w") as file, subprocess.Popen(command, stdout=file, stderr=file, env=environment) as server:
-        try:
-            deadline = time.monotonic() + TIMEOUT_SECONDS
-            while ready not in log.read_text():
-                if server.poll() is not None or time.monotonic() > deadline:
-                    sys.exit(f"{command[0]} did not start:\n{log.read_text()}")
-                time.sleep(0.2)
-            yield server.pid
-        finally:
-            server.terminate()
+def await_server(stack: contextlib.ExitStack, server: Server, ready: str) -> int:
+    """Keeps a server until the stack closes, and returns its process ID once it has logged the text `ready`."""
+    stack.callback(server.stop)
+    server.wait_for_log(ready, TIMEOUT_SECONDS)
+    return int(server.pid)
 
 
 def approve_job(parties: Parties) -> None:
@@ -126,18 +120,15 @@ def run_job(parties: Parties) -> Run:
     environment = {name: value for name, value in os.environ.items() if name != "GOVERNANCE_PORT"}
     usage = Usage()
     with contextlib.ExitStack() as stack:
-        rooms = [
-            started([*command, f"--work-dir=room-{number}"], Path(f"room-{number}.log"), "ready for jobs", environment)
+        rooms = (
+            Server([*command, f"--work-dir=room-{number}"], Path(f"room-{number}.log"), environment=environment)
             for number in range(WORKERS + 1)
-        ]
-        with usage.recording([stack.enter_context(room) for room in rooms]):
+        )
+        with usage.recording([await_server(stack, room, "ready for jobs") for room in rooms]):
             start = time.time()
-            run = parties.cgs("birch", "job", "run", "tpch", "queries", "--wait")
+            run = parties.run("queries", "--wait")
             end = time.time()
-    shown = parties.cgs("ada", "result", "review", "tpch", run, "--to", "job")
-    if json.loads(Path("job/run.json").read_text())["outcome"] != "succeeded":
-        sys.exit(shown + Path("job/stderr.txt").read_text())
-    return Run(usage, start, end, **json.loads(Path("job/outputs/report.json").read_text()))
+    return Run(usage, start, end, **json.loads(parties.read(run, "outputs/report.json")))
 
 
 def run_plain(job: Run) -> Run:
@@ -149,17 +140,17 @@ def run_plain(job: Run) -> Run:
     environment |= dict.fromkeys(("SPARK_LOCAL_IP", "SPARK_LOCAL_HOSTNAME"), "127.0.0.1")
     environment |= {"SPARK_HOME": str(home), "SPARK_MASTER_OPTS": "-Dspark.master.rest.enabled=false"}
 
-    def daemon(name: str, ready: str, *options: str) -> contextlib.AbstractContextManager[int]:
+    def daemon(name: str, *options: str) -> Server:
         command = ["bash", f"{home}/bin/spark-class", f"org.apache.spark.deploy.{name}.{name.title()}"]
         addresses = ["--host", "127.0.0.1", "--port", "0", "--webui-port", "0"]
-        return started([*command, *addresses, *options], plain / f"{name}.log", ready, environment)
+        return Server([*command, *addresses, *options], plain / f"{name}.log", environment=environment)
 
     usage = Usage()
     with contextlib.ExitStack() as stack:
-        stack.enter_context(daemon("master", "ALIVE"))
+        await_server(stack, daemon("master"), "ALIVE")
         master = re.findall(r"spark://[\d.:]+", (plain / "master.log").read_text())[0]
-        worker = daemon("worker", "Successfully registered", "--cores", str(WORKERS), "--work-dir", str(plain), master)
-        roots = [stack.enter_context(worker)]
+        worker = daemon("worker", "--cores", str(WORKERS), "--work-dir", str(plain), master)
+        roots = [await_server(stack, worker, "Successfully registered")]
         settings = {name: value for name, value in job.settings.items() if not SANDBOX_SETTINGS.fullmatch(name)} | {
             "spark.master": master,
             "spark.cores.max": str(WORKERS),
@@ -228,29 +219,28 @@ def report_traffic(plain: Run, job: Run) -> bool:
 
 def main() -> int:
     """Generates the data, starts a service with this script as its command, and returns the exit code."""
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("cgs", help="the cgs binary")
+    parser = argument_parser(__doc__, "the cgs binary")
     parser.add_argument("--scale", type=float, default=1, help="the TPC-H scale factor (default: 1)")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
-    binary = str(Path(shutil.which(options.cgs) or options.cgs).absolute())
+    binary = options.binary
     if options.inside:
-        approve_job(Parties(binary))
-        job = run_job(Parties(binary))
+        parties = Parties(binary, "tpch")
+        approve_job(parties)
+        job = run_job(parties)
         plain = run_plain(job)
         check_results(plain, job)
         return int(not all([report_cpu_time(plain, job), report_traffic(plain, job)]))
     if not shutil.which("tpchgen-cli"):
         parser.error("tpchgen-cli is not on the PATH. Install it with `pipx install tpchgen-cli==4.0.0`")
-    print(f"scale {options.scale}, {os.cpu_count()} processors, load average {os.getloadavg()[0]:.1f}", flush=True)
+    print(f"scale {options.scale}, {describe_machine()}", flush=True)
     # Plain Spark's shuffle files must be in memory, as the job's are.
     with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
         generate = f"tpchgen-cli parquet --scale-factor={options.scale} --parts={PARTS} --tables={','.join(OWNERS)}"
         subprocess.run(generate.split(), cwd=folder, check=True)
         Path(folder, "empty.json").write_text("{}")
         dev = [binary, "dev", "--data=ada/empty=empty.json", "--data=birch/nothing=empty.json", "--"]
-        inside = [sys.executable, str(Path(__file__).resolve()), binary, "--inside"]
-        return subprocess.run([*dev, *inside], cwd=folder, check=False).returncode
+        return run_again(dev, [binary, "--inside"], folder)
 
 
 if __name__ == "__main__":

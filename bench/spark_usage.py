@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from jobs import read_stat
+from common import read_command, read_stat
 
 INTERVAL_SECONDS = 0.05
 DRIVER, EXECUTORS, SIDECARS, DAEMONS = "driver JVM", "executor JVMs", "sidecars", "daemons"
@@ -85,7 +85,7 @@ class Usage:
                 pid, stat = directory.name, read_stat(directory)
                 if not (int(pid) in roots or pid in self._processes or stat[1] in self._processes):
                     continue
-                words = (directory / "cmdline").read_text().split("\0")
+                words = read_command(directory)
                 process = self._processes[pid]
                 # A process that has exited has no command line.
                 if words[0] or not process.words:

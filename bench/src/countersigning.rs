@@ -1,30 +1,19 @@
 //! Measures what three countersigning owners add to a key release, and what their idle agents write.
 
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use suites::{Api, CleanRoom, Consortium, KeyFolder, Node, Result, Settings, study};
+use suites::{Api, CleanRoom, Result, study};
 
-use crate::load::median;
+use crate::service::{Bench, Service};
+use crate::statistics::{median, seconds};
+use crate::table::{Rows, row_with_limit};
 
 const SAMPLES: usize = 51;
-pub const IDLE_SECONDS: u64 = 15;
+const IDLE_SECONDS: u64 = 15;
 
-pub struct CountersigningResults {
-    /// Seconds that the owners add to the median key release.
-    pub added: f64,
-    /// The number of transactions while no clean room sends a request.
-    pub idle_writes: f64,
-}
-
-pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<CountersigningResults> {
-    let directory = directory.join("countersigning");
-    let consortium = Consortium::from_keys(keys)?;
-    let settings = Settings { releases_per_second: Some(u32::MAX), ..Settings::on_free_port()? };
-    let mut node = Node::prepare(&directory.join("node"), keys.path(), settings)?;
-    node.start().await?;
-    consortium.activate_and_open(&node).await?;
+pub async fn measure(bench: &Bench) -> Result<Rows> {
+    let Service { mut node, consortium } = bench.open_unlimited("countersigning/node").await?;
     let room = CleanRoom::genuine()?;
     let owners: Vec<_> = consortium.members.iter().collect();
     study::agree(&node, &consortium, &room, &study::terms(&owners, 1)).await?;
@@ -36,7 +25,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Countersignin
 
     let mut agents = Vec::new();
     for owner in owners {
-        let profiles = directory.join(&owner.name);
+        let profiles = bench.directory.join("countersigning").join(&owner.name);
         study::provide_countersigned(&node, owner, &profiles)?;
         agents.push(study::start_agent(&profiles)?);
     }
@@ -50,17 +39,18 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Countersignin
     let idle_writes = last_seqno(&api).await? - before;
     drop(agents);
     node.stop().await?;
-    Ok(CountersigningResults { added: with - without, idle_writes })
+    Ok(vec![
+        row_with_limit("Time that three owners add to a key release (s)", with - without, 3, 0.5),
+        row_with_limit(&format!("Transactions of three idle agents in {IDLE_SECONDS} s"), idle_writes, 0, 0.0),
+    ])
 }
 
 async fn median_release(api: &Api, path: &str, request: &Value) -> Result<f64> {
-    let mut seconds = Vec::new();
+    let mut times = Vec::new();
     for _ in 0..SAMPLES {
-        let started = Instant::now();
-        api.post_json(path, request).await?.expect_status(200)?;
-        seconds.push(started.elapsed().as_secs_f64());
+        times.push(seconds(async { api.post_json(path, request).await?.expect_status(200) }).await?);
     }
-    Ok(median(seconds))
+    Ok(median(times))
 }
 
 async fn last_seqno(api: &Api) -> Result<f64> {

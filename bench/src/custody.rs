@@ -1,33 +1,29 @@
 //! Measures a handover's outage, and the verification of long custody chains.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use suites::{Api, Consortium, KeyFolder, Node, Result, Settings, action, cgs};
+use suites::{Api, Consortium, Node, Result, Settings, action, cgs};
 
-use crate::{load::median, options::Options};
+use crate::service::{Bench, Service};
+use crate::statistics::median;
+use crate::table::{Rows, row, row_with_limit};
 
-pub const STATE_MEBIBYTES: u32 = 20;
+const STATE_MEBIBYTES: u32 = 20;
 const SECRET_BYTES: u32 = 16 << 10;
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub struct CustodyResults {
-    /// Seconds from the old node's last acknowledged write to the successor's first.
-    pub outage: f64,
-    /// Two chain lengths, each with the seconds that a new profile needs to verify the service.
-    pub verification: [(u64, f64); 2],
-}
-
 /// A service in which only the first member remains, so that each decision needs one vote.
-struct Service {
+struct SingleMemberService {
     directory: PathBuf,
     node: Node,
     consortium: Consortium,
 }
 
-pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<CustodyResults> {
-    let mut service = Service::open(directory.join("handover"), keys).await?;
+pub async fn measure(bench: &Bench) -> Result<Rows> {
+    let options = &bench.options;
+    let mut service = SingleMemberService::open(bench, "handover").await?;
     let api = service.node.api(Some(service.consortium.first()))?;
     let secret = json!({"value": "x".repeat(SECRET_BYTES as usize)});
     for number in 0..(STATE_MEBIBYTES << 20) / SECRET_BYTES {
@@ -40,26 +36,35 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
     println!("the handovers interrupted writes for {outages:.2?} s");
     drop(service);
 
-    let service = Service::open(directory.join("chain"), keys).await?;
-    let mut verification = if options.is_quick { [100, 1000] } else { [1000, 10_000] }.map(|length| (length, 0.0));
+    let service = SingleMemberService::open(bench, "chain").await?;
+    let mut verification = if options.quick { [100, 1000] } else { [1000, 10_000] }.map(|length| (length, 0.0));
     for (length, seconds) in &mut verification {
         service.extend_chain(*length).await?;
         let rounds = (0..options.rounds).map(|round| service.verify(&format!("{length}-{round}")));
         *seconds = median(rounds.collect::<Result<_>>()?);
     }
-    Ok(CustodyResults { outage: median(outages), verification })
+    let [short, long] = verification;
+    let first = |(length, seconds)| row(&format!("First verification with {length} custody entries (s)"), seconds, 2);
+    Ok(vec![
+        row_with_limit(
+            &format!("Outage of a handover with {STATE_MEBIBYTES} MiB of state (s)"),
+            median(outages),
+            2,
+            5.0,
+        ),
+        first(short),
+        first(long),
+        row_with_limit("Ratio of the two verifications", long.1 / short.1, 1, 12.0),
+    ])
 }
 
-impl Service {
-    async fn open(directory: PathBuf, keys: &KeyFolder) -> Result<Self> {
-        let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
-        let mut consortium = Consortium::from_keys(keys)?;
-        node.start().await?;
-        consortium.activate_and_open(&node).await?;
+impl SingleMemberService {
+    async fn open(bench: &Bench, name: &str) -> Result<Self> {
+        let Service { node, mut consortium } = bench.open(&format!("{name}/node")).await?;
         let removals = [1, 2].map(|index| action("remove_member", &json!({"member_id": consortium.members[index].id})));
         consortium.pass(&node.api(None)?, &removals).await?;
         consortium.members.truncate(1);
-        Ok(Self { directory, node, consortium })
+        Ok(Self { directory: bench.directory.join(name), node, consortium })
     }
 
     /// Returns the directory of a new profile.
@@ -69,7 +74,8 @@ impl Service {
         Ok(profiles)
     }
 
-    async fn hand_over(&mut self, round: usize) -> Result<f64> {
+    /// Returns the seconds from the old node's last acknowledged write to the successor's first.
+    async fn hand_over(&mut self, round: u32) -> Result<f64> {
         let profiles = self.log_in(&round.to_string())?;
         cgs(&profiles, &["member", "rehearse"])?.expect_success("cgs member rehearse")?;
         let settings = Settings { successor: true, ..Settings::on_free_port()? };
@@ -115,6 +121,7 @@ impl Service {
         }
     }
 
+    /// Returns the seconds that a new profile needs to verify the service.
     fn verify(&self, profile: &str) -> Result<f64> {
         let started = Instant::now();
         cgs(&self.log_in(profile)?, &["service", "verify", "--accept", "virtual-platform"])?

@@ -7,20 +7,13 @@ use attestation::{Document, EvidenceKind, ParsedEvidence, Trail, Verifier, Verif
 use serde_json::json;
 use suites::Result;
 
-const CASE_DURATION: Duration = Duration::from_secs(2);
+use crate::table::Rows;
 
-pub struct EvidenceThroughput {
-    pub name: &'static str,
-    /// Verifications per second without caches.
-    pub anew: f64,
-    /// Verifications per second with the certificate chain and endorsement cached, or `None` if this kind has nothing
-    /// to cache.
-    pub remembered: Option<f64>,
-}
+const CASE_DURATION: Duration = Duration::from_secs(2);
 
 /// Repeatedly verifies each kind of evidence, using genuine evidence for AMD CPUs and simulated evidence for other
 /// platforms.
-pub fn measure() -> Result<Vec<EvidenceThroughput>> {
+pub fn measure() -> Result<Rows> {
     let container = read("caci/encryption/attestation.json")?;
     let mut alone = container.clone();
     if let Document::Caci(evidence) = &mut alone {
@@ -38,11 +31,12 @@ pub fn measure() -> Result<Vec<EvidenceThroughput>> {
     }
     let genuine = genuine.into_iter().map(|(name, document)| {
         let evidence = document.evidence();
-        Ok(EvidenceThroughput { name, anew: measure_rate(0, evidence)?, remembered: Some(measure_rate(1, evidence)?) })
+        Ok(format!("| {name} | {:.0}/s | {:.0}/s |", measure_rate(0, evidence)?, measure_rate(1, evidence)?))
     });
+    // These kinds have nothing to cache.
     let simulated = simulate_evidence()?
         .into_iter()
-        .map(|(name, evidence)| Ok(EvidenceThroughput { name, anew: measure_rate(0, &*evidence)?, remembered: None }));
+        .map(|(name, evidence)| Ok(format!("| {name} | {:.0}/s |  |", measure_rate(0, &*evidence)?)));
     genuine.chain(simulated).collect()
 }
 

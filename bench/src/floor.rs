@@ -2,13 +2,13 @@
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use suites::{Result, run};
+use suites::{ChildGuard, Result, run};
 
 /// A running baseline server that appends durable writes to a file. The process is killed on drop.
 pub struct BaselineServer {
-    child: Child,
+    _process: ChildGuard,
     pub url: String,
     /// The TLS certificate that clients must trust.
     pub certificate: PathBuf,
@@ -30,24 +30,13 @@ impl BaselineServer {
         let output = child.stdout.take().ok_or("cannot read the baseline server's output")?;
         BufReader::new(output).read_line(&mut line)?;
         let url = line.split(' ').nth(1).ok_or("the baseline server did not print its address")?.to_owned();
-        Ok(Self { child, url, certificate: directory.join("cert.pem") })
-    }
-}
-
-impl Drop for BaselineServer {
-    fn drop(&mut self) {
-        if self.child.kill().and_then(|()| self.child.wait()).is_err() {
-            eprintln!("the baseline server may still be running");
-        }
+        Ok(Self { _process: ChildGuard(child), url, certificate: directory.join("cert.pem") })
     }
 }
 
 fn make_certificate(directory: &Path) -> Result<()> {
-    let mut command = Command::new("openssl");
-    command.current_dir(directory);
-    command.args(["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-384", "-nodes", "-days", "2"]);
-    command.args(["-subj", "/CN=floor", "-addext", "subjectAltName=IP:127.0.0.1"]);
-    command.args(["-addext", "basicConstraints=critical,CA:FALSE", "-keyout", "key.pem", "-out", "cert.pem"]);
-    run(&mut command)?.expect_success("openssl req")?;
+    let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-384 -nodes -days 2 -subj /CN=floor \
+        -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=critical,CA:FALSE -keyout key.pem -out cert.pem";
+    run(Command::new("openssl").current_dir(directory).args(arguments.split(' ')))?.expect_success("openssl req")?;
     Ok(())
 }

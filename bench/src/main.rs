@@ -18,94 +18,64 @@ mod questions;
 mod recovery;
 mod restart;
 mod rooms;
+mod service;
+mod statistics;
 mod steady;
 mod storage;
 mod table;
 mod turns;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use machine::MachineConditions;
-use options::Options;
+use clap::{Parser, ValueEnum};
+use options::{Options, Step};
+use service::Bench;
 use suites::{KeyFolder, Result, scratch};
-use table::BenchmarkResults;
-
-/// Text length that results in a contract of about 1 KiB.
-const CONTRACT_TEXT_LENGTH: usize = 960;
+use table::Rows;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let options = Options::parse()?;
+    let options = Options::parse();
     let directory = scratch("bench")?;
-    let keys = KeyFolder::generate(&directory.join("keys"))?;
-    let before = MachineConditions::now(&directory)?;
-    println!("before: {}", before.describe());
-    let mut figures = BenchmarkResults::default();
-    let outcome = measure(&options, &directory, &keys, &mut figures).await;
-    let conditions = table::conditions(&options, &before, &MachineConditions::now(&directory)?);
-    let text = format!("{conditions}{}", figures.render());
+    let bench = Bench { options, keys: KeyFolder::generate(&directory.join("keys"))?, directory };
+    let before = machine::conditions(&bench.directory)?;
+    println!("before: {before}");
+    let mut results = Vec::new();
+    let outcome = measure(&bench, &mut results).await;
+    let text = table::render(&bench.options, &before, &machine::conditions(&bench.directory)?, &results);
     // A full run is long, so a failed step must not discard the results of the earlier steps.
     println!("\n{text}");
     outcome?;
-    if options.write {
+    if bench.options.write {
         table::write(&text)?;
     }
     // The ledgers of a full run take tens of gigabytes.
-    Ok(std::fs::remove_dir_all(directory)?)
+    Ok(std::fs::remove_dir_all(bench.directory)?)
 }
 
-/// Runs the selected steps until one fails, and adds their results to `figures`.
-async fn measure(options: &Options, directory: &Path, keys: &KeyFolder, figures: &mut BenchmarkResults) -> Result<()> {
-    if options.wants("load") {
-        figures.load = turns::measure(options, directory, keys).await?;
-    }
-    if options.wants("rooms") {
-        figures.load.extend(rooms::measure(options, directory, keys).await?);
-    }
-    if options.wants("lives") {
-        figures.lives = Some(lives::measure(directory, keys).await?);
-    }
-    if options.wants("memory") {
-        figures.memory = Some(memory::measure(directory, keys).await?);
-    }
-    if options.wants("restart") {
-        figures.restart = Some(restart::measure(directory, keys, options.transactions).await?);
-    }
-    if options.wants("recovery") {
-        figures.recoveries = recovery::measure(directory, keys, options.transactions).await?;
-    }
-    if options.wants("custody") {
-        figures.custody = Some(custody::measure(options, directory, keys).await?);
-    }
-    if options.wants("countersigning") {
-        figures.countersigning = Some(countersigning::measure(directory, keys).await?);
-    }
-    if options.wants("nodes") {
-        figures.nodes = Some(nodes::measure(options, directory, keys).await?);
-    }
-    if options.wants("cuts") {
-        figures.power_cuts = Some(nodes::power_cuts(options, directory, keys).await?);
-    }
-    if options.wants(options::STEADY) {
-        figures.steady = Some(steady::measure(options.minutes, directory, keys).await?);
-    }
-    if options.wants("decisions") {
-        figures.decisions = Some(decisions::measure(directory, keys).await?);
-    }
-    if options.wants("pages") {
-        figures.pages = pages::measure(options.transactions)?;
-    }
-    if options.wants("questions") {
-        figures.questions = Some(questions::measure(options, directory, keys).await?);
-    }
-    if options.wants("storage") {
-        figures.storage = Some(storage::measure(options, directory, keys).await?);
-    }
-    if options.wants("proofs") {
-        figures.proofs = proofs::measure(directory, keys).await?;
-    }
-    if options.wants("evidence") {
-        figures.evidence = evidence::measure()?;
+/// Runs the selected steps until one fails, and adds their rows to `results`.
+async fn measure(bench: &Bench, results: &mut Vec<(Step, Rows)>) -> Result<()> {
+    for &step in Step::value_variants().iter().filter(|&&step| bench.options.wants(step)) {
+        let rows = match step {
+            Step::Load => turns::measure(bench).await,
+            Step::Rooms => rooms::measure(bench).await,
+            Step::Lives => lives::measure(bench).await,
+            Step::Memory => memory::measure(bench).await,
+            Step::Restart => restart::measure(bench).await,
+            Step::Recovery => recovery::measure(bench).await,
+            Step::Custody => custody::measure(bench).await,
+            Step::Countersigning => countersigning::measure(bench).await,
+            Step::Nodes => nodes::measure(bench).await,
+            Step::Cuts => nodes::power_cuts(bench).await,
+            Step::Steady => steady::measure(bench).await,
+            Step::Decisions => decisions::measure(bench).await,
+            Step::Pages => pages::measure(bench.options.transactions),
+            Step::Questions => questions::measure(bench).await,
+            Step::Storage => storage::measure(bench).await,
+            Step::Proofs => proofs::measure(bench).await,
+            Step::Evidence => evidence::measure(),
+        };
+        results.push((step, rows?));
     }
     Ok(())
 }

@@ -1,135 +1,100 @@
 //! Benchmarks a three-node cluster: write throughput compared with a single node, leader failover, resuming after a
 //! power cut, and joining a service with a large state.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use suites::{Group, KeyFolder, Node, Result};
+use suites::{Group, Node, Result};
 
-use crate::load::{LoadCase, RequestKind, Target, median};
-use crate::options::Options;
-use crate::{memory, recovery};
+use crate::load::{Request, Target};
+use crate::machine::memory_mebibytes;
+use crate::recovery;
+use crate::service::{Bench, CLUSTER_SIZE, contract};
+use crate::statistics::{median, medians, percentile};
+use crate::table::{Rows, at_least, row, row_with_limit};
 
-const CLUSTER_SIZE: usize = 3;
-const WRITES: LoadCase = LoadCase { name: "Durable write", kind: RequestKind::Write, connections: 64 };
 /// The number of times that the failover benchmark kills the leader is `--transactions` divided by this value, so that
 /// `--quick` runs fewer failovers.
 const TRANSACTIONS_PER_KILL: u32 = 10_000;
 /// The number of simulated cluster-wide power cuts is `--transactions` divided by this value.
 const TRANSACTIONS_PER_POWER_CUT: u32 = 20_000;
-/// The state size for the join benchmark, in MiB, is `--transactions` divided by this value. One million transactions
-/// give about 1024 MiB.
-const TRANSACTIONS_PER_MEBIBYTE: u32 = 977;
 /// Timeout for each write attempt after a node is killed. A write that times out is retried.
 const WRITE_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time to wait for the first successful write after a node is killed.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub struct ClusterResults {
-    /// Writes per second with one node and with three nodes, for each round.
-    writes: Vec<(f64, f64)>,
-    /// Seconds from killing the leader until a write succeeds.
-    pub failovers: Outages,
-    /// Size of the service state when the new node joined, in MiB.
-    pub mebibytes: u32,
-    /// Seconds from the last vote to admit the new node until that node responds.
-    pub join: f64,
-    /// Peak memory use of the joining node, in MiB.
-    pub peak: f64,
-}
-
-/// Outage durations in seconds, in ascending order.
-pub struct Outages(Vec<f64>);
-
-impl Outages {
-    fn new(mut seconds: Vec<f64>) -> Self {
-        seconds.sort_by(f64::total_cmp);
-        Self(seconds)
-    }
-
-    /// Returns the number of outages, their median duration and their 99th percentile duration.
-    pub fn spread(&self) -> (usize, f64, f64) {
-        let count = self.0.len();
-        let last = self.0.get((count * 99 / 100).min(count.saturating_sub(1)));
-        (count, median(self.0.clone()), last.copied().unwrap_or(f64::NAN))
-    }
-}
-
-impl ClusterResults {
-    /// Returns the median write throughput with one node and with three nodes.
-    pub fn rates(&self) -> (f64, f64) {
-        let rate = |pick: fn(&(f64, f64)) -> f64| median(self.writes.iter().map(pick).collect());
-        (rate(|round| round.0), rate(|round| round.1))
-    }
-
-    /// Returns the median ratio of three-node to single-node write throughput.
-    pub fn ratio(&self) -> f64 {
-        median(self.writes.iter().map(|(one, three)| three / one).collect())
-    }
-}
-
 /// Simulates power cuts by killing all nodes together, and measures the seconds from restarting them until a write
 /// succeeds.
-pub async fn power_cuts(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Outages> {
-    let mut group = create_cluster(&directory.join("nodes-cut"), keys).await?;
-    let mut seconds = Vec::new();
-    for cut in 1..=(options.transactions / TRANSACTIONS_PER_POWER_CUT).max(1) {
+pub async fn power_cuts(bench: &Bench) -> Result<Rows> {
+    let mut group = bench.cluster("nodes-cut", CLUSTER_SIZE).await?;
+    let mut outages = Vec::new();
+    for cut in 1..=(bench.options.transactions / TRANSACTIONS_PER_POWER_CUT).max(1) {
         let outage = power_cut(&mut group, cut).await?;
         println!("power cut {cut}: first write after {outage:.2} s");
-        seconds.push(outage);
+        outages.push(outage);
     }
-    Ok(Outages::new(seconds))
-}
-
-async fn create_cluster(directory: &Path, keys: &KeyFolder) -> Result<Group> {
-    let mut group = Group::create(directory, keys).await?;
-    while group.nodes.len() < CLUSTER_SIZE {
-        group.join().await?;
-    }
-    Ok(group)
+    Ok(outage_rows("Time to resume after a power cut", outages, 3.0))
 }
 
 /// Measures the cluster's write throughput, failover time and join time.
-pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<ClusterResults> {
-    let single = Group::create(&directory.join("nodes-1"), keys).await?;
-    let group = create_cluster(&directory.join("nodes-3"), keys).await?;
-    let writes = measure_writes(options, &single, &group).await?;
-    drop((single, group));
-    // A new cluster keeps the ledger short, because every replacement node stores its own copy.
-    let mut group = create_cluster(&directory.join("nodes-failover"), keys).await?;
-    let mut failovers = Vec::new();
-    for kill in 1..=(options.transactions / TRANSACTIONS_PER_KILL).max(1) {
-        failovers.push(failover(&mut group).await?);
-        println!("failover {kill}: first write after {:.2} s", failovers.last().unwrap_or(&f64::NAN));
-    }
-    let failovers = Outages::new(failovers);
-    drop(group);
-    let mut large = Group::create(&directory.join("nodes-large"), keys).await?;
-    let mebibytes = options.transactions.div_ceil(TRANSACTIONS_PER_MEBIBYTE);
-    recovery::fill_state(&large.nodes[0].1, &large.consortium, mebibytes << 10).await?;
-    let join = large.join().await?.as_secs_f64();
-    let peak = memory::read_status_mebibytes(large.nodes[1].1.pid().ok_or("the node has exited")?, "VmHWM:")?;
-    println!("joined with {mebibytes} MiB of state in {join:.1} s, peak {peak:.0} MiB");
-    Ok(ClusterResults { writes, failovers, mebibytes, join, peak })
+pub async fn measure(bench: &Bench) -> Result<Rows> {
+    Ok([measure_writes(bench).await?, measure_failovers(bench).await?, measure_join(bench).await?].concat())
 }
 
-/// Alternates write load between the single node and the cluster, so that both run under similar machine conditions.
-async fn measure_writes(options: &Options, single: &Group, group: &Group) -> Result<Vec<(f64, f64)>> {
-    let body = json!({"data": {"text": "x".repeat(crate::CONTRACT_TEXT_LENGTH)}}).to_string();
+/// Alternates write load between a single node and a cluster, so that both run under similar machine conditions.
+async fn measure_writes(bench: &Bench) -> Result<Rows> {
+    let single = bench.cluster("nodes-1", 1).await?;
+    let group = bench.cluster("nodes-3", CLUSTER_SIZE).await?;
     let leader = group.primary().await?;
-    let targets = [&single.nodes[0].1, &group.nodes[leader].1].map(|node| Target::node(node, group.consortium.first()));
+    let write = Request::write(contract());
+    let load = |node| Target::node(node, group.consortium.first()).load(64, bench.options.seconds, &write);
     let mut rounds = Vec::new();
-    for round in 1..=options.rounds {
-        let [one, three] = [&targets[0], &targets[1]].map(|target| target.load(WRITES, options.seconds, &body));
-        let one = one?.rate;
-        let three = three?.rate;
-        println!(
-            "round {round}, durable writes on 64 connections: {one:.0}/s with one node, {three:.0}/s with {CLUSTER_SIZE}"
-        );
-        rounds.push((one, three));
+    for round in 1..=bench.options.rounds {
+        let (one, three) = (load(&single.nodes[0].1)?.rate, load(&group.nodes[leader].1)?.rate);
+        println!("round {round}, durable writes on 64 connections: {one:.0}/s with one node, {three:.0}/s with three");
+        rounds.push([one, three, three / one]);
     }
-    Ok(rounds)
+    let [one, three, ratio] = medians(&rounds);
+    Ok(vec![
+        row("Durable writes per second with one node, 64 connections", one, 0),
+        row("Durable writes per second with three nodes, 64 connections", three, 0),
+        format!("| Throughput ratio of three nodes to one | {ratio:.2} | {} |", at_least(0.5, ratio)),
+    ])
+}
+
+/// Uses a new cluster to keep the ledger short, because every replacement node stores its own copy.
+async fn measure_failovers(bench: &Bench) -> Result<Rows> {
+    let mut group = bench.cluster("nodes-failover", CLUSTER_SIZE).await?;
+    let mut outages = Vec::new();
+    for kill in 1..=(bench.options.transactions / TRANSACTIONS_PER_KILL).max(1) {
+        let outage = failover(&mut group).await?;
+        println!("failover {kill}: first write after {outage:.2} s");
+        outages.push(outage);
+    }
+    Ok(outage_rows("Failover time", outages, 2.0))
+}
+
+/// Times from the last vote to admit a new node until that node responds.
+async fn measure_join(bench: &Bench) -> Result<Rows> {
+    let mut large = bench.cluster("nodes-large", 1).await?;
+    let mebibytes = bench.state_mebibytes();
+    recovery::fill_state(&large.nodes[0].1, &large.consortium, mebibytes).await?;
+    let join = large.join().await?.as_secs_f64();
+    let peak = memory_mebibytes(large.nodes[1].1.pid(), "VmHWM:")?;
+    println!("joined with {mebibytes} MiB of state in {join:.1} s, peak {peak:.0} MiB");
+    Ok(vec![
+        row(&format!("Time to join with {mebibytes} MiB of state (s)"), join, 1),
+        row("Peak memory while joining (MiB)", peak, 0),
+    ])
+}
+
+/// Formats the median and the 99th percentile, which must not exceed `most` seconds.
+fn outage_rows(name: &str, mut seconds: Vec<f64>, most: f64) -> Rows {
+    let (count, p99) = (seconds.len(), percentile(&mut seconds, 99));
+    vec![
+        row(&format!("{name}, median of {count} (s)"), median(seconds), 2),
+        row_with_limit(&format!("{name}, p99 of {count} (s)"), p99, 2, most),
+    ]
 }
 
 /// Kills the leader and returns the seconds until a write to another node succeeds. A new node then joins to replace

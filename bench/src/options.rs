@@ -1,101 +1,69 @@
-//! Command-line options for the benchmarks.
+//! The options of `cargo xtask bench`. xtask compiles this file too, so that it can check them before the long build.
 
-use suites::Result;
+use clap::value_parser;
 
 /// All benchmark steps, in execution order.
-const STEPS: [&str; 17] = [
-    "load",
-    "rooms",
-    "lives",
-    "memory",
-    "restart",
-    "recovery",
-    "custody",
-    "countersigning",
-    "nodes",
-    "cuts",
-    "decisions",
-    "pages",
-    "questions",
-    "storage",
-    "proofs",
-    "evidence",
-    STEADY,
-];
-/// The sustained-load step. It takes an hour, so it runs only when selected explicitly.
-pub const STEADY: &str = "steady";
-const USAGE: &str = "--rounds N, --seconds S, --transactions N, --minutes N, --quick, --only load,rooms,lives,memory,restart,recovery,custody,countersigning,nodes,cuts,decisions,pages,questions,storage,proofs,evidence,steady, --write";
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Step {
+    Load,
+    Rooms,
+    Lives,
+    Memory,
+    Restart,
+    Recovery,
+    Custody,
+    Countersigning,
+    Nodes,
+    Cuts,
+    Steady,
+    Decisions,
+    Pages,
+    Questions,
+    Storage,
+    Proofs,
+    Evidence,
+}
 
-/// Selects which benchmarks run, and for how long.
-pub struct Options {
+/// Compare a release build with a minimal server on the same stack
+#[derive(clap::Parser)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub(crate) struct Options {
     /// Number of load rounds. Each load result is the median across rounds.
-    pub rounds: usize,
+    #[arg(long, default_value = "5", default_value_if("quick", "true", "1"))]
+    #[arg(value_parser = value_parser!(u32).range(1..))]
+    pub(crate) rounds: u32,
     /// Duration of each load run, in seconds.
-    pub seconds: u64,
+    #[arg(long, default_value = "3", default_value_if("quick", "true", "1"))]
+    #[arg(value_parser = value_parser!(u32).range(1..))]
+    pub(crate) seconds: u32,
     /// Number of transactions in the services used for the restart and recovery benchmarks.
-    pub transactions: u32,
-    /// Duration of the [`STEADY`] step, in minutes.
-    pub minutes: u64,
-    /// Whether to write the result tables to `bench/README.md`.
-    pub write: bool,
-    /// Whether steps with fixed sizes use small ones.
-    pub is_quick: bool,
-    only: Vec<String>,
+    #[arg(long, default_value = "1000000", default_value_if("quick", "true", "20000"))]
+    #[arg(value_parser = value_parser!(u32).range(1..))]
+    pub(crate) transactions: u32,
+    /// Duration of the sustained load.
+    #[arg(long, default_value = "60", value_parser = value_parser!(u64).range(1..))]
+    pub(crate) minutes: u64,
+    /// Run one short round with small sizes.
+    #[arg(long)]
+    pub(crate) quick: bool,
+    /// Replace every result table in `bench/README.md`.
+    #[arg(long, conflicts_with = "only")]
+    pub(crate) write: bool,
+    /// Use the allocator of the release packages.
+    #[arg(long)]
+    pub(crate) jemalloc: bool,
+    /// Measure the binaries that `cargo xtask dist` has built.
+    #[arg(long, conflicts_with = "jemalloc")]
+    pub(crate) dist: bool,
+    /// Run only these steps. `steady` takes an hour, so it runs only when selected.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Step>,
 }
 
 impl Options {
-    pub fn parse() -> Result<Self> {
-        Self::from_args(std::env::args().skip(1))
-    }
-
-    fn from_args(mut words: impl Iterator<Item = String>) -> Result<Self> {
-        let mut options = Self {
-            rounds: 5,
-            seconds: 3,
-            transactions: 1_000_000,
-            minutes: 60,
-            write: false,
-            is_quick: false,
-            only: Vec::new(),
-        };
-        while let Some(word) = words.next() {
-            let mut value = || words.next().ok_or_else(|| format!("{word} needs a value: {USAGE}"));
-            match word.as_str() {
-                "--rounds" => options.rounds = value()?.parse::<usize>()?.max(1),
-                "--seconds" => options.seconds = value()?.parse::<u64>()?.max(1),
-                "--transactions" => options.transactions = value()?.parse::<u32>()?.max(1),
-                "--minutes" => options.minutes = value()?.parse::<u64>()?.max(1),
-                "--quick" => {
-                    (options.rounds, options.seconds, options.transactions) = (1, 1, 20_000);
-                    options.is_quick = true;
-                }
-                "--only" => options.only = parse_steps(&value()?)?,
-                "--write" => options.write = true,
-                other => return Err(format!("unknown option {other}: {USAGE}").into()),
-            }
-        }
-        if options.write && !options.only.is_empty() {
-            return Err("--write replaces every table on the page, so it cannot be combined with --only".into());
-        }
-        Ok(options)
-    }
-
     /// Returns whether the benchmark step should run.
-    pub fn wants(&self, step: &str) -> bool {
-        (self.only.is_empty() && step != STEADY) || self.only.iter().any(|selected| selected == step)
-    }
-
-    /// Describes the number and length of rounds for the benchmark report.
-    pub fn describe(&self) -> String {
-        format!("median of {} alternating rounds of {} s, each after a 1 s warm-up", self.rounds, self.seconds)
-    }
-}
-
-fn parse_steps(text: &str) -> Result<Vec<String>> {
-    let steps: Vec<String> = text.split(',').map(str::to_owned).collect();
-    match steps.iter().find(|step| !STEPS.contains(&step.as_str())) {
-        Some(unknown) => Err(format!("unknown step {unknown}: {USAGE}").into()),
-        None => Ok(steps),
+    pub(crate) fn wants(&self, step: Step) -> bool {
+        (self.only.is_empty() && step != Step::Steady) || self.only.contains(&step)
     }
 }
 
@@ -103,16 +71,16 @@ fn parse_steps(text: &str) -> Result<Vec<String>> {
 mod tests {
     use super::*;
 
-    fn parse(words: &str) -> Result<Options> {
-        Options::from_args(words.split_whitespace().map(str::to_owned))
+    fn parse(words: &str) -> Result<Options, clap::Error> {
+        clap::Parser::try_parse_from(format!("bench {words}").split_whitespace())
     }
 
     #[test]
     fn only_selects_steps_and_conflicts_with_write() {
         let options = parse("--quick --only memory,lives --rounds 2").unwrap();
         assert_eq!((options.rounds, options.seconds, options.transactions), (2, 1, 20_000));
-        assert!(options.wants("memory") && options.wants("lives") && !options.wants("load"));
-        assert!(parse("").unwrap().wants("load") && !parse("").unwrap().wants(STEADY));
+        assert!(options.wants(Step::Memory) && options.wants(Step::Lives) && !options.wants(Step::Load));
+        assert!(parse("").unwrap().wants(Step::Load) && !parse("").unwrap().wants(Step::Steady));
         assert_eq!(parse("--only steady --minutes 2").unwrap().minutes, 2);
         for refused in ["--only nothing", "--only memory --write", "--rounds", "--rounds x", "--nope"] {
             assert!(parse(refused).is_err(), "{refused}");

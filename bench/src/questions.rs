@@ -1,7 +1,6 @@
 //! Measures how the cost of one question, and of an audit, depends on the number of earlier questions.
 
 use std::cell::Cell;
-use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -10,10 +9,12 @@ use crypto::{SigningKey, hpke, sha256};
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use suites::study::{self, CONTRACT, path};
-use suites::{Api, ApiResponse, CleanRoom, Consortium, KeyFolder, Member, Node, Result, Settings, cgs_binary, run};
+use suites::{Api, ApiResponse, CleanRoom, Consortium, Member, Node, Result, cgs_binary, run};
 
-use crate::load::median;
-use crate::options::Options;
+use crate::machine::ProcessTimes;
+use crate::service::{Bench, Service};
+use crate::statistics::{medians, seconds};
+use crate::table::{Rows, row, row_with_limit};
 
 /// The numbers of questions at which requests are timed, the two audits run, and requests are timed again.
 const SIZES: [usize; 4] = [100, 1_020, 8_685, 10_000];
@@ -28,48 +29,29 @@ const ATTEMPTS: usize = 20;
 /// Length of a reviewer's share of a result key, in bytes.
 const SHARE_BYTES: usize = 44;
 
-pub struct QuestionResults {
-    pub few: RequestTimes,
-    pub many: RequestTimes,
-    pub short_audit: AuditTime,
-    pub long_audit: AuditTime,
-}
-
-/// The median times of requests on one connection, in milliseconds.
-pub struct RequestTimes {
-    /// Number of earlier questions.
-    pub questions: usize,
-    pub ask: f64,
-    /// A clean room's poll while no question is open.
-    pub poll: f64,
-    pub show: f64,
-}
-
-pub struct AuditTime {
-    pub questions: usize,
-    /// CPU time of `cgs audit report`, in seconds.
-    pub seconds: f64,
-}
+/// The requests that are timed. The clean room polls while no question is open.
+const REQUESTS: [&str; 3] = ["ask a query", "poll for open queries", "show a query"];
 
 /// Fills one contract with answered and approved questions, and pauses to measure at each size.
-pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<QuestionResults> {
-    let [few, short, long, many] = if options.is_quick { QUICK_SIZES } else { SIZES };
-    let consortium = Consortium::from_keys(keys)?;
-    let settings = Settings { releases_per_second: Some(u32::MAX), ..Settings::on_free_port()? };
-    let mut node = Node::prepare(&directory.join("questions"), keys.path(), settings)?;
-    node.start().await?;
-    consortium.activate_and_open(&node).await?;
+pub async fn measure(bench: &Bench) -> Result<Rows> {
+    let [few, short, long, many] = if bench.options.quick { QUICK_SIZES } else { SIZES };
+    let Service { mut node, consortium } = bench.open_unlimited("questions").await?;
     let study = Study::set_up(&node, &consortium).await?;
     study.fill(few).await?;
-    let few = study.time_requests().await?;
+    let early = study.time_requests().await?;
     study.fill(short).await?;
     let short_audit = audit(&node, short)?;
     study.fill(long).await?;
     let long_audit = audit(&node, long)?;
     study.fill(many).await?;
-    let many = study.time_requests().await?;
+    let late = study.time_requests().await?;
     node.stop().await?;
-    Ok(QuestionResults { few, many, short_audit, long_audit })
+    let mut rows: Rows = early.into_iter().zip(late).flat_map(<[String; 2]>::from).collect();
+    for (questions, seconds) in [(short, short_audit), (long, long_audit)] {
+        rows.push(row(&format!("CPU time to audit {questions} queries (s)"), seconds, 1));
+    }
+    rows.push(row_with_limit("Ratio of the two audit times", long_audit / short_audit, 1, 10.0));
+    Ok(rows)
 }
 
 /// A contract whose only party asks the questions and approves the answers, and its clean room.
@@ -123,17 +105,19 @@ impl<'a> Study<'a> {
         Ok(())
     }
 
-    async fn time_requests(&self) -> Result<RequestTimes> {
+    /// Returns a row for each of the [`REQUESTS`], with its median time on one connection.
+    async fn time_requests(&self) -> Result<Rows> {
         let questions = self.asked.get();
-        let (mut ask, mut poll, mut show) = (Vec::new(), Vec::new(), Vec::new());
+        let mut samples = Vec::new();
         for _ in 0..SAMPLES {
             let (id, body) = self.sign_question()?;
-            poll.push(milliseconds(self.as_room.post_json(&path("questions"), &self.poll)).await?);
-            ask.push(milliseconds(self.ask(&id, &body)).await?);
+            let poll = milliseconds(self.as_room.post_json(&path("questions"), &self.poll)).await?;
+            let ask = milliseconds(self.ask(&id, &body)).await?;
             self.answer_and_approve(&id).await?;
-            show.push(milliseconds(self.as_member.get(&path(&format!("questions/{id}")))).await?);
+            samples.push([ask, poll, milliseconds(self.as_member.get(&path(&format!("questions/{id}")))).await?]);
         }
-        Ok(RequestTimes { questions, ask: median(ask), poll: median(poll), show: median(show) })
+        let times = REQUESTS.iter().zip(medians(&samples));
+        Ok(times.map(|(what, time)| row(&format!("Time to {what} after {questions} queries (ms)"), time, 2)).collect())
     }
 
     /// Returns the ID and request body of the next question. The IDs are hashes, like those of `cgs ask`.
@@ -189,30 +173,18 @@ async fn retry(send: impl AsyncFn() -> Result<ApiResponse>) -> Result<ApiRespons
 }
 
 async fn milliseconds(request: impl Future<Output = Result<ApiResponse>>) -> Result<f64> {
-    let started = Instant::now();
-    request.await?.expect_status(200)?;
-    Ok(started.elapsed().as_secs_f64() * 1000.0)
+    Ok(seconds(async { request.await?.expect_status(200) }).await? * 1000.0)
 }
 
-/// Audits the ledger of the idle node, which must show no inconsistency.
-fn audit(node: &Node, questions: usize) -> Result<AuditTime> {
-    let before = cpu_seconds_of_children()?;
+/// Audits the ledger of the idle node, which must show no inconsistency. Returns the CPU time in seconds.
+fn audit(node: &Node, questions: usize) -> Result<f64> {
+    let before = ProcessTimes::read("/proc/self")?.children_seconds;
     let mut command = Command::new(cgs_binary());
     command.args(["audit", "report"]).arg(node.ledger());
     command.arg("--service-cert").arg(node.service_certificate());
     command.args(["--contract", CONTRACT, "--file"]);
     run(command.arg(node.directory().join(format!("audit-{questions}.html"))))?.expect_success("cgs audit report")?;
-    let seconds = cpu_seconds_of_children()? - before;
+    let seconds = ProcessTimes::read("/proc/self")?.children_seconds - before;
     println!("audit of {questions} questions: {seconds:.2} s of CPU time");
-    Ok(AuditTime { questions, seconds })
-}
-
-/// Returns the CPU time of the child processes that have exited, including their own children. See `cutime` and
-/// `cstime` in proc(5).
-fn cpu_seconds_of_children() -> Result<f64> {
-    let stat = std::fs::read_to_string("/proc/self/stat")?;
-    let fields = stat.rsplit(") ").next().unwrap_or_default().split(' ');
-    let ticks = fields.skip(13).take(2).map(str::parse::<f64>);
-    // Linux reports CPU time in ticks of 10 ms.
-    Ok(ticks.sum::<std::result::Result<f64, _>>()? / 100.0)
+    Ok(seconds)
 }

@@ -3,19 +3,14 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
-use serde_json::json;
-use suites::{
-    ChildGuard, CleanRoom, Consortium, KeyFolder, Minio, Node, Result, Settings, action, cgs_binary, evidence,
-    reserve_port, run, sidecar_binary,
-};
+use suites::{ChildGuard, Minio, Node, Result, cgs_binary, evidence, reserve_port, run, sidecar_binary};
 
-use crate::load::median;
-use crate::memory::read_status_mebibytes;
-use crate::options::Options;
+use crate::machine::memory_mebibytes;
+use crate::service::{Bench, ROOM_CONTRACT, Service};
+use crate::statistics::{medians, time};
+use crate::table::{Rows, row, row_with_limit};
 
-const CONTRACT: &str = "joint";
 const BUCKET: &str = "records";
 const FILE: &str = "records.age";
 const BYTES: u64 = 2_000_000_000;
@@ -23,36 +18,19 @@ const QUICK_BYTES: u64 = 50_000_000;
 /// The names of the grants that accept the file and its later versions, and that accept only this exact file.
 const GRANTS: [&str; 2] = ["records", "exact"];
 
-/// The median times in seconds, and the median of each round's ratio to the baseline.
-pub struct StorageResults {
-    /// Size of the plaintext.
-    pub bytes: u64,
-    /// The baseline's first step: downloading the file to disk with `curl`.
-    pub download: f64,
-    /// The baseline's second step: `cgs data decrypt`, whose output is discarded.
-    pub decrypt: f64,
-    pub sidecar: f64,
-    pub ratio: f64,
-    /// The ratio for a grant of one exact file, for which the sidecar also hashes the file.
-    pub exact_ratio: f64,
-    /// The sidecar's peak resident set size over all reads, in MiB.
-    pub peak_memory: f64,
-}
-
 /// Uploads and grants a file, then alternates between the baseline and the sidecar.
-pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<StorageResults> {
-    let directory = directory.join("storage");
-    let consortium = Consortium::from_keys(keys)?;
-    let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;
-    node.start().await?;
-    let issuer = prepare_service(&node, &consortium).await?;
-    let owner = Owner::start(&directory, &node, &consortium, &issuer)?;
-    let bytes = if options.is_quick { QUICK_BYTES } else { BYTES };
+pub async fn measure(bench: &Bench) -> Result<Rows> {
+    let directory = bench.directory.join("storage");
+    let service = bench.open("storage/node").await?;
+    let (_, issuer) = service.admit_clean_room().await?;
+    let owner = Owner::start(&directory, &service, &issuer)?;
+    let Service { mut node, consortium } = service;
+    let bytes = if bench.options.quick { QUICK_BYTES } else { BYTES };
     owner.publish(bytes)?;
     let (sidecar, url) = start_sidecar(&node, &directory)?;
     let read = |grant: &str| read_from_sidecar(&format!("{url}/data/{}_{grant}", consortium.first().id), bytes);
     let mut rounds = Vec::new();
-    for round in 1..=options.rounds {
+    for round in 1..=bench.options.rounds {
         let [download, decrypt] = owner.download_and_decrypt()?;
         let [latest, exact] = [read(GRANTS[0])?, read(GRANTS[1])?];
         println!(
@@ -62,29 +40,21 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
         let baseline = download + decrypt;
         rounds.push([download, decrypt, latest, latest / baseline, exact / baseline]);
     }
-    let peak_memory = read_status_mebibytes(sidecar.0.id(), "VmHWM:")?;
+    let peak_memory = memory_mebibytes(Some(sidecar.0.id()), "VmHWM:")?;
     drop((sidecar, owner));
     node.stop().await?;
     // The files are too large to leave behind.
     fs::remove_dir_all(&directory)?;
-    let [download, decrypt, sidecar, ratio, exact_ratio] =
-        std::array::from_fn(|column| median(rounds.iter().map(|round| round[column]).collect()));
-    Ok(StorageResults { bytes, download, decrypt, sidecar, ratio, exact_ratio, peak_memory })
-}
-
-/// Opens the service with a contract and a token issuer. Returns the issuer's URL.
-async fn prepare_service(node: &Node, consortium: &Consortium) -> Result<String> {
-    consortium.activate_and_open(node).await?;
-    CleanRoom::genuine()?.admit(consortium, node, CONTRACT).await?;
-    let issuer = format!("{}/app/oidc", node.url());
-    let actions = [
-        action("enable_oidc_issuer", &json!({"kid": "key"})),
-        action("set_oidc_issuer_url", &json!({"issuer_url": issuer})),
-    ];
-    let api = node.api(Some(consortium.first()))?;
-    consortium.pass(&api, &actions).await?;
-    api.post("/app/oidc/generateSigningKey").await?.expect_status(200)?;
-    Ok(issuer)
+    let [download, decrypt, sidecar, ratio, exact_ratio] = medians(&rounds);
+    Ok(vec![
+        row(&format!("Time to download {} MB from MinIO with `curl` (s)", bytes / 1_000_000), download, 2),
+        row("Time to decrypt that file with `cgs data decrypt` (s)", decrypt, 2),
+        row("Time to read that file through the sidecar (s)", sidecar, 2),
+        row_with_limit("Ratio of reading to downloading and decrypting", ratio, 2, 1.5),
+        // For such a grant, the sidecar also hashes the file.
+        row_with_limit("The same ratio with a grant of one exact file (`--only`)", exact_ratio, 2, 1.5),
+        row_with_limit("Peak memory of the sidecar (MiB)", peak_memory, 1, 100.0),
+    ])
 }
 
 /// A member with a MinIO server that trusts the service's tokens.
@@ -94,7 +64,7 @@ struct Owner {
 }
 
 impl Owner {
-    fn start(directory: &Path, node: &Node, consortium: &Consortium, issuer: &str) -> Result<Self> {
+    fn start(directory: &Path, Service { node, consortium }: &Service, issuer: &str) -> Result<Self> {
         let discovery = format!("{issuer}/.well-known/openid-configuration");
         let settings = [
             ("MINIO_IDENTITY_OPENID_CONFIG_URL", discovery.as_str()),
@@ -129,8 +99,8 @@ impl Owner {
             &["keygen", "data.key"],
             &["encrypt", "records", "--to", FILE],
             &["upload", FILE],
-            &["grant", CONTRACT, GRANTS[0], "--since", FILE],
-            &["grant", CONTRACT, GRANTS[1], "--only", FILE, "--object", FILE],
+            &["grant", ROOM_CONTRACT, GRANTS[0], "--since", FILE],
+            &["grant", ROOM_CONTRACT, GRANTS[1], "--only", FILE, "--object", FILE],
         ] {
             run(self.cgs(&["data"]).args(arguments))?.expect_success(&arguments.join(" "))?;
         }
@@ -160,7 +130,7 @@ fn start_sidecar(node: &Node, directory: &Path) -> Result<(ChildGuard, String)> 
     let port = reserve_port()?.to_string();
     let mut command = Command::new(sidecar_binary());
     command
-        .args(["sidecar", "--contract", CONTRACT, "--port", &port, "--endpoint", &node.url()])
+        .args(["sidecar", "--contract", ROOM_CONTRACT, "--port", &port, "--endpoint", &node.url()])
         .arg("--service-cert")
         .arg(node.service_certificate())
         .arg("--attestation-report")
@@ -187,15 +157,4 @@ fn curl(url: &str) -> Command {
     let mut command = Command::new("curl");
     command.args(["--silent", "--show-error", "--fail", "--noproxy", "*", url]);
     command
-}
-
-/// Runs a command that must succeed, and returns its run time in seconds and its output.
-fn time(command: &mut Command) -> Result<(f64, String)> {
-    let started = Instant::now();
-    let output = command.output()?;
-    if !output.status.success() {
-        let program = command.get_program().display();
-        return Err(format!("{program} failed: {}", String::from_utf8_lossy(&output.stderr)).into());
-    }
-    Ok((started.elapsed().as_secs_f64(), String::from_utf8(output.stdout)?))
 }
