@@ -5,6 +5,8 @@ mod guides;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
+
 const DECISIONS: usize = 45;
 const DECISIONS_PAGE: &str = "docs/internals/decisions.md";
 const THREATS_PAGE: &str = "THREAT_MODEL.md";
@@ -96,6 +98,7 @@ fn is_error_code(word: &str) -> bool {
 pub(crate) fn complaints(files: &BTreeMap<String, String>, tests: &BTreeSet<String>) -> Vec<String> {
     let mut found = Vec::new();
     let commands = parse_commands(files.get(COMMANDS_PAGE).map_or("", String::as_str));
+    let targets = link_targets(files);
     for (name, text) in files.iter().filter(|(name, _)| name.ends_with(".md")) {
         check_test_references(name, text, tests, &mut found);
         check_inline_commands(name, text, &commands, &mut found);
@@ -104,7 +107,7 @@ pub(crate) fn complaints(files: &BTreeMap<String, String>, tests: &BTreeSet<Stri
             guides::prerequisites_and_actors(name, text, &mut found);
         }
         guides::check_listed(name, files, &mut found);
-        check_links(name, text, files, &mut found);
+        check_links(name, text, &targets, &mut found);
     }
     check_decisions(files.get(DECISIONS_PAGE).map_or("", String::as_str), tests, &mut found);
     for reference in &REFERENCES {
@@ -113,6 +116,13 @@ pub(crate) fn complaints(files: &BTreeMap<String, String>, tests: &BTreeSet<Stri
     check_variables(files, &mut found);
     check_threats(files, &mut found);
     found
+}
+
+/// Parses a page as GitHub does, and pairs each event with the number of the line on which it starts.
+fn events(text: &str) -> impl Iterator<Item = (usize, Event<'_>)> {
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+    let parser = Parser::new_ext(text, Options::ENABLE_TABLES).into_offset_iter();
+    parser.map(move |(event, range)| (line_ends.partition_point(|end| *end < range.start) + 1, event))
 }
 
 /// Each command's options without leading dashes, keyed by full command name, such as `cgs contract show`. Global
@@ -144,14 +154,12 @@ fn option_name(text: &str) -> &str {
 /// Checks that the commands and options mentioned in inline code exist. Commands in code blocks are skipped, because a
 /// test runs them.
 fn check_inline_commands(page: &str, text: &str, commands: &Commands<'_>, found: &mut Vec<String>) {
-    let mut is_block = false;
-    for (number, line) in text.lines().enumerate() {
-        is_block ^= line.trim_start().starts_with("```");
-        let named = line.split('`').skip(1).step_by(2);
-        for command in named.filter(|code| !is_block && code.starts_with("cgs ")) {
-            if let Some(word) = unknown_word(command, commands) {
-                found.push(format!("{page}:{}: `{command}`: there is no {word}", number + 1));
-            }
+    for (line, event) in events(text) {
+        if let Event::Code(command) = event
+            && command.starts_with("cgs ")
+            && let Some(word) = unknown_word(&command, commands)
+        {
+            found.push(format!("{page}:{line}: `{command}`: there is no {word}"));
         }
     }
 }
@@ -257,16 +265,18 @@ fn tests_needing_samples(source: &str) -> impl Iterator<Item = &str> {
 /// Checks that each command in the manual is in a code block that specifies who runs it, or why it is not run. A test
 /// runs these blocks (`crates/cgs/tests/command_line/manual`).
 fn check_command_blocks(page: &str, text: &str, found: &mut Vec<String>) {
-    let mut is_block = false;
-    for (number, line) in text.lines().enumerate() {
-        let info = line.trim_start().strip_prefix("```");
-        if !is_block && info == Some("sh") {
-            found.push(format!("{page}:{}: who types this block? (tests/README.md)", number + 1));
+    let mut is_indented = false;
+    for (line, event) in events(text) {
+        match event {
+            Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(info))) if &*info == "sh" => {
+                found.push(format!("{page}:{line}: who types this block? (tests/README.md)"));
+            }
+            Event::Text(code) if is_indented && code.trim_start().starts_with("cgs ") => {
+                found.push(format!("{page}:{line}: a command that no test types: put it in a block"));
+            }
+            Event::Text(_) => {}
+            _ => is_indented = event == Event::Start(Tag::CodeBlock(CodeBlockKind::Indented)),
         }
-        if !is_block && info.is_none() && line.starts_with("    ") && line.trim_start().starts_with("cgs ") {
-            found.push(format!("{page}:{}: a command that no test types: put it in a block", number + 1));
-        }
-        is_block ^= info.is_some();
     }
 }
 
@@ -287,22 +297,35 @@ fn check_decisions(page: &str, tests: &BTreeSet<String>, found: &mut Vec<String>
     }
 }
 
+/// The anchors in each file of the repository.
+type LinkTargets<'a> = BTreeMap<&'a str, BTreeSet<String>>;
+
+fn link_targets(files: &BTreeMap<String, String>) -> LinkTargets<'_> {
+    files
+        .iter()
+        .map(|(name, text)| (name.as_str(), anchors(if name.ends_with(".md") { text } else { "" }).collect()))
+        .collect()
+}
+
 /// Checks that each relative link points to an existing file or directory in the repository, and that its fragment
 /// matches a heading. A page of the book can link only to other files of the book.
-fn check_links(page: &str, text: &str, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
-    for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+fn check_links(page: &str, text: &str, files: &LinkTargets<'_>, found: &mut Vec<String>) {
+    for (_, event) in events(text) {
+        let Event::Start(Tag::Link { dest_url: link, .. } | Tag::Image { dest_url: link, .. }) = event else {
+            continue;
+        };
         if link.contains("://") || link.starts_with("mailto:") {
             continue;
         }
-        let (path, heading) = link.split_once('#').unwrap_or((link, ""));
+        let (path, heading) = link.split_once('#').unwrap_or((&link, ""));
         let target = if path.is_empty() { page.to_owned() } else { resolve(page, path) };
         if guides::is_in_book(page) && !guides::is_in_book(&target) {
             found.push(format!("{page}: {link}: not in the book: give the path in code font"));
             continue;
         }
         let is_folder = || files.keys().any(|name| name.starts_with(&format!("{}/", target.trim_end_matches('/'))));
-        match files.get(&target) {
-            Some(text) if heading.is_empty() || anchors(text).any(|anchor| anchor == heading) => {}
+        match files.get(target.as_str()) {
+            Some(anchors) if heading.is_empty() || anchors.contains(heading) => {}
             Some(_) => found.push(format!("{page}: {link}: no such heading")),
             None if is_folder() => {}
             None => found.push(format!("{page}: {link}: no such file")),
@@ -326,9 +349,18 @@ pub(crate) fn resolve(page: &str, path: &str) -> String {
 
 /// Returns the anchors that GitHub generates for a page's headings.
 fn anchors(text: &str) -> impl Iterator<Item = String> {
-    text.lines().filter(|line| line.starts_with('#')).map(|line| {
-        let kept = |letter: &char| letter.is_alphanumeric() || " -_".contains(*letter);
-        line.trim_start_matches('#').trim().to_lowercase().chars().filter(kept).collect::<String>().replace(' ', "-")
+    let mut title = String::new();
+    events(text).filter_map(move |(_, event)| {
+        match event {
+            Event::Start(Tag::Heading { .. }) => title.clear(),
+            Event::Text(part) | Event::Code(part) => title += &part,
+            Event::End(TagEnd::Heading(_)) => {
+                let is_dropped = |letter: char| !letter.is_alphanumeric() && !" -_".contains(letter);
+                return Some(title.to_lowercase().replace(is_dropped, "").replace(' ', "-"));
+            }
+            _ => {}
+        }
+        None
     })
 }
 
@@ -486,6 +518,7 @@ mod tests {
     #[test]
     fn links_must_resolve_to_files_and_headings() {
         let files = files(&[("docs/a.md", "# One `cgs x`, two\n"), ("docs/in/b.md", "")]);
+        let files = link_targets(&files);
         let mut found = Vec::new();
         let good = "[](../a.md) [](../a.md#one-cgs-x-two) [](../in) [](https://example.org)";
         check_links("docs/in/b.md", good, &files, &mut found);
@@ -497,6 +530,7 @@ mod tests {
     #[test]
     fn book_cannot_link_to_files_outside_it() {
         let files = files(&[("README.md", ""), ("docs/a.md", ""), (DECISIONS_PAGE, "# Details")]);
+        let files = link_targets(&files);
         let mut found = Vec::new();
         check_links("README.md", "[](docs/internals/decisions.md)", &files, &mut found);
         let outward = "[](#details) [](../a.md) [](../../README.md)";

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::DECISIONS_PAGE;
+use pulldown_cmark::{CodeBlockKind, Event, Tag, TagEnd};
+
+use super::{DECISIONS_PAGE, events};
 
 const CONTENTS_PAGE: &str = "docs/SUMMARY.md";
 const PREREQUISITES: &str = "## Before you start";
@@ -38,28 +40,28 @@ pub(super) fn prerequisites_and_actors(page: &str, text: &str, found: &mut Vec<S
     let mut previous_actor = None;
     let mut prose = String::new();
     let mut is_in_block = false;
-    for (index, line) in text.lines().enumerate() {
-        let Some(info) = line.trim_start().strip_prefix("```") else {
-            if !is_in_block {
-                prose += &format!("{} ", line.trim().to_lowercase());
+    for (line, event) in events(text) {
+        match event {
+            Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(info))) => {
+                is_in_block = true;
+                let Some(actor) = actor(&info) else { continue };
+                let name = visible_name(actor);
+                if previous_actor.replace(actor.to_owned()).is_some_and(|previous| previous != actor)
+                    && !prose.contains(name)
+                {
+                    found.push(format!("{page}:{line}: the text before this block must say that it is for {name}"));
+                }
+                prose.clear();
             }
-            continue;
-        };
-        is_in_block = !is_in_block;
-        // A fence whose info string contains a backtick does not start a code block (CommonMark 0.31, section 4.5).
-        if info.contains('`') {
-            found.push(format!("{page}:{}: a code fence must not contain more backticks", index + 1));
+            Event::End(TagEnd::CodeBlock) => is_in_block = false,
+            _ if is_in_block => {}
+            // A fence whose info string contains a backtick does not start a code block (CommonMark 0.31, section 4.5).
+            Event::Text(words) if words.starts_with("```") => {
+                found.push(format!("{page}:{line}: a code fence must not contain more backticks"));
+            }
+            Event::Text(words) | Event::Code(words) => prose += &words.to_lowercase(),
+            _ => prose.push(' '),
         }
-        let Some(actor) = actor(info) else { continue };
-        if previous_actor.is_some_and(|previous| previous != actor) && !prose.contains(visible_name(actor)) {
-            found.push(format!(
-                "{page}:{}: the text before this block must say that it is for {}",
-                index + 1,
-                visible_name(actor)
-            ));
-        }
-        previous_actor = Some(actor);
-        prose.clear();
     }
     if previous_actor.is_some() && !text.lines().any(|line| line == PREREQUISITES) {
         found.push(format!("{page}: the section \"{PREREQUISITES}\" is missing"));
