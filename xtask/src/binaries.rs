@@ -14,8 +14,12 @@ pub(crate) const RELEASE_FEATURE: &str = "jemalloc";
 /// SEV-SNP, so that the lists are the same on every machine.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
 
-/// The options of `cargo tree` whose output [`Dependency::parse`] reads.
-const LIST_OPTIONS: [&str; 4] = ["--target", TARGET, "--prefix=none", "--format={p}|{f}"];
+/// The options of `cargo tree` whose output [`parse_dependencies`] reads.
+const LIST_OPTIONS: [&str; 3] = ["--target", TARGET, "--prefix=none"];
+
+/// The format that [`Dependency::parse`] reads: package, features, licence and repository. The space separates the
+/// package from any prefix.
+const FORMAT: &str = "--format= {p}|{f}|{l}|{r}";
 
 /// Test-only features, as (crate, feature). They add trust anchors or deliberate faults, so released binaries must not
 /// enable them.
@@ -108,19 +112,21 @@ impl Binary {
 
 /// A crate that is linked into a binary.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Dependency {
+pub(crate) struct Dependency {
     /// The path relative to the repository, or `None` for a third-party crate.
-    directory: Option<PathBuf>,
-    name: String,
-    version: String,
+    pub(crate) directory: Option<PathBuf>,
+    pub(crate) name: String,
+    pub(crate) version: String,
     features: Vec<String>,
+    pub(crate) licence: String,
+    pub(crate) repository: String,
 }
 
 impl Dependency {
-    /// Parses a line that `cargo tree` prints with the format `{p}|{f}`.
-    fn parse(line: &str, root: &Path) -> Option<Self> {
-        let (package, features) = line.trim_end_matches(" (*)").rsplit_once('|')?;
-        let mut words = package.splitn(3, ' ');
+    /// Parses a line of `cargo tree`. Unlike `cargo metadata`, it resolves the features of only the selected packages.
+    pub(crate) fn parse(line: &str, root: &Path) -> Option<Self> {
+        let mut fields = line.trim_start().trim_end_matches(" (*)").split('|');
+        let mut words = fields.next()?.splitn(3, ' ');
         let name = words.next()?.to_owned();
         let version = words.next()?.trim_start_matches('v').to_owned();
         let source = words.next().map(|source| Path::new(source.trim_matches(['(', ')'])));
@@ -128,7 +134,9 @@ impl Dependency {
             directory: source.and_then(|source| source.strip_prefix(root).ok()).map(Path::to_path_buf),
             name,
             version,
-            features: features.split_terminator(',').map(str::to_owned).collect(),
+            features: fields.next()?.split_terminator(',').map(str::to_owned).collect(),
+            licence: fields.next().unwrap_or_default().to_owned(),
+            repository: fields.next().unwrap_or_default().to_owned(),
         })
     }
 
@@ -146,16 +154,14 @@ pub(crate) fn run() -> Result<bool> {
         if Binary::ATTESTED.contains(&binary) {
             std::fs::write(binary.dependency_file()?, list(binary, &dependencies))?;
         }
-        let own: Vec<(&PathBuf, &[String])> = dependencies
-            .iter()
-            .filter_map(|dependency| Some((dependency.directory.as_ref()?, dependency.features.as_slice())))
-            .collect();
-        let lines = own
-            .iter()
-            .map(|(directory, features)| line_count::lines_with_comments(&repository().join(directory), features));
-        let lines = lines.sum::<Result<usize>>()?;
-        let third_party = dependencies.len() - own.len();
-        println!("{:<14}{:>12}{lines:>12}{third_party:>20}", binary.name(), own.len());
+        let (mut own, mut lines) = (0, 0);
+        for Dependency { directory, features, .. } in &dependencies {
+            if let Some(directory) = directory {
+                own += 1;
+                lines += line_count::lines_with_comments(&repository().join(directory), features)?;
+            }
+        }
+        println!("{:<14}{own:>12}{lines:>12}{:>20}", binary.name(), dependencies.len() - own);
     }
     let complaints = complaints()?;
     for complaint in &complaints {
@@ -239,7 +245,7 @@ fn cargo_tree(arguments: &[&str]) -> Result<String> {
     command_output(
         cargo()
             .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
-            .args(["tree", "--locked", "--color=never", "--edges=normal,no-proc-macro"])
+            .args(["tree", "--locked", "--color=never", "--edges=normal,no-proc-macro", FORMAT])
             .args(arguments),
     )
 }

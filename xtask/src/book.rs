@@ -2,11 +2,10 @@
 
 mod links;
 
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use crate::Result;
+use crate::dist::shell::command;
 use crate::places::{cargo, install_once, repository, succeed, target};
 use crate::report::Report;
 
@@ -40,18 +39,13 @@ fn build(tools: &Path) -> Result<()> {
     let source = repository().join("docs");
     install_mermaid(tools, &source)?;
     // mdBook looks up its preprocessors in `PATH`.
-    let mut path = OsString::from(tools);
-    path.push(":");
-    path.push(std::env::var_os("PATH").unwrap_or_default());
-    let mut mdbook = Command::new(tools.join("mdbook"));
-    mdbook.env("PATH", path).arg("build").arg(&source);
-    succeed(mdbook.arg("--dest-dir").arg(output()))
+    let (path, output) = (std::env::var_os("PATH").unwrap_or_default(), output());
+    succeed(&mut command!("env PATH={tools}:{path} {tools}/mdbook build {source} --dest-dir {output}")?)
 }
 
 /// Writes the Mermaid diagram scripts next to `book.toml`.
 fn install_mermaid(tools: &Path, source: &Path) -> Result<()> {
-    let mut mermaid = Command::new(tools.join("mdbook-mermaid"));
-    succeed(mermaid.env("RUST_LOG", "warn").arg("install").arg(source))?;
+    succeed(command!("{tools}/mdbook-mermaid install {source}")?.env("RUST_LOG", "warn"))?;
     // The Mermaid script looks up the theme buttons by their mdBook 0.4 IDs, but mdBook 0.5 adds a prefix to those IDs.
     let script = source.join("mermaid-init.js");
     let mut text = std::fs::read_to_string(&script)?;
@@ -68,14 +62,13 @@ fn install_tools() -> Result<PathBuf> {
     let prefix = target().join("mdbook");
     let packages = TOOLS.map(|(name, version)| format!("{name}={version}"));
     install_once(&prefix, &packages.join("\n"), || {
-        let mut micromamba = Command::new("micromamba");
-        micromamba.args(["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"]);
-        succeed(micromamba.arg(&prefix).args(&packages)).or_else(|_| {
-            let mut install = cargo();
-            install.args(["install", "--locked", "--debug", "--force", "--root"]).arg(&prefix);
-            install.env_remove("RUSTC_WORKSPACE_WRAPPER");
-            succeed(install.args(TOOLS.map(|(name, version)| format!("{name}@{version}"))))
-        })
+        succeed(command!("micromamba create --yes --quiet --channel conda-forge --prefix {prefix}")?.args(&packages))
+            .or_else(|_| {
+                let mut install = cargo();
+                install.args(["install", "--locked", "--debug", "--force", "--root"]).arg(&prefix);
+                install.env_remove("RUSTC_WORKSPACE_WRAPPER");
+                succeed(install.args(TOOLS.map(|(name, version)| format!("{name}@{version}"))))
+            })
     })?;
     Ok(prefix.join("bin"))
 }

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
 use crate::Result;
+use crate::dist::shell::command;
 use crate::places::{succeed, target};
 
 /// Root sets this variable to 1 to let tests and lints install the system packages that they lack.
@@ -28,9 +29,9 @@ pub(crate) fn install(packages: &[&str]) -> Result<()> {
     let turn = std::fs::File::create(target().join("apt.lock"))?;
     turn.lock()?;
     println!("installing {}", packages.join(", "));
-    succeed(apt().args(["update"]))?;
-    let options = ["install", "--yes", "--no-install-recommends"];
-    succeed(apt().env("DEBIAN_FRONTEND", "noninteractive").args(options).args(packages))
+    succeed(&mut command!("apt-get -qq update")?)?;
+    let mut apt = command!("apt-get -qq install --yes --no-install-recommends {packages...}")?;
+    succeed(apt.env("DEBIAN_FRONTEND", "noninteractive"))
 }
 
 /// Returns the path of `file` from a Debian package, where `file` is relative to the root directory. The environment
@@ -54,40 +55,34 @@ pub(crate) fn unpack(package: &str, directory: &Path) -> Result<()> {
     // Several threads unpack packages at the start of a test run. They share the package lists, and so must take turns.
     static HAS_LISTS: Mutex<bool> = Mutex::new(false);
     let mut has_lists = HAS_LISTS.lock().unwrap_or_else(PoisonError::into_inner);
-    let state = target().join("apt");
     let archives = directory.join("archives");
-    for needed in [state.join("lists/partial"), state.join("cache"), archives.join("partial")] {
-        std::fs::create_dir_all(needed)?;
-    }
-    let place = |name: &str, path: &Path| format!("{name}={}", path.display());
-    // Use private package lists, because the system's lists are missing on a fresh machine and are owned by root.
-    let options = [
-        place("Dir::State", &state),
-        place("Dir::Cache", &state.join("cache")),
-        place("Dir::Cache::archives", &archives),
-        "Dir::State::status=/var/lib/dpkg/status".into(),
-        // When run as root, apt-get switches to a sandbox user that cannot write to this directory.
-        "APT::Sandbox::User=".into(),
-        "Debug::NoLocking=1".into(),
-    ];
-    let options: Vec<&str> = options.iter().flat_map(|option| ["-o", option]).collect();
+    std::fs::create_dir_all(archives.join("partial"))?;
+    let cache = format!("Dir::Cache::archives={}", archives.display());
+    let options = ["-qq", "-o", "Dir::State::status=/var/lib/dpkg/status", "-o", &cache];
+    let apt =
+        |arguments: &[&str]| succeed(private_apt("apt-get", &target().join("apt"))?.args(options).args(arguments));
     if !*has_lists {
-        succeed(apt().args(&options).arg("update"))?;
+        apt(&["update"])?;
         *has_lists = true;
     }
-    let download = ["install", "--download-only", "--yes", "--no-install-recommends", package];
-    succeed(apt().args(&options).args(download))?;
+    apt(&["install", "--download-only", "--yes", "--no-install-recommends", package])?;
     drop(has_lists);
-    let files = std::fs::read_dir(&archives)?.filter_map(|entry| Some(entry.ok()?.path()));
-    for file in files.filter(|path| path.extension().is_some_and(|end| end == "deb")) {
-        succeed(Command::new("dpkg-deb").arg("--extract").arg(file).arg(directory))?;
+    for file in packages_in(&archives) {
+        succeed(&mut command!("dpkg-deb --extract {file} {directory}")?)?;
     }
-    std::fs::remove_dir_all(archives)?;
-    Ok(())
+    Ok(std::fs::remove_dir_all(archives)?)
 }
 
-fn apt() -> Command {
-    let mut command = Command::new("apt-get");
-    command.arg("-qq");
-    command
+/// Returns a command for one of apt's programs that keeps its package lists in `state`. The system's lists are missing
+/// on a fresh machine, and are owned by root.
+pub(crate) fn private_apt(program: &str, state: &Path) -> Result<Command> {
+    std::fs::create_dir_all(state.join("lists/partial"))?;
+    // When run as root, apt would switch to a sandbox user that cannot write to this directory.
+    Ok(command!("{program} -o Dir::State={state} -o Dir::Cache={state} -o APT::Sandbox::User= -o Debug::NoLocking=1")?)
+}
+
+/// Returns the `.deb` files in a directory.
+pub(crate) fn packages_in(directory: &Path) -> Vec<PathBuf> {
+    let files = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    files.filter(|path| path.extension().is_some_and(|end| end == "deb")).collect()
 }

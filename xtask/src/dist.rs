@@ -10,28 +10,29 @@ mod debian;
 mod elf;
 mod guest;
 mod image;
-mod json;
 mod libraries;
 mod notices;
 mod pins;
 mod sbom;
+pub(crate) mod shell;
 mod system;
 #[cfg(test)]
 mod testing;
 mod wheel;
 
 use std::{
-    fs::Permissions,
+    fs::{self, Permissions},
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
-    process::Command,
 };
+
+use serde_json::{Map, Value, json};
 
 use crate::{
     Result,
     binaries::Binary,
     packages,
-    places::{command_output, remove_directory, repository, target},
+    places::{remove_directory, repository, target},
 };
 use build::toolchain;
 use check::ReproducibilityCheck;
@@ -41,33 +42,97 @@ use image::{
     Image,
     python::{JOB_RUNNER, PythonWorkload, QUERY_ENGINE, SPARK_RUNNER},
 };
-use json::Json;
+use shell::output;
 
 const IMAGE_SUFFIX: &str = ".oci.tar";
 
-const STRICT: &str = "--strict";
+const CHECK_OPTIONS: [&str; 3] = ["check", "against", "check_directory"];
 
-/// What to build.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, clap::Args)]
+#[command(args_override_self = true)]
+pub(crate) struct Options {
+    /// What to build
+    #[arg(long = "only", value_name = "PART", default_value = "all")]
+    selection: Selection,
+    /// Build the last commit twice, and keep the packages if they match
+    #[arg(long)]
+    check: bool,
+    /// Build once, and compare the packages with this list
+    #[arg(long, value_name = "SHA256SUMS", value_parser = absolute, requires = "check")]
+    against: Option<PathBuf>,
+    /// Run the check's builds in DIR/dist-check instead of target/dist-check
+    #[arg(long = "in", value_name = "DIR", value_parser = absolute, requires = "check")]
+    check_directory: Option<PathBuf>,
+    /// Package an existing cgs, with the cgs-node, cgs-sidecar and cgs-init beside it
+    #[arg(long, value_name = "FILE", value_parser = absolute, conflicts_with_all = CHECK_OPTIONS)]
+    binary: Option<PathBuf>,
+    /// Write the packages to this directory
+    #[arg(long, value_name = "DIR", value_parser = absolute, conflicts_with_all = CHECK_OPTIONS)]
+    to: Option<PathBuf>,
+    /// Replace the lock file of the job runner's libraries. Needs --only guests, jobs-guest, jobs or spark
+    #[arg(long, value_name = "FILE", value_parser = absolute)]
+    requirements: Option<PathBuf>,
+    /// Fail instead of skipping a package or including locally modified files
+    #[arg(long)]
+    strict: bool,
+    /// Pin the current versions of the guest images' Debian packages, and build nothing
+    #[arg(long, conflicts_with_all = CHECK_OPTIONS, conflicts_with_all = ["selection", "binary", "to"])]
+    update_pins: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Selection {
-    #[default]
-    Everything,
-    Guests(&'static [Role]),
-    /// The container images that the Kubernetes manifests use.
-    Kubernetes,
-    /// The `cgs` binary and the wheel that contains it.
+    /// Everything, in target/dist/packages
+    All,
+    /// cgs and its wheel, in target/dist/wheel
     Wheel,
+    /// The images of the Kubernetes manifests, in target/dist/kubernetes
+    Kubernetes,
+    /// The three guest images, in target/dist/guests
+    Guests,
+    /// The node's guest image
+    NodeGuest,
+    /// The query engine's guest image
+    CleanRoomGuest,
+    /// The job runner's guest image
+    JobsGuest,
+    /// The query engine's container image, in target/dist/answers
+    Answers,
+    /// The job runner's container image, in target/dist/jobs
+    Jobs,
+    /// The Spark runner's container image, in target/dist/spark
+    Spark,
 }
 
 impl Selection {
+    fn guests(self) -> &'static [Role] {
+        match self {
+            Self::All | Self::Guests => &Role::ALL,
+            Self::NodeGuest => &[Role::Node],
+            Self::CleanRoomGuest => &[Role::CleanRoom],
+            Self::JobsGuest => &[Role::Jobs],
+            _ => &[],
+        }
+    }
+
+    /// Returns the workload if only its image is selected.
+    fn workload(self) -> Option<&'static PythonWorkload> {
+        match self {
+            Self::Answers => Some(&QUERY_ENGINE),
+            Self::Jobs => Some(&JOB_RUNNER),
+            Self::Spark => Some(&SPARK_RUNNER),
+            _ => None,
+        }
+    }
+
     fn binaries(self) -> Vec<Binary> {
         match self {
-            Self::Everything => Binary::ALL.into(),
+            Self::All => Binary::ALL.into(),
             Self::Wheel => vec![Binary::Full],
             Self::Kubernetes => vec![Binary::Node, Binary::Sidecar],
-            Self::Guests(roles) => {
+            _ => {
                 let is_needed =
-                    |binary: &Binary| *binary == Binary::Init || roles.iter().any(|role| role.program() == *binary);
+                    |binary: &Binary| self.guests().iter().any(|role| [Binary::Init, role.program()].contains(binary));
                 Binary::ATTESTED.into_iter().filter(is_needed).collect()
             }
         }
@@ -75,92 +140,54 @@ impl Selection {
 
     fn default_directory(self) -> PathBuf {
         target().join(match self {
-            Self::Everything => "dist/packages",
-            Self::Guests(_) => "dist/guests",
+            Self::All => "dist/packages",
             Self::Kubernetes => "dist/kubernetes",
             Self::Wheel => "dist/wheel",
+            _ => "dist/guests",
         })
     }
 
     /// Writes the selected packages and their digests to a directory, using the binaries beside `full`. `lock` lists
     /// the libraries of the job runner's guest image.
     fn pack(self, full: &Path, lock: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
-        std::fs::create_dir_all(directory)?;
+        fs::create_dir_all(directory)?;
         let binaries = full.parent().unwrap_or(full);
-        let write_guests = |roles: &[Role]| guest::write(roles, binaries, lock, directory, release);
+        let write_guests = || guest::write(self.guests(), binaries, lock, directory, release);
         let packages = match self {
-            Self::Everything if release.is_for_clean_rooms() => {
-                // The Debian package contains the node image's measurements.
-                let guests = write_guests(&Role::ALL)?;
-                [pack(full, directory, release)?, guests].concat()
-            }
-            Self::Everything => pack(full, directory, release)?,
-            Self::Guests(roles) => write_guests(roles)?,
+            // The guest images come first, because the Debian package contains the node image's measurements.
+            Self::All if release.is_for_clean_rooms() => [write_guests()?, pack(full, directory, release)?].concat(),
+            Self::All => pack(full, directory, release)?,
             Self::Wheel => {
                 let [plain, notices] = write_binary(Binary::Full, full, directory, release)?;
                 vec![wheel::write(&plain, &notices, directory, release)?, plain, notices]
             }
             Self::Kubernetes => {
-                let mut images = Vec::from_iter(JOB_RUNNER.image(&JOB_RUNNER.requirements(), release)?);
-                images.extend(SPARK_RUNNER.image(&SPARK_RUNNER.requirements(), release)?);
+                let mut images = workload_images(&[&JOB_RUNNER, &SPARK_RUNNER], release)?;
                 for binary in self.binaries() {
                     let mut image = image::service::image(binary, &binaries.join(binary.name()))?;
                     image.add_notices(&notices::notices(binary)?);
                     images.push(image);
                 }
-                write_images(&images, directory, release)?
+                images.iter().map(|image| image.write_to(directory, release)).collect::<Result<_>>()?
             }
+            _ => write_guests()?,
         };
-        let list = Checksums::from_packages(&packages)?;
-        std::fs::write(directory.join(checksums::FILE_NAME), list.to_string())?;
+        Checksums::from_packages(&packages)?.write_to(directory)?;
         Ok(packages)
     }
 }
 
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Options {
-    selection: Selection,
-    check: bool,
-    against: Option<PathBuf>,
-    check_directory: Option<PathBuf>,
-    binary: Option<PathBuf>,
-    output_directory: Option<PathBuf>,
-    requirements: Option<PathBuf>,
-}
-
 impl Options {
-    fn parse(words: &[&str]) -> Option<Self> {
-        let mut options = Self::default();
-        let mut words = words.iter().copied();
-        while let Some(word) = words.next() {
-            match word {
-                "--check" => options.check = true,
-                "--against" => options.against = Some(std::path::absolute(words.next()?).ok()?),
-                "--in" => options.check_directory = Some(std::path::absolute(words.next()?).ok()?),
-                "--binary" => options.binary = Some(std::path::absolute(words.next()?).ok()?),
-                "--to" => options.output_directory = Some(std::path::absolute(words.next()?).ok()?),
-                "--requirements" => options.requirements = Some(std::path::absolute(words.next()?).ok()?),
-                "--only" => {
-                    options.selection = match words.next()? {
-                        "guests" => Selection::Guests(&Role::ALL),
-                        "node-guest" => Selection::Guests(&[Role::Node]),
-                        "clean-room-guest" => Selection::Guests(&[Role::CleanRoom]),
-                        "jobs-guest" => Selection::Guests(&[Role::Jobs]),
-                        "kubernetes" => Selection::Kubernetes,
-                        "wheel" => Selection::Wheel,
-                        _ => return None,
-                    };
-                }
-                _ => return None,
-            }
+    /// Checks the rules that depend on the value of `--only`, which clap cannot express.
+    fn validate(&self) -> Result<()> {
+        use Selection::{Guests, Jobs, JobsGuest, Spark};
+        if self.requirements.is_some() && !matches!(self.selection, Guests | JobsGuest | Jobs | Spark) {
+            return Err("--requirements needs --only guests, jobs-guest, jobs or spark".into());
         }
-        let is_consistent = if options.check {
-            options.binary.is_none() && options.output_directory.is_none()
-        } else {
-            options.check_directory.is_none() && options.against.is_none()
-        };
-        let takes_requirements = matches!(options.selection, Selection::Guests(roles) if roles.contains(&Role::Jobs));
-        (is_consistent && (takes_requirements || options.requirements.is_none())).then_some(options)
+        if self.selection.workload().is_some() && (self.check || self.binary.is_some() || self.to.is_some()) {
+            return Err("--check, --binary and --to do not apply to --only answers, jobs or spark".into());
+        }
+        Ok(())
     }
 
     /// Returns the directory that `--check` builds in and then deletes. The user's directory may contain other files.
@@ -169,74 +196,64 @@ impl Options {
     }
 }
 
+fn absolute(path: &str) -> std::io::Result<PathBuf> {
+    std::path::absolute(path)
+}
+
 /// Builds the packages. Returns `true` if the build succeeds and, with `--check`, is reproducible.
-pub(crate) fn run(words: &[&str]) -> Result<bool> {
-    let is_strict = words.contains(&STRICT);
-    let words: Vec<&str> = words.iter().copied().filter(|word| *word != STRICT).collect();
-    let build_image = |workload, requirements: &Path| build_workload_image(workload, requirements, is_strict);
-    let options = match words.as_slice() {
-        ["--only", "answers"] => return build_image(&QUERY_ENGINE, &QUERY_ENGINE.requirements()),
-        ["--only", "jobs"] => return build_image(&JOB_RUNNER, &JOB_RUNNER.requirements()),
-        ["--only", "jobs", "--requirements", file] => return build_image(&JOB_RUNNER, Path::new(file)),
-        ["--only", "spark"] => return build_image(&SPARK_RUNNER, &SPARK_RUNNER.requirements()),
-        ["--only", "spark", "--requirements", file] => return build_image(&SPARK_RUNNER, Path::new(file)),
-        ["--update-pins"] => return pins::update(),
-        words => Options::parse(words).ok_or(crate::USAGE)?,
-    };
-    if matches!(options.selection, Selection::Guests(_) | Selection::Kubernetes) && std::env::consts::ARCH != "x86_64" {
+pub(crate) fn run(options: &Options) -> Result<bool> {
+    options.validate()?;
+    if options.update_pins {
+        return pins::update();
+    }
+    if let Some(workload) = options.selection.workload() {
+        return build_workload_image(workload, options);
+    }
+    let release = Release::from_last_commit()?.strict(options.strict);
+    if !matches!(options.selection, Selection::All | Selection::Wheel) && !release.is_for_clean_rooms() {
         return Err(format!("these images are built on x86_64 only, not on {}", std::env::consts::ARCH).into());
     }
-    let default_lock = || repository().join(guest::DEFAULT_JOB_LOCK);
-    let lock = options.requirements.clone().unwrap_or_else(default_lock);
+    let lock = options.requirements.clone().unwrap_or_else(|| repository().join(guest::DEFAULT_JOB_LOCK));
     if !lock.is_file() {
         return Err(format!("--requirements: {} is not a file", lock.display()).into());
     }
     // The images are built last, so report a missing program before the long compilation.
-    if matches!(options.selection, Selection::Everything | Selection::Kubernetes) && std::env::consts::ARCH == "x86_64"
-    {
+    if matches!(options.selection, Selection::All | Selection::Kubernetes) && release.is_for_clean_rooms() {
         JOB_RUNNER.program_packages(&system::System::Installed)?;
     }
-    baseline::warn_if_old()?;
-    if options.check { check_reproducible(&options, &lock, is_strict) } else { package_once(options, &lock, is_strict) }
+    baseline::warn_if_old(release.epoch)?;
+    if options.check {
+        check_reproducible(options, &lock, &release)
+    } else {
+        package_once(options, &lock, release.epoch)
+    }
 }
 
-fn package_once(options: Options, lock: &Path, is_strict: bool) -> Result<bool> {
-    let binary = &match options.binary {
-        Some(binary) => binary,
-        None => {
-            let epoch = Release::from_last_commit()?.epoch;
-            build_binaries(options.selection, &repository(), &target().join("dist"), epoch)?
-        }
+fn package_once(options: &Options, lock: &Path, epoch: u64) -> Result<bool> {
+    let binary = &match &options.binary {
+        Some(binary) => binary.clone(),
+        None => build::build(&options.selection.binaries(), &repository(), &target().join("dist"), epoch)?,
     };
     // A directory that the user chose may contain other files, so only the default directories are emptied.
-    let directory = match options.output_directory {
-        Some(directory) => directory,
+    let directory = match &options.to {
+        Some(directory) => directory.clone(),
         None => cleared(options.selection.default_directory())?,
     };
-    let release = Release::from_working_tree()?.strict(is_strict);
+    let release = Release::from_working_tree()?.strict(options.strict);
     let packages = options.selection.pack(binary, lock, &directory, &release)?;
-    println!("{}:", directory.display());
-    print!("{}", std::fs::read_to_string(directory.join(checksums::FILE_NAME))?);
-    if options.selection != Selection::Everything {
-        println!("built by {}", toolchain()?);
-        return Ok(true);
-    }
-    let is_image = |package: &&PathBuf| package.to_string_lossy().ends_with(IMAGE_SUFFIX);
-    if release.is_for_clean_rooms() {
-        for image in packages.iter().filter(is_image) {
+    print!("{}:\n{}", directory.display(), fs::read_to_string(directory.join(checksums::FILE_NAME))?);
+    let is_complete = options.selection == Selection::All;
+    if is_complete && release.is_for_clean_rooms() {
+        for image in packages.iter().filter(|package| package.to_string_lossy().ends_with(IMAGE_SUFFIX)) {
             println!("{}", image::describe(binary, image, "table")?);
         }
     }
     println!("built by {}", toolchain()?);
-    let digest = digest(&directory.join(release.file(Binary::Node.name(), "")))?;
-    println!("a node that runs cgs-node is known by: cgs service verify --expect-build {digest}");
+    if is_complete {
+        let digest = digest(&directory.join(release.file(Binary::Node.name(), "")))?;
+        println!("a node that runs cgs-node is known by: cgs service verify --expect-build {digest}");
+    }
     Ok(true)
-}
-
-/// Builds the selected binaries, and returns the path of `cgs` in their directory.
-fn build_binaries(selection: Selection, source: &Path, target: &Path, epoch: i64) -> Result<PathBuf> {
-    build::build(&selection.binaries(), source, target, epoch)?;
-    Ok(target.join(Binary::Full.name()))
 }
 
 /// Removes a directory if it exists, and returns its path.
@@ -246,22 +263,19 @@ fn cleared(directory: PathBuf) -> Result<PathBuf> {
 }
 
 /// Builds only a Python workload's image, which contains no binary from this repository.
-fn build_workload_image(workload: &'static PythonWorkload, requirements: &Path, is_strict: bool) -> Result<bool> {
-    let release = Release::from_working_tree()?.strict(is_strict);
-    let Some(image) = workload.image(requirements, &release)? else {
+fn build_workload_image(workload: &'static PythonWorkload, options: &Options) -> Result<bool> {
+    let release = Release::from_working_tree()?.strict(options.strict);
+    let requirements = options.requirements.clone().unwrap_or_else(|| workload.requirements());
+    let Some(image) = workload.image(&requirements, &release)? else {
         return Ok(false);
     };
-    let directory = target().join("dist").join(workload.name());
-    std::fs::create_dir_all(&directory)?;
-    let file = directory.join(image.archive(&release));
-    image.write(&file, &release)?;
+    let file = image.write_to(&target().join("dist").join(workload.name()), &release)?;
     println!("{}  {}", digest(&file)?, file.display());
     Ok(true)
 }
 
 /// Checks that the packages of the last commit are reproducible.
-fn check_reproducible(options: &Options, lock: &Path, is_strict: bool) -> Result<bool> {
-    let release = Release::from_last_commit()?.strict(is_strict);
+fn check_reproducible(options: &Options, lock: &Path, release: &Release) -> Result<bool> {
     let check = ReproducibilityCheck {
         against: options.against.clone(),
         scratch: options.scratch_directory(),
@@ -280,8 +294,8 @@ fn check_reproducible(options: &Options, lock: &Path, is_strict: bool) -> Result
     let is_same = check.run(&release.version, |place, packages| {
         report_local_changes()?;
         build::export(&release.commit, place)?;
-        let binary = build_binaries(options.selection, place, &place.join("target"), release.epoch)?;
-        options.selection.pack(&binary, lock, packages, &release)?;
+        let binary = build::build(&options.selection.binaries(), place, &place.join("target"), release.epoch)?;
+        options.selection.pack(&binary, lock, packages, release)?;
         report_local_changes()
     })?;
     println!("built by {}", toolchain()?);
@@ -304,31 +318,34 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
             packages.push(wheel::write(&plain, &notices, directory, release)?);
         }
         let mut image = image::service::image(binary, &plain)?;
-        image.add_notices(&std::fs::read_to_string(&notices)?);
+        image.add_notices(&fs::read_to_string(&notices)?);
         let mut described = vec![image];
         if binary == Binary::Full && release.is_for_clean_rooms() {
-            for workload in [&QUERY_ENGINE, &JOB_RUNNER, &SPARK_RUNNER] {
-                described.extend(workload.image(&workload.requirements(), release)?);
-            }
+            described.extend(workload_images(&[&QUERY_ENGINE, &JOB_RUNNER, &SPARK_RUNNER], release)?);
         }
         sbom::write(binary, &plain, &described, &materials, release)?;
         images.extend(described);
         packages.extend([plain, notices, materials]);
     }
     let [plain, node] = [Binary::Full, Binary::Node].map(|binary| directory.join(release.file(binary.name(), "")));
-    let files = write_images(&images, directory, release)?;
-    let measured = if release.is_for_clean_rooms() {
-        let file = directory.join(release.file("cgs", ".images.json"));
+    let mut descriptions = Map::new();
+    for image in &images {
+        let file = image.write_to(directory, release)?;
+        if release.is_for_clean_rooms() {
+            descriptions.insert(image.name.into(), image::describe(&plain, &file, "json")?.parse()?);
+        }
+        packages.push(file);
+    }
+    // `cgs` generates container policies for clean rooms from this file. No image can include the file, because it
+    // contains the images' digests.
+    let measured = release.is_for_clean_rooms().then(|| directory.join(release.file("cgs", ".images.json")));
+    if let Some(file) = &measured {
         let nodes = guest::node_measurements(&plain, directory, release)?;
-        std::fs::write(&file, measure(&plain, &images, &files, &nodes, release)?)?;
-        Some(file)
-    } else {
-        None
-    };
+        write_json(file, &json!({ "version": release.version, "nodes": nodes, "images": descriptions }))?;
+    }
     let debian = directory.join(release.debian_file());
     debian::write(&plain, &node, measured.as_deref(), &debian, release)?;
     packages.push(debian);
-    packages.extend(files);
     packages.extend(measured);
     packages.extend(packages::build(directory, &release.version, |why| release.deviate(why))?);
     Ok(packages)
@@ -338,39 +355,31 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
 fn write_binary(binary: Binary, built: &Path, directory: &Path, release: &Release) -> Result<[PathBuf; 2]> {
     let [plain, notices] = ["", ".notices.txt"].map(|end| directory.join(release.file(binary.name(), end)));
     // `fs::copy` would empty the binary if it is already in its place.
-    let content = std::fs::read(built).map_err(|error| format!("{}: {error}", built.display()))?;
-    std::fs::write(&plain, content)?;
+    let content = fs::read(built).map_err(|error| format!("{}: {error}", built.display()))?;
+    fs::write(&plain, content)?;
     set_mode(&plain, 0o755)?;
-    std::fs::write(&notices, notices::notices(binary)?)?;
+    fs::write(&notices, notices::notices(binary)?)?;
     Ok([plain, notices])
 }
 
-/// Writes each image's archive to a directory, and returns their paths.
-fn write_images(images: &[Image], directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
-    let write = |image: &Image| {
-        let file = directory.join(image.archive(release));
-        image.write(&file, release)?;
-        Ok(file)
-    };
-    images.iter().map(write).collect()
+/// Returns the workloads' images with their default libraries, omitting those that a build that is not strict skips.
+fn workload_images(workloads: &[&'static PythonWorkload], release: &Release) -> Result<Vec<Image>> {
+    workloads.iter().filter_map(|workload| workload.image(&workload.requirements(), release).transpose()).collect()
 }
 
-/// Returns a JSON document with the images' digests and layer hashes, from which `cgs` generates container policies for
-/// clean rooms, and with the node image's launch measurements. No image can include this document, because it contains
-/// the images' digests.
-fn measure(binary: &Path, images: &[Image], files: &[PathBuf], nodes: &str, release: &Release) -> Result<String> {
-    let mut measured = Vec::new();
-    for (image, file) in images.iter().zip(files) {
-        let about = image::describe(binary, file, "json")?;
-        measured.push(format!("{}:{about}", Json::from(image.name)));
-    }
-    let version = Json::from(release.version.as_str());
-    Ok(format!("{{\"version\":{version},\"nodes\":{nodes},\"images\":{{{}}}}}\n", measured.join(",")))
+/// Reads a file, whose path can be relative to the repository.
+fn read_text(file: impl AsRef<Path>) -> Result<String> {
+    let file = repository().join(file);
+    Ok(fs::read_to_string(&file).map_err(|why| format!("{}: {why}", file.display()))?)
 }
 
+fn write_json(file: &Path, document: &Value) -> Result<()> {
+    Ok(fs::write(file, format!("{document}\n"))?)
+}
+
+/// Returns a file's SHA-256 digest. xtask is built without optimisation, so it would be slow to hash the images itself.
 fn digest(file: &Path) -> Result<String> {
-    let line = command_output(Command::new("sha256sum").arg("--").arg(file))?;
-    Ok(line.split(' ').next().unwrap_or_default().to_owned())
+    Ok(output!("sha256sum -- {file}")?.split(' ').next().unwrap_or_default().to_owned())
 }
 
 /// Metadata about the commit from which the packages are built.
@@ -382,7 +391,9 @@ struct Release {
     /// The architecture in Debian's naming, which OCI also uses.
     architecture: &'static str,
     /// The commit time in seconds since the Unix epoch. Every file in the packages has this timestamp.
-    epoch: i64,
+    epoch: u64,
+    /// The commit time in RFC 3339 format.
+    timestamp: String,
     /// The commit author's name and email address.
     maintainer: String,
     /// Whether the build fails if its files would differ from those of other builds of the commit.
@@ -401,12 +412,14 @@ impl Release {
 
     fn from_last_commit() -> Result<Self> {
         let commit = git(&["rev-parse", "HEAD"])?;
-        let show = |format| git(&["log", "-1", "--abbrev=9", "--date=format-local:%Y%m%d%H%M", format, &commit]);
+        let show = |format, date| git(&["log", "-1", "--abbrev=9", format, date, &commit]);
+        let build = show("--format=%cd.%h", "--date=format-local:%Y%m%d%H%M")?;
         Ok(Self {
-            version: format!("{}+{}", env!("CARGO_PKG_VERSION"), show("--format=%cd.%h")?),
+            version: format!("{}+{build}", env!("CARGO_PKG_VERSION")),
             architecture: architecture(std::env::consts::ARCH)?,
-            epoch: show("--format=%ct")?.parse()?,
-            maintainer: show("--format=%an <%ae>")?,
+            epoch: show("--format=%cd", "--date=unix")?.parse()?,
+            timestamp: show("--format=%cd", "--date=format-local:%Y-%m-%dT%H:%M:%SZ")?,
+            maintainer: git(&["log", "-1", "--format=%an <%ae>", &commit])?,
             commit,
             is_strict: false,
         })
@@ -423,7 +436,7 @@ impl Release {
     /// Reports that this build omits a package, or includes a local change. A strict build fails instead.
     fn deviate(&self, notice: &str) -> Result<()> {
         if self.is_strict {
-            return Err(format!("{notice}\nThe build stops, because {STRICT} requires reproducible files").into());
+            return Err(format!("{notice}\nThe build stops, because --strict requires reproducible files").into());
         }
         println!("{notice}");
         Ok(())
@@ -457,37 +470,45 @@ fn architecture(name: &str) -> Result<&'static str> {
 }
 
 fn git(words: &[&str]) -> Result<String> {
-    command_output(Command::new("git").current_dir(repository()).args(words).env("TZ", "UTC"))
+    let root = repository();
+    output!("env TZ=UTC git -C {root} {words...}")
 }
 
 /// Sets a file's permissions explicitly, so that they do not depend on the umask.
 fn set_mode(file: &Path, mode: u32) -> Result<()> {
-    Ok(std::fs::set_permissions(file, Permissions::from_mode(mode))?)
+    Ok(fs::set_permissions(file, Permissions::from_mode(mode))?)
 }
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
     use super::{testing::sample_release, *};
+
+    fn parse(arguments: &str) -> Result<Options> {
+        let task = crate::Task::try_parse_from(format!("xtask dist {arguments}").split_whitespace())?;
+        let crate::Task::Dist(options) = task else { unreachable!() };
+        options.validate().map(|()| options)
+    }
 
     #[test]
     fn digest_returns_sha256_of_file() {
-        let file = std::env::temp_dir().join(format!("xtask-digest-{}", std::process::id()));
-        std::fs::write(&file, "abc").unwrap();
-        let found = digest(&file).unwrap();
-        std::fs::remove_file(&file).unwrap();
-        assert_eq!(found, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "abc").unwrap();
+        assert_eq!(digest(file.path()).unwrap(), "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
         assert!(digest(Path::new("/nowhere/at/all")).is_err());
     }
 
     #[test]
     fn selection_builds_only_the_binaries_in_the_images() {
-        let binaries = |words: &[&str]| Options::parse(words).unwrap().selection.binaries();
-        assert_eq!(binaries(&["--check", "--only", "guests"]), Binary::ATTESTED);
-        assert_eq!(binaries(&["--only", "node-guest", "--to", "out"]), [Binary::Node, Binary::Init]);
-        assert_eq!(binaries(&["--only", "jobs-guest", "--requirements", "lock.txt"]), [Binary::Sidecar, Binary::Init]);
-        assert_eq!(binaries(&["--only", "kubernetes"]), [Binary::Node, Binary::Sidecar]);
-        assert_eq!(binaries(&["--only", "wheel", "--check", "--against", "sums"]), [Binary::Full]);
-        assert_eq!(binaries(&[]), Binary::ALL);
+        let binaries = |arguments| parse(arguments).unwrap().selection.binaries();
+        assert_eq!(binaries("--check --only guests"), Binary::ATTESTED);
+        assert_eq!(binaries("--only node-guest --to out"), [Binary::Node, Binary::Init]);
+        assert_eq!(binaries("--only jobs-guest --requirements lock.txt"), [Binary::Sidecar, Binary::Init]);
+        assert_eq!(binaries("--only kubernetes"), [Binary::Node, Binary::Sidecar]);
+        assert_eq!(binaries("--only wheel --check --against sums"), [Binary::Full]);
+        assert_eq!(binaries("--only spark --requirements lock.txt --strict"), []);
+        assert_eq!(binaries(""), Binary::ALL);
         for invalid in [
             "--only",
             "--only kernel",
@@ -499,15 +520,19 @@ mod tests {
             "--only node-guest --requirements lock.txt",
             "--check --binary cgs",
             "--check --to out",
+            "--against sums --to out",
+            "--only jobs --check",
+            "--only answers --requirements lock.txt",
+            "--update-pins --check",
+            "--update-pins --only wheel",
         ] {
-            assert_eq!(Options::parse(&invalid.split(' ').collect::<Vec<_>>()), None, "{invalid}");
+            assert!(parse(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
     fn check_deletes_only_its_own_subdirectory() {
-        let options = Options::parse(&["--check", "--in", "/data"]).unwrap();
-        assert_eq!(options.scratch_directory(), Path::new("/data/dist-check"));
+        assert_eq!(parse("--check --in /data").unwrap().scratch_directory(), Path::new("/data/dist-check"));
     }
 
     #[test]
@@ -515,8 +540,9 @@ mod tests {
     fn version_ends_with_the_time_and_id_of_the_commit() {
         let release = Release::from_last_commit().unwrap();
         let (time, id) = release.version.split_once('+').unwrap().1.split_once('.').unwrap();
-        let timestamp = json::timestamp(release.epoch).unwrap().replace(['-', 'T', ':'], "");
-        assert_eq!(time, &timestamp[..12]);
+        let epoch = release.epoch.to_string();
+        assert_eq!(release.timestamp, output!("date --utc --date=@{epoch} +%FT%TZ").unwrap());
+        assert_eq!(time, &release.timestamp.replace(['-', 'T', ':'], "")[..12]);
         assert!(id.len() >= 9 && release.commit.starts_with(id), "{id}");
     }
 

@@ -3,9 +3,10 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
-use crate::places::{remove_directory, repository, target};
+use crate::dist::shell::{command, output};
+use crate::places::{remove_directory, repository, succeed, target};
 use crate::{Result, debian};
 
 /// The oldest Debian release that has the required glibc version.
@@ -33,7 +34,10 @@ ExecStart=/bin/sh -c '/root/debian.sh >/root/log 2>&1; systemctl exit $$?'
 
 /// Tests the package that `cargo xtask dist` built. Returns `true` if the test passes.
 pub(crate) fn run() -> Result<bool> {
-    let package = package(&target().join("dist/packages"))?;
+    let packages = target().join("dist/packages");
+    let Ok([package]) = <[_; 1]>::try_from(debian::packages_in(&packages)) else {
+        return Err(format!("{} has no package: run `cargo xtask dist` first", packages.display()).into());
+    };
     if !debian::is_root() {
         return Err("systemd in a container needs root: sudo --preserve-env=PATH cargo xtask install-test".into());
     }
@@ -54,25 +58,15 @@ pub(crate) fn run() -> Result<bool> {
     symlink("../install-test.service", units.join("multi-user.target.wants/install-test.service"))?;
     println!("booting {SUITE} with {}", package.display());
     // Run the container without a network, and without registering it with the host's service manager.
-    let mut container = Command::new("systemd-nspawn");
-    container.args(["--quiet", "--register=no", "--keep-unit", "--private-network", "--boot", "--directory"]);
-    let boot = container.arg(&system).stdin(Stdio::null()).output()?;
+    let container =
+        command!("systemd-nspawn --quiet --register=no --keep-unit --private-network --boot --directory {system}");
+    let boot = container?.stdin(Stdio::null()).output()?;
     match fs::read_to_string(system.join("root/log")) {
         Ok(log) => print!("{log}"),
         Err(_) => print!("{}", String::from_utf8_lossy(&[boot.stdout, boot.stderr].concat())),
     }
     fs::remove_dir_all(&system)?;
     Ok(boot.status.success())
-}
-
-/// Returns the path of the only `.deb` file in a directory.
-fn package(directory: &Path) -> Result<PathBuf> {
-    let files = fs::read_dir(directory).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
-    let packages: Vec<PathBuf> = files.filter(|path| path.extension().is_some_and(|end| end == "deb")).collect();
-    match packages.as_slice() {
-        [package] => Ok(package.clone()),
-        _ => Err(format!("{} has no package: run `cargo xtask dist` first", directory.display()).into()),
-    }
 }
 
 /// Returns a fresh copy of the base system, which is bootstrapped on first use.
@@ -84,20 +78,10 @@ fn fresh_system(directory: &Path) -> Result<PathBuf> {
         remove_directory(&partial)?;
         fs::create_dir_all(&partial)?;
         println!("installing {SUITE} in {}", installed.display());
-        succeed(Command::new("debootstrap").args(["--variant=minbase", PACKAGES, SUITE]).arg(&partial))?;
+        succeed(&mut command!("debootstrap --variant=minbase {PACKAGES} {SUITE} {partial}")?)?;
         fs::rename(&partial, &installed)?;
     }
     remove_directory(&system)?;
-    succeed(Command::new("cp").args(["--archive", "--reflink=auto"]).args([&installed, &system]))?;
+    output!("cp --archive --reflink=auto {installed} {system}")?;
     Ok(system)
-}
-
-/// Runs a program, and shows its output if it fails.
-fn succeed(command: &mut Command) -> Result<()> {
-    let output = command.output()?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    Err(format!("{} ended with {}:\n{text}", command.get_program().display(), output.status).into())
 }

@@ -1,6 +1,8 @@
 //! Counts the lines of a crate's product code, for the size of each binary's trusted computing base.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use walkdir::{DirEntry, WalkDir};
 
 use crate::Result;
 
@@ -9,7 +11,11 @@ use crate::Result;
 pub(crate) fn lines_with_comments(package: &Path, features: &[String]) -> Result<usize> {
     let mut counts = Vec::new();
     let mut disabled = Vec::new();
-    for file in sources(&package.join("src"))? {
+    for entry in WalkDir::new(package.join("src")).into_iter().filter_entry(|entry| !is_test_code(entry)) {
+        let file = entry?.into_path();
+        if file.extension().is_none_or(|end| end != "rs") {
+            continue;
+        }
         let text = std::fs::read_to_string(&file)?;
         let children = if file.ends_with("lib.rs") || file.ends_with("main.rs") {
             package.join("src")
@@ -36,30 +42,10 @@ fn lines_before_tests(text: &str) -> impl Iterator<Item = &str> {
     text.lines().take_while(|line| !line.ends_with("mod tests {"))
 }
 
-/// Returns whether a file or directory with this name contains only tests or their support code.
-pub(crate) fn is_test_code(name: &str) -> bool {
+/// Returns whether a file or directory contains only tests or their support code.
+fn is_test_code(entry: &DirEntry) -> bool {
+    let name = entry.file_name().to_string_lossy();
     name == "tests" || name == "tests.rs" || name.starts_with("testing")
-}
-
-/// Returns the Rust source files under a directory, excluding test files.
-fn sources(directory: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-    let Ok(entries) = std::fs::read_dir(directory) else {
-        return Ok(found);
-    };
-    for entry in entries {
-        let path = entry?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if is_test_code(&name) {
-            continue;
-        }
-        if path.is_dir() {
-            found.extend(sources(&path)?);
-        } else if name.ends_with(".rs") {
-            found.push(path);
-        }
-    }
-    Ok(found)
 }
 
 #[cfg(test)]

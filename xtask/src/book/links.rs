@@ -20,23 +20,15 @@ type Site = BTreeMap<String, String>;
 /// Returns one line for each broken link in the book at `root`.
 pub(super) fn find_broken(root: &Path) -> Result<Vec<String>> {
     let mut site = Site::new();
-    read(root, root, &mut site)?;
-    Ok(broken_in(&site))
-}
-
-fn read(root: &Path, directory: &Path, site: &mut Site) -> Result<()> {
-    for entry in std::fs::read_dir(directory)? {
-        let path = entry?.path();
+    for entry in walkdir::WalkDir::new(root) {
+        let path = entry?.into_path();
         let name = path.strip_prefix(root)?.display().to_string();
-        if path.is_dir() {
-            read(root, &path, site)?;
-        } else if name.ends_with(".html") {
-            site.insert(name, std::fs::read_to_string(&path)?);
-        } else {
-            site.insert(name, String::new());
+        if path.is_file() {
+            let html = if name.ends_with(".html") { std::fs::read_to_string(path)? } else { String::new() };
+            site.insert(name, html);
         }
     }
-    Ok(())
+    Ok(broken_in(&site))
 }
 
 fn broken_in(site: &Site) -> Vec<String> {

@@ -3,25 +3,18 @@
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io::{self, Read, Write},
+    fs::{self, File},
+    io::Write,
     path::{Path, PathBuf},
 };
 
+use tar::{Builder, EntryType, Header};
+
+use super::set_mode;
 use crate::Result;
 
-const BLOCK_SIZE: u64 = 512;
-
-/// Maximum length of a file name in a tar header without extensions.
-const MAX_NAME: usize = 100;
-/// Maximum length of the directories that a ustar header can put in front of a name.
-const MAX_PREFIX: usize = 155;
-
-/// Maximum file size in a tar header without extensions.
-const MAX_SIZE: u64 = 0o77_777_777_777;
-
 /// Names and contents in a cpio archive are padded to a multiple of this size.
-const CPIO_ALIGNMENT: u64 = 4;
+const CPIO_ALIGNMENT: usize = 4;
 
 /// A numeric user ID, which is also used as the group ID.
 pub(super) type Owner = u32;
@@ -38,16 +31,11 @@ enum Content {
 }
 
 impl Content {
-    /// Returns a reader for the content, and the content's size.
-    fn open(&self) -> Result<(Box<dyn Read + '_>, u64)> {
+    fn read(&self) -> Result<Vec<u8>> {
         Ok(match self {
-            Self::Directory | Self::Device(..) => (Box::new(io::empty()), 0),
-            Self::Bytes(bytes) => (Box::new(bytes.as_slice()), bytes.len() as u64),
-            Self::Copy(from) => {
-                let file = File::open(from).map_err(|why| format!("{}: {why}", from.display()))?;
-                let size = file.metadata()?.len();
-                (Box::new(file), size)
-            }
+            Self::Directory | Self::Device(..) => Vec::new(),
+            Self::Bytes(bytes) => bytes.clone(),
+            Self::Copy(from) => fs::read(from).map_err(|why| format!("{}: {why}", from.display()))?,
         })
     }
 }
@@ -59,27 +47,28 @@ struct TreeEntry {
     content: Content,
 }
 
-/// The files and directories of an archive, keyed by path relative to the root.
+/// The files and directories of an archive, keyed by path relative to the root. Sorting by path puts every directory
+/// before its contents.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Tree(BTreeMap<String, TreeEntry>);
 
 impl Tree {
     pub(super) fn directory(&mut self, path: &str, mode: u32, owner: Owner) {
-        self.add(path, TreeEntry { mode, owner, content: Content::Directory });
+        self.add(path, mode, owner, Content::Directory);
     }
 
     /// Adds a world-readable file with the given content.
     pub(super) fn text(&mut self, path: &str, text: impl Into<Vec<u8>>) {
-        self.add(path, TreeEntry { mode: 0o644, owner: ROOT, content: Content::Bytes(text.into()) });
+        self.add(path, 0o644, ROOT, Content::Bytes(text.into()));
     }
 
     /// Adds a copy of the file at `from`. The file is only read when the archive is written.
     pub(super) fn copy(&mut self, path: &str, from: &Path, mode: u32) {
-        self.add(path, TreeEntry { mode, owner: ROOT, content: Content::Copy(from.to_path_buf()) });
+        self.add(path, mode, ROOT, Content::Copy(from.into()));
     }
 
-    pub(super) fn character_device(&mut self, path: &str, mode: u32, (major, minor): (u32, u32)) {
-        self.add(path, TreeEntry { mode, owner: ROOT, content: Content::Device(major, minor) });
+    pub(super) fn character_device(&mut self, path: &str, mode: u32, major: u32, minor: u32) {
+        self.add(path, mode, ROOT, Content::Device(major, minor));
     }
 
     /// Returns the paths of all entries except directories.
@@ -89,144 +78,109 @@ impl Tree {
     }
 
     /// Returns the total size of the files, each rounded up to a multiple of `unit` bytes.
-    pub(super) fn size(&self, unit: u64) -> Result<u64> {
-        let rounded = |entry: &TreeEntry| Ok(entry.content.open()?.1.next_multiple_of(unit));
-        self.0.values().map(rounded).sum()
+    pub(super) fn size(&self, unit: usize) -> Result<usize> {
+        self.0.values().map(|entry| Ok(entry.content.read()?.len().next_multiple_of(unit))).sum()
     }
 
     /// Adds an entry along with any missing parent directories.
-    fn add(&mut self, path: &str, entry: TreeEntry) {
-        for (at, _) in path.match_indices('/') {
-            let above = path.get(..at).unwrap_or_default().to_owned();
-            self.0.entry(above).or_insert(TreeEntry { mode: 0o755, owner: ROOT, content: Content::Directory });
+    fn add(&mut self, path: &str, mode: u32, owner: Owner, content: Content) {
+        if let Some((parent, _)) = path.rsplit_once('/')
+            && !self.0.contains_key(parent)
+        {
+            self.directory(parent, 0o755, ROOT);
         }
-        self.0.insert(path.to_owned(), entry);
+        self.0.insert(path.to_owned(), TreeEntry { mode, owner, content });
     }
 
-    /// Writes a tar archive to a new file. `time` is the timestamp of every entry, in seconds since the Unix epoch.
-    pub(super) fn write(&self, to: &Path, time: i64) -> Result<()> {
-        let mut archive = io::BufWriter::new(File::create(to)?);
-        self.write_entries(&mut archive, BLOCK_SIZE, |path, entry, size| header(path, entry, size, time))?;
-        io::copy(&mut io::repeat(0).take(2 * BLOCK_SIZE), &mut archive)?;
-        Ok(archive.flush()?)
+    /// Creates the files and directories, with their modes, in an existing directory.
+    pub(super) fn unpack(&self, directory: &Path) -> Result<()> {
+        for (path, entry) in &self.0 {
+            let place = directory.join(path);
+            match &entry.content {
+                Content::Directory => fs::create_dir(&place)?,
+                content => fs::write(&place, content.read()?)?,
+            }
+            set_mode(&place, entry.mode)?;
+        }
+        set_mode(directory, 0o755)
+    }
+
+    /// Writes a POSIX ustar archive to a new file. `time` is the timestamp of every entry, in seconds since the Unix
+    /// epoch.
+    pub(super) fn write(&self, to: &Path, time: u64) -> Result<()> {
+        let mut archive = Builder::new(File::create(to)?);
+        for (path, entry) in &self.0 {
+            let (kind, name) = match entry.content {
+                Content::Directory => (EntryType::Directory, &format!("{path}/")),
+                Content::Bytes(_) | Content::Copy(_) => (EntryType::Regular, path),
+                Content::Device(..) => return Err(format!("{path}: only a cpio archive can contain a device").into()),
+            };
+            let content = entry.content.read()?;
+            let mut header = Header::new_ustar();
+            header.set_path(name).map_err(|why| format!("{name} does not fit into an archive: {why}"))?;
+            header.set_entry_type(kind);
+            header.set_mode(entry.mode);
+            header.set_uid(entry.owner.into());
+            header.set_gid(entry.owner.into());
+            header.set_size(content.len() as u64);
+            header.set_mtime(time);
+            header.set_cksum();
+            archive.append(&header, content.as_slice())?;
+        }
+        Ok(archive.finish()?)
     }
 
     /// Writes a cpio archive to a new file. Every timestamp is zero, so that a guest's launch measurement changes only
     /// when its files do.
     pub(super) fn write_cpio(&self, to: &Path) -> Result<()> {
-        let mut archive = io::BufWriter::new(File::create(to)?);
-        let mut inode = 0;
-        self.write_entries(&mut archive, CPIO_ALIGNMENT, |path, entry, size| {
-            inode += 1;
+        let mut archive = File::create(to)?;
+        for (inode, (path, entry)) in (1..).zip(&self.0) {
             let (file_type, device) = match entry.content {
                 Content::Directory => (0o040_000, (0, 0)),
                 Content::Bytes(_) | Content::Copy(_) => (0o100_000, (0, 0)),
                 Content::Device(major, minor) => (0o020_000, (major, minor)),
             };
-            cpio_header(path, inode, file_type | entry.mode, entry.owner, size, device)
-        })?;
-        archive.write_all(&cpio_header("TRAILER!!!", 0, 0, ROOT, 0, (0, 0))?)?;
-        Ok(archive.flush()?)
-    }
-
-    /// Writes each entry's header, followed by its content padded to a multiple of `alignment`. Sorting by path puts
-    /// every directory before its contents.
-    fn write_entries(
-        &self,
-        archive: &mut impl Write,
-        alignment: u64,
-        mut header: impl FnMut(&str, &TreeEntry, u64) -> Result<Vec<u8>>,
-    ) -> Result<()> {
-        for (path, entry) in &self.0 {
-            let (mut content, size) = entry.content.open()?;
-            archive.write_all(&header(path, entry, size)?)?;
-            if io::copy(&mut content, archive)? != size {
-                return Err(format!("the content of {path} changed while it was read").into());
-            }
-            io::copy(&mut io::repeat(0).take(size.next_multiple_of(alignment) - size), archive)?;
+            let mode = file_type | entry.mode;
+            archive.write_all(&cpio_entry(path, inode, mode, entry.owner, device, &entry.content.read()?)?)?;
         }
-        Ok(())
+        Ok(archive.write_all(&cpio_entry("TRAILER!!!", 0, 0, ROOT, (0, 0), &[])?)?)
     }
 }
 
-/// Returns an entry's header and name in cpio's "newc" format, as described in Linux's
+/// Returns an entry in cpio's "newc" format, as described in Linux's
 /// `Documentation/driver-api/early-userspace/buffer-format.rst`.
-fn cpio_header(path: &str, inode: u32, mode: u32, owner: Owner, size: u64, device: (u32, u32)) -> Result<Vec<u8>> {
-    let size = u32::try_from(size).map_err(|_| format!("{path} does not fit into a cpio archive: {size} bytes"))?;
+fn cpio_entry(path: &str, inode: u32, mode: u32, owner: Owner, device: (u32, u32), content: &[u8]) -> Result<Vec<u8>> {
+    let size = u32::try_from(content.len()).map_err(|_| format!("{path} is too large for a cpio archive"))?;
     let name_size = u32::try_from(path.len() + 1)?;
-    let links = 1;
-    let time = 0;
-    let checksum = 0;
+    let (links, time, checksum) = (1, 0, 0);
     let (major, minor) = device;
     let fields = [inode, mode, owner, owner, links, time, size, 0, 0, major, minor, name_size, checksum];
     let fields = fields.map(|field| format!("{field:08x}")).concat();
-    let mut header = format!("070701{fields}{path}\0").into_bytes();
-    header.resize(header.len().next_multiple_of(usize::try_from(CPIO_ALIGNMENT)?), 0);
-    Ok(header)
-}
-
-/// Returns an entry's header in the POSIX ustar format.
-fn header(path: &str, entry: &TreeEntry, size: u64, time: i64) -> Result<Vec<u8>> {
-    if matches!(entry.content, Content::Device(..)) {
-        return Err(format!("{path} is a device, which only a cpio archive can contain").into());
+    let mut entry = Vec::new();
+    for part in [format!("070701{fields}{path}\0").as_bytes(), content] {
+        entry.extend_from_slice(part);
+        entry.resize(entry.len().next_multiple_of(CPIO_ALIGNMENT), 0);
     }
-    let is_directory = matches!(entry.content, Content::Directory);
-    let name = if is_directory { format!("{path}/") } else { path.to_owned() };
-    let fits = size <= MAX_SIZE && (0..=MAX_SIZE.cast_signed()).contains(&time);
-    let Some((prefix, name)) = split_name(&name).filter(|_| fits) else {
-        return Err(format!("{name} does not fit into an archive: its name, size or time is too long").into());
-    };
-    let octal = |number: u64, width: usize| format!("{number:0width$o}\0").into_bytes();
-    let with = |checksum: &[u8]| {
-        let owner = octal(entry.owner.into(), 7);
-        let fields: [(&[u8], usize); 10] = [
-            (name.as_bytes(), MAX_NAME),
-            (&octal(entry.mode.into(), 7), 8),
-            (&owner, 8),
-            (&owner, 8),
-            (&octal(size, 11), 12),
-            (&octal(time.cast_unsigned(), 11), 12),
-            (checksum, 8),
-            (if is_directory { b"5" } else { b"0" }, 101),
-            (b"ustar\x0000", 88),
-            // The prefix is followed by 12 bytes of padding.
-            (prefix.as_bytes(), MAX_PREFIX + 12),
-        ];
-        let padded =
-            fields.iter().flat_map(|(field, width)| field.iter().copied().chain(std::iter::repeat(0)).take(*width));
-        padded.collect::<Vec<u8>>()
-    };
-    let sum: u64 = with(&[b' '; 8]).into_iter().map(u64::from).sum();
-    Ok(with(format!("{sum:06o}\0 ").as_bytes()))
-}
-
-/// Splits a path at a slash into the prefix and name fields of a ustar header. The prefix is empty for a short path.
-fn split_name(path: &str) -> Option<(&str, &str)> {
-    if path.len() <= MAX_NAME {
-        return Some(("", path));
-    }
-    let mut splits = path.match_indices('/').filter_map(|(at, _)| Some((path.get(..at)?, path.get(at + 1..)?)));
-    splits.find(|(prefix, name)| prefix.len() <= MAX_PREFIX && (1..=MAX_NAME).contains(&name.len()))
+    Ok(entry)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
+    use tempfile::NamedTempFile;
 
     use super::*;
-    use crate::dist::command_output;
+    use crate::dist::output;
 
     #[test]
     fn cpio_archive_has_the_newc_layout() {
         let mut tree = Tree::default();
         tree.text("init", "hello");
-        tree.character_device("dev/console", 0o600, (5, 1));
+        tree.character_device("dev/console", 0o600, 5, 1);
         tree.directory("data", 0o700, 65532);
-        let file = std::env::temp_dir().join(format!("xtask-cpio-{}", std::process::id()));
+        let file = NamedTempFile::new().unwrap().into_temp_path();
         tree.write_cpio(&file).unwrap();
-        let archive = std::fs::read_to_string(&file).unwrap();
+        let archive = fs::read_to_string(&file).unwrap();
         assert!(tree.write(&file, 0).is_err(), "tar archives have no devices");
-        std::fs::remove_file(file).unwrap();
         let entry = |fields: &str, rest: &str| {
             let fields: Vec<String> = fields.split(' ').map(|field| format!("{field:0>8}")).collect();
             format!("070701{}{rest}", fields.concat())
@@ -243,19 +197,15 @@ mod tests {
 
     #[test]
     fn archives_are_readable_by_tar() {
-        let directory = std::env::temp_dir().join(format!("xtask-tar-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).unwrap();
         let mut tree = Tree::default();
         tree.directory("data", 0o700, 65532);
         tree.text("b/long/file", vec![b'x'; 1000]);
         tree.copy("a", Path::new("/bin/true"), 0o755);
-        let archive = directory.join("x.tar");
+        let archive = NamedTempFile::new().unwrap().into_temp_path();
         tree.write(&archive, 1_000_000_000).unwrap();
-        let listing =
-            command_output(Command::new("tar").env("TZ", "UTC").args(["--numeric-owner", "-tvf"]).arg(&archive))
-                .unwrap();
-        let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>().join(" ");
-        let size = std::fs::metadata("/bin/true").unwrap().len();
+        let listing = output!("tar --utc --numeric-owner -tvf {archive}").unwrap();
+        let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+        let size = fs::metadata("/bin/true").unwrap().len();
         assert_eq!(
             listing.lines().map(words).collect::<Vec<_>>(),
             [
@@ -269,11 +219,9 @@ mod tests {
         let long = format!("{}/{}", "d".repeat(90), "f".repeat(100));
         tree.text(&long, "found");
         tree.write(&archive, 0).unwrap();
-        let content = command_output(Command::new("tar").arg("-xOf").arg(&archive).arg(&long));
-        assert_eq!(content.unwrap(), "found");
+        assert_eq!(output!("tar -xOf {archive} {long}").unwrap(), "found");
         tree.text(&"n".repeat(101), "");
         let refused = tree.write(&archive, 0).unwrap_err().to_string();
-        std::fs::remove_dir_all(directory).unwrap();
         assert!(refused.contains("does not fit"), "{refused}");
     }
 }

@@ -4,17 +4,14 @@
 //! dependencies come from `Cargo.lock`, and rustc must have the release version. Both compilers' versions are printed
 //! with the digest.
 
-use std::{
-    path::{Path, PathBuf},
-    process::{Command, Stdio},
-};
+use std::path::{Path, PathBuf};
 
-use super::{command_output, elf::ElfRequirements};
+use super::{elf::ElfRequirements, output, read_text, shell::command};
 use crate::{
     Result,
     binaries::{self, Binary},
     compiler,
-    places::{cargo, repository},
+    places::{cargo, repository, succeed},
 };
 
 /// Environment variables that are cleared because they would change the binary.
@@ -47,22 +44,14 @@ const SIMULATED_ROOT_SOURCE: &str = "crates/attestation/src/snp/processor.rs";
 
 /// Exports the files of a commit to a new directory.
 pub(super) fn export(commit: &str, place: &Path) -> Result<()> {
-    std::fs::create_dir_all(place)?;
-    let mut git = Command::new("git");
-    let mut archive =
-        git.current_dir(repository()).args(["archive", "--format=tar", commit]).stdout(Stdio::piped()).spawn()?;
-    let files = archive.stdout.take().ok_or("git archive has no output")?;
-    let unpacked = Command::new("tar").arg("x").current_dir(place).stdin(files).status()?;
-    if archive.wait()?.success() && unpacked.success() {
-        Ok(())
-    } else {
-        Err(format!("the files of commit {commit} could not be unpacked").into())
-    }
+    let (root, archive) = (repository(), tempfile::NamedTempFile::new()?.into_temp_path());
+    output!("git -C {root} archive --format=tar --output={archive} {commit}")?;
+    Ok(tar::Archive::new(std::fs::File::open(&archive)?).unpack(place)?)
 }
 
 /// Builds `selected` from the sources in `source`. The stripped binaries are written to `target`, and the versions with
-/// symbols to its `dist` subdirectory. `epoch` is the commit time.
-pub(super) fn build(selected: &[Binary], source: &Path, target: &Path, epoch: i64) -> Result<()> {
+/// symbols to its `dist` subdirectory. `epoch` is the commit time. Returns the path of `cgs` in `target`.
+pub(super) fn build(selected: &[Binary], source: &Path, target: &Path, epoch: u64) -> Result<PathBuf> {
     compiler::require_release_version(&rustc_version()?)?;
     let complaints = binaries::complaints()?;
     if !complaints.is_empty() {
@@ -72,18 +61,19 @@ pub(super) fn build(selected: &[Binary], source: &Path, target: &Path, epoch: i6
         compile(group, source, target, epoch)?;
     }
     for &binary in selected {
-        strip(binary, target)?;
-        let built = target.join(binary.name());
+        let [with_symbols, built] = [&target.join("dist"), target].map(|directory| directory.join(binary.name()));
+        output!("strip --strip-all -o {built} {with_symbols}")?;
+        ElfRequirements::from_binary(&built)?.check()?;
         check_omits_simulated_root(&built)?;
         if binary == Binary::Full {
             check_rejects_simulated_reports(&built)?;
         }
     }
-    Ok(())
+    Ok(target.join(Binary::Full.name()))
 }
 
 /// Compiles binaries that have the same selection of packages.
-fn compile(group: &[Binary], source: &Path, target: &Path, epoch: i64) -> Result<()> {
+fn compile(group: &[Binary], source: &Path, target: &Path, epoch: u64) -> Result<()> {
     let names = path_remappings(source, target)?;
     let rust: Vec<String> = names
         .iter()
@@ -112,22 +102,8 @@ fn compile(group: &[Binary], source: &Path, target: &Path, epoch: i64) -> Result
         .env("CFLAGS", c.join(" "))
         .env("CXXFLAGS", c.join(" "))
         .env("SOURCE_DATE_EPOCH", epoch.to_string())
-        .env("CARGO_INCREMENTAL", "0")
-        .env("ZERO_AR_DATE", "1")
-        .env("LC_ALL", "C")
-        .env("TZ", "UTC");
-    if !command.status()?.success() {
-        return Err("the build failed".into());
-    }
-    Ok(())
-}
-
-fn strip(binary: Binary, target: &Path) -> Result<()> {
-    let stripped = target.join(binary.name());
-    command_output(
-        Command::new("strip").args(["--strip-all", "-o"]).arg(&stripped).arg(target.join("dist").join(binary.name())),
-    )?;
-    ElfRequirements::from_binary(&stripped)?.check()
+        .envs([("CARGO_INCREMENTAL", "0"), ("ZERO_AR_DATE", "1"), ("LC_ALL", "C"), ("TZ", "UTC")]);
+    succeed(&mut command)
 }
 
 fn affects_binary(variable: &str) -> bool {
@@ -137,18 +113,15 @@ fn affects_binary(variable: &str) -> bool {
 /// Compiles `baseline.c`, which selects older versions of glibc symbols.
 fn compile_baseline(directory: &Path) -> Result<()> {
     std::fs::create_dir_all(directory)?;
-    let mut compiler = Command::new("cc");
-    compiler.current_dir(repository().join("xtask/src/dist")).args(["-c", "-O2", "baseline.c", "-o"]);
-    command_output(compiler.arg(directory.join(BASELINE))).map(drop)
+    let sources = repository().join("xtask/src/dist");
+    succeed(command!("cc -c -O2 baseline.c -o {directory}/{BASELINE}")?.current_dir(sources))
 }
 
 /// Fails if the binary contains the digest of the simulated CPU's root key, which the compiler keeps only in builds
 /// that trust this key. This check also covers the binaries that have no command to verify a report.
 fn check_omits_simulated_root(binary: &Path) -> Result<()> {
     let root = simulated_root()?;
-    let mut search = Command::new("grep");
-    search.args(["--quiet", "--fixed-strings", &root]).arg(binary);
-    match search.status()?.code() {
+    match command!("grep --quiet --fixed-strings {root} {binary}")?.status()?.code() {
         Some(1) => Ok(()),
         Some(0) => Err(format!("{} trusts the simulated processor's root key {root}", binary.display()).into()),
         _ => Err(format!("cannot search {}", binary.display()).into()),
@@ -156,7 +129,7 @@ fn check_omits_simulated_root(binary: &Path) -> Result<()> {
 }
 
 fn simulated_root() -> Result<String> {
-    let source = std::fs::read_to_string(repository().join(SIMULATED_ROOT_SOURCE))?;
+    let source = read_text(SIMULATED_ROOT_SOURCE)?;
     let definition = source.split_once("const SIMULATED_ROOT: &str =");
     let digest = definition.and_then(|(_, rest)| rest.split('"').nth(1));
     Ok(digest.ok_or_else(|| format!("{SIMULATED_ROOT_SOURCE} does not define SIMULATED_ROOT"))?.to_owned())
@@ -165,9 +138,9 @@ fn simulated_root() -> Result<String> {
 /// Fails if the binary accepts an attestation report from the simulated CPU. Only test builds may accept such reports.
 fn check_rejects_simulated_reports(binary: &Path) -> Result<()> {
     let sample = repository().join("tests/data/attestation/simulated");
-    let mut command = Command::new(binary);
-    command.args(["attestation", "verify", "--output", "json"]).arg(sample.join("report.bin"));
-    let output = command.arg("--chain").arg(sample.join("chain.pem")).output()?;
+    let mut verify =
+        command!("{binary} attestation verify --output json {sample}/report.bin --chain {sample}/chain.pem")?;
+    let output = verify.output()?;
     let verdict = String::from_utf8_lossy(&output.stdout);
     // Only the failed check of the root certificate reports the root key's digest as the value that it found.
     let untrusted_root = format!("\"found\": \"{}\"", simulated_root()?);
@@ -180,13 +153,10 @@ fn check_rejects_simulated_reports(binary: &Path) -> Result<()> {
 /// Returns pairs of a local directory and the constant name that replaces it in the binary. The last matching pair
 /// applies, so inner directories must follow outer directories.
 fn path_remappings(source: &Path, target: &Path) -> Result<Vec<(String, &'static str)>> {
-    let home = std::env::var_os("HOME").map(PathBuf::from).ok_or("HOME is not set")?;
-    let cargo_home = std::env::var_os("CARGO_HOME").map_or_else(|| home.join(".cargo"), PathBuf::from);
-    let named = [(cargo_home, "/cargo"), (source.to_path_buf(), "/cgs"), (target.to_path_buf(), "/target")];
-    let text = |path: PathBuf| path.into_os_string().into_string().map_err(|path| format!("{path:?} is not UTF-8"));
+    let named = [(cargo_home()?, "/cargo"), (source.into(), "/cgs"), (target.into(), "/target")];
     let mut names = Vec::new();
     for (path, name) in named {
-        let path = text(path)?;
+        let path = path.into_os_string().into_string().map_err(|path| format!("{path:?} is not UTF-8"))?;
         if path.contains(char::is_whitespace) {
             return Err(format!("{path:?} has a space, which the flags of the C compiler cannot carry").into());
         }
@@ -195,20 +165,24 @@ fn path_remappings(source: &Path, target: &Path) -> Result<Vec<(String, &'static
     Ok(names)
 }
 
-pub(super) fn toolchain() -> Result<String> {
-    let rust = rustc_version()?;
-    let c = command_output(Command::new("cc").arg("--version"))?;
-    Ok(format!("{rust}, {}", c.lines().next().unwrap_or_default()))
+pub(super) fn cargo_home() -> Result<PathBuf> {
+    let default = || Some(std::env::home_dir()?.join(".cargo"));
+    Ok(std::env::var_os("CARGO_HOME").map(PathBuf::from).or_else(default).ok_or("HOME is not set")?)
 }
 
-fn rustc_version() -> Result<String> {
-    let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-    command_output(Command::new(rustc).current_dir(repository()).arg("--version"))
+pub(super) fn toolchain() -> Result<String> {
+    Ok(format!("{}, {}", rustc_version()?, output!("cc --version")?.lines().next().unwrap_or_default()))
+}
+
+pub(super) fn rustc_version() -> Result<String> {
+    let (root, rustc) = (repository(), std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
+    output!("env --chdir={root} {rustc} --version")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{dist::testing::program, places::command_output};
 
     #[test]
     fn local_paths_are_replaced() {
@@ -222,8 +196,7 @@ mod tests {
     #[test]
     #[ignore = "needs CGS_NODE_BIN"]
     fn test_build_is_recognised_by_its_simulated_root() {
-        let node = PathBuf::from(std::env::var_os("CGS_NODE_BIN").expect("CGS_NODE_BIN"));
-        let refused = check_omits_simulated_root(&node).unwrap_err().to_string();
+        let refused = check_omits_simulated_root(&program("CGS_NODE_BIN")).unwrap_err().to_string();
         assert!(refused.contains(&simulated_root().unwrap()), "{refused}");
         check_omits_simulated_root(Path::new("/bin/true")).unwrap();
     }
@@ -231,8 +204,7 @@ mod tests {
     #[test]
     #[ignore = "needs CGS_BIN"]
     fn test_build_is_recognised_by_accepting_a_simulated_report() {
-        let cgs = PathBuf::from(std::env::var_os("CGS_BIN").expect("CGS_BIN"));
-        let refused = check_rejects_simulated_reports(&cgs).unwrap_err().to_string();
+        let refused = check_rejects_simulated_reports(&program("CGS_BIN")).unwrap_err().to_string();
         assert!(refused.contains("does not reject"), "{refused}");
     }
 
@@ -248,24 +220,14 @@ mod tests {
     /// the `release` profile, and `cargo xtask dist` uses the `dist` profile.
     #[test]
     fn release_and_dist_profiles_are_optimised() {
-        let manifest = std::fs::read_to_string(repository().join("Cargo.toml")).unwrap();
-        let section = |name: &str| {
-            let mut sections = manifest.split("\n[").filter(|section| section.starts_with(name));
-            let found = sections.next().unwrap();
-            assert!(sections.next().is_none(), "{name}");
-            found
-        };
-        let release = section("profile.release]");
-        let dist = section("profile.dist]");
-        let bench = section("profile.bench]");
+        let manifest = read_text("Cargo.toml").unwrap();
+        let profiles = &toml::from_str::<serde_json::Value>(&manifest).unwrap()["profile"];
+        let [release, bench, dist] = ["release", "bench", "dist"].map(|name| &profiles[name]);
         // Only the shipped binaries and the benchmarks pay for link-time optimisation.
-        assert!(release.contains("lto = \"off\""), "{release}");
-        assert!(bench.contains("lto = \"thin\""), "{bench}");
-        assert!(dist.contains("inherits = \"bench\""), "{dist}");
-        assert!(!format!("{release}{bench}{dist}").contains("opt-level"));
-        let small = section("profile.release.package]");
+        assert_eq!([&release["lto"], &bench["lto"], &dist["inherits"]], ["off", "thin", "bench"]);
+        assert!([release, bench, dist].iter().all(|profile| profile["opt-level"].is_null()));
         for fast in ["node", "application", "replication", "ledger", "kv", "attestation", "crypto", "sidecar"] {
-            assert!(!small.contains(&format!("\n{fast} = ")), "{fast} is built for speed");
+            assert!(release["package"][fast].is_null(), "{fast} is built for speed");
         }
     }
 

@@ -76,7 +76,6 @@ impl ReproducibilityCheck {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::dist::testing::TemporaryDirectory;
 
     const VERSION: &str = "1.0+abc";
     const PACKAGE: &str = "cgs-1.0+abc";
@@ -84,8 +83,7 @@ mod tests {
     fn write_package(directory: &Path, content: &str) -> Result<()> {
         fs::create_dir_all(directory)?;
         fs::write(directory.join(PACKAGE), content)?;
-        let list = Checksums::from_packages(&[directory.join(PACKAGE)])?;
-        Ok(fs::write(directory.join(checksums::FILE_NAME), list.to_string())?)
+        Checksums::from_packages(&[directory.join(PACKAGE)])?.write_to(directory)
     }
 
     /// Runs a check that must build exactly once for each of `contents`.
@@ -103,7 +101,8 @@ mod tests {
 
     #[test]
     fn check_keeps_the_packages_only_if_both_builds_match() {
-        let TemporaryDirectory(directory) = &TemporaryDirectory::new("check-twice");
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
         let output = directory.join("output");
         assert!(!check(directory, None, &["one", "other"]).unwrap());
         assert!(!output.exists() && directory.join("scratch/first/packages").join(PACKAGE).exists());
@@ -116,7 +115,8 @@ mod tests {
 
     #[test]
     fn check_against_a_list_builds_once_and_never_compares_a_build_with_itself() {
-        let TemporaryDirectory(directory) = &TemporaryDirectory::new("check-against");
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
         write_package(&directory.join("received"), "released").unwrap();
         for (content, matches) in [("altered", false), ("released", true)] {
             assert_eq!(check(directory, Some("received/SHA256SUMS"), &[content]).unwrap(), matches);
@@ -130,7 +130,8 @@ mod tests {
 
     #[test]
     fn unusable_list_is_rejected_before_the_build() {
-        let TemporaryDirectory(directory) = &TemporaryDirectory::new("check-input");
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
         fs::write(directory.join("empty"), "").unwrap();
         fs::write(directory.join("older"), "0".repeat(64) + "  cgs-0.9+def\n").unwrap();
         for (file, reason) in [("absent", "No such file"), ("empty", "no files"), ("older", VERSION)] {

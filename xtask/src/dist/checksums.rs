@@ -6,6 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use regex::Regex;
+
 use super::digest;
 use crate::Result;
 
@@ -27,6 +29,10 @@ impl Checksums {
         read().map_err(|why| format!("{}: {why}", file.display()).into())
     }
 
+    pub(super) fn write_to(&self, directory: &Path) -> Result<()> {
+        Ok(std::fs::write(directory.join(FILE_NAME), self.to_string())?)
+    }
+
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
@@ -45,9 +51,11 @@ impl Checksums {
     }
 
     fn parse(text: &str) -> Result<Self> {
+        // `sha256sum --binary` writes an asterisk in place of the second space.
+        let pattern = Regex::new(r"^([[:xdigit:]]{64}) [ *]([[:graph:]--/]+)$")?;
         let mut digests = BTreeMap::new();
         for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.is_empty()) {
-            let (digest, name) = parse_line(line).ok_or_else(|| {
+            let (_, [digest, name]) = pattern.captures(line).map(|found| found.extract()).ok_or_else(|| {
                 format!("line {number} must have 64 hexadecimal digits, two spaces and a file name without a directory")
             })?;
             if digests.insert(name.to_owned(), digest.to_ascii_lowercase()).is_some() {
@@ -65,15 +73,6 @@ impl fmt::Display for Checksums {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|(name, digest)| writeln!(formatter, "{digest}  {name}"))
     }
-}
-
-fn parse_line(line: &str) -> Option<(&str, &str)> {
-    let (digest, rest) = line.split_once(' ')?;
-    // `sha256sum --binary` writes an asterisk in place of the second space.
-    let name = rest.strip_prefix([' ', '*'])?;
-    let is_digest = digest.len() == 64 && digest.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/');
-    (is_digest && is_name).then_some((digest, name))
 }
 
 #[cfg(test)]

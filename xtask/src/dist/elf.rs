@@ -1,8 +1,8 @@
 //! Reads the shared libraries and symbol versions that an ELF binary needs.
 
-use std::{collections::BTreeMap, path::Path, process::Command};
+use std::{collections::BTreeMap, path::Path};
 
-use super::command_output;
+use super::output;
 use crate::Result;
 
 /// The newest glibc version that the binary may require, which is the version in RHEL 9. Debian 12 and Ubuntu 22.04
@@ -12,8 +12,8 @@ const MAX_GLIBC_VERSION: [u32; 2] = [2, 34];
 /// The shared libraries and symbol versions that an ELF binary requires.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ElfRequirements {
-    /// The file format as objdump reports it, such as `elf64-x86-64`.
-    format: String,
+    /// The architecture as readelf reports it, such as `AArch64`.
+    machine: String,
     libraries: Vec<String>,
     /// The highest required version for each symbol family, such as `GLIBC` and `GCC`.
     versions: BTreeMap<String, Vec<u32>>,
@@ -21,18 +21,15 @@ pub(super) struct ElfRequirements {
 
 impl ElfRequirements {
     pub(super) fn from_binary(binary: &Path) -> Result<Self> {
-        Self::parse(&private_headers(binary)?)
+        Self::parse(&output!("env LC_ALL=C readelf --wide --file-header --dynamic --version-info {binary}")?)
     }
 
-    /// Parses the output of `objdump --private-headers`.
-    fn parse(text: &str) -> Result<Self> {
-        let mut needs = Self::default();
-        for line in text.lines() {
-            match line.split_whitespace().collect::<Vec<_>>().as_slice() {
-                [.., "file", "format", format] => (*format).clone_into(&mut needs.format),
-                ["NEEDED", library] => needs.libraries.push((*library).to_owned()),
-                // A symbol version line has four columns: hash, flags, index and name.
-                [hash, _, _, symbols] if hash.starts_with("0x") && symbols.contains('_') => needs.add(symbols)?,
+    fn parse(readelf: &str) -> Result<Self> {
+        let mut needs = Self { libraries: libraries(readelf), ..Self::default() };
+        for line in readelf.lines() {
+            match line.split_whitespace().collect::<Vec<_>>()[..] {
+                ["Machine:", .., machine] => needs.machine = machine.into(),
+                [_, "Name:", symbols, ..] => needs.add(symbols)?,
                 _ => {}
             }
         }
@@ -57,8 +54,8 @@ impl ElfRequirements {
                 let needed = dotted(needed);
                 let allowed = dotted(&MAX_GLIBC_VERSION);
                 Err(format!(
-                    "the binary needs glibc {needed}, and may need {allowed} at most: `objdump -T` lists the symbols, and \
-                     xtask/src/dist/baseline.c can choose earlier ones"
+                    "the binary needs glibc {needed}, and may need {allowed} at most: `readelf --dyn-syms` lists the \
+                     symbols, and xtask/src/dist/baseline.c can choose earlier ones"
                 )
                 .into())
             }
@@ -72,9 +69,9 @@ impl ElfRequirements {
         if let Some(library) = self.libraries.iter().find(|library| base_package(library).is_none()) {
             return Err(format!("a wheel can rely only on glibc and libgcc, but the binary needs {library}").into());
         }
-        let architecture = match self.format.as_str() {
-            "elf64-x86-64" => "x86_64",
-            "elf64-littleaarch64" => "aarch64",
+        let architecture = match self.machine.as_str() {
+            "X86-64" => "x86_64",
+            "AArch64" => "aarch64",
             other => return Err(format!("wheels are built for x86_64 and aarch64 only, not for {other}").into()),
         };
         let needed = self.versions.get("GLIBC").and_then(|version| version.first_chunk());
@@ -100,9 +97,11 @@ impl ElfRequirements {
 
 /// Returns the names of the shared libraries that a binary or library loads directly.
 pub(super) fn needed_libraries(binary: &Path) -> Result<Vec<String>> {
-    let headers = private_headers(binary)?;
-    let names = headers.lines().filter_map(|line| line.trim().strip_prefix("NEEDED "));
-    Ok(names.map(|name| name.trim().to_owned()).collect())
+    Ok(libraries(&output!("env LC_ALL=C readelf --wide --dynamic {binary}")?))
+}
+
+fn libraries(readelf: &str) -> Vec<String> {
+    readelf.lines().filter_map(|line| Some(line.split_once("Shared library: [")?.1.strip_suffix(']')?.into())).collect()
 }
 
 /// Returns the Debian package and the symbol family of a library that every supported system has.
@@ -115,11 +114,6 @@ fn base_package(library: &str) -> Option<(&'static str, &'static str)> {
     }
 }
 
-fn private_headers(binary: &Path) -> Result<String> {
-    let mut objdump = Command::new("objdump");
-    command_output(objdump.env("LC_ALL", "C").arg("--private-headers").arg(binary))
-}
-
 fn dotted(version: &[u32]) -> String {
     version.iter().map(u32::to_string).collect::<Vec<_>>().join(".")
 }
@@ -129,29 +123,27 @@ mod tests {
     use super::*;
 
     const HEADERS: &str = "
-cgs:     file format elf64-x86-64
+ELF Header:
+  Machine:                           Advanced Micro Devices X86-64
 
-Program Header:
-    LOAD off    0x0000000000000000 vaddr 0x0000000000000000 paddr 0x0000000000000000 align 2**12
+Dynamic section at offset 0x7dd8 contains 26 entries:
+  Tag        Type                         Name/Value
+ 0x0000000000000001 (NEEDED)             Shared library: [libgcc_s.so.1]
+ 0x0000000000000001 (NEEDED)             Shared library: [libm.so.6]
+ 0x0000000000000001 (NEEDED)             Shared library: [ld-linux-x86-64.so.2]
+ 0x000000000000000c (INIT)               0x2000
 
-Dynamic Section:
-  NEEDED               libgcc_s.so.1
-  NEEDED               libm.so.6
-  NEEDED               ld-linux-x86-64.so.2
-  INIT                 0x0000000000001000
-
-Version References:
-  required from libgcc_s.so.1:
-    0x0b792650 0x00 06 GCC_3.0
-    0x0b792653 0x00 05 GCC_4.2.0
-  required from libm.so.6:
-    0x09691a75 0x00 03 GLIBC_2.2.5
-    0x069691b4 0x00 02 GLIBC_2.34
-    0x06969189 0x00 02 GLIBC_2.9
+Version needs section '.gnu.version_r' contains 2 entries:
+  000000: Version: 1  File: libgcc_s.so.1  Cnt: 2
+  0x0010:   Name: GCC_3.0  Flags: none  Version: 6
+  0x0020:   Name: GCC_4.2.0  Flags: none  Version: 5
+  0x0030: Version: 1  File: libm.so.6  Cnt: 3
+  0x0040:   Name: GLIBC_2.2.5  Flags: none  Version: 4
+  0x0050:   Name: GLIBC_2.34  Flags: none  Version: 3
+  0x0060:   Name: GLIBC_2.9  Flags: none  Version: 2
 ";
 
     #[test]
-
     fn debian_dependencies_are_derived_from_libraries_and_symbols() {
         let needs = ElfRequirements::parse(HEADERS).unwrap();
         assert_eq!(needs.debian().unwrap(), "libc6 (>= 2.34), libgcc-s1 (>= 4.2.0)");
@@ -165,13 +157,12 @@ Version References:
         let platform = |from, to| ElfRequirements::parse(&HEADERS.replace(from, to))?.wheel_platform();
         assert_eq!(platform("2.34", "2.17").unwrap(), "manylinux_2_34_x86_64");
         assert_eq!(platform("2.9", "2.35").unwrap(), "manylinux_2_35_x86_64");
-        assert_eq!(platform("x86-64", "littleaarch64").unwrap(), "manylinux_2_34_aarch64");
-        assert!(platform("elf64-x86-64", "elf32-i386").is_err());
+        assert_eq!(platform("Advanced Micro Devices X86-64", "AArch64").unwrap(), "manylinux_2_34_aarch64");
+        assert!(platform("Advanced Micro Devices X86-64", "Intel 80386").is_err());
         assert!(platform("libm.so.6", "libssl.so.3").is_err());
     }
 
     #[test]
-
     fn symbols_from_newer_glibc_are_rejected() {
         let needs = ElfRequirements::parse(&HEADERS.replace("GLIBC_2.9", "GLIBC_2.35")).unwrap();
         assert!(needs.check().unwrap_err().to_string().contains("needs glibc 2.35"));

@@ -7,18 +7,20 @@ mod kernel;
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
-    process::Command,
     rc::Rc,
 };
 
+use serde_json::{Value, json};
+use xshell::{Shell, cmd};
+
 use super::{
-    Release, command_output, digest,
+    Release, digest,
     image::{Image, python},
-    json::Json,
-    notices,
+    notices, output,
     pins::{self, Pin},
     sbom, set_mode,
     system::{PinnedSystem, System},
+    write_binary, write_json,
 };
 use crate::{Result, binaries::Binary};
 use kernel::Module;
@@ -93,19 +95,17 @@ pub(super) fn write(
     let output = |name: &str, end: &str| directory.join(release.file(name, end));
     let firmware_file = output("guest", ".ovmf.fd");
     let kernel_file = output("guest", ".vmlinuz");
-    let [init, init_notices, materials] = ["", ".notices.txt", ".cdx.json"].map(|end| output(Binary::Init.name(), end));
     firmware::write(&system, &firmware_file)?;
-    copy(&kernel::executable(&system, &kernel)?, &kernel_file, 0o644)?;
-    copy(&binaries.join(Binary::Init.name()), &init, 0o755)?;
-    let init_licences = notices::notices(Binary::Init)?;
-    fs::write(&init_notices, &init_licences)?;
+    fs::copy(kernel::executable(&system, &kernel)?, &kernel_file)?;
+    set_mode(&kernel_file, 0o644)?;
+    let [init, init_notices] = write_binary(Binary::Init, &binaries.join(Binary::Init.name()), directory, release)?;
 
     let mut written = Vec::new();
     let mut images = Vec::new();
     for &role in roles {
         let mut image = assemble(role, &system, binaries, job_lock, &modules)?;
         image.add_notices(&notices::notices(role.program())?);
-        image.add_file("/usr/share/doc/cgs-init/notices.txt", init_licences.as_str());
+        image.add_file("/usr/share/doc/cgs-init/notices.txt", fs::read(&init_notices)?);
         // The kernel and the firmware are distributed with the initramfs, which therefore contains their licences.
         image.record(kernel.clone())?;
         for name in [firmware::PACKAGE, BASE_PACKAGE] {
@@ -115,21 +115,20 @@ pub(super) fn write(
         image.write_initramfs(&initrd)?;
         let files = [&firmware_file, &kernel_file, &initrd].map(PathBuf::as_path);
         let is_used = |pin: &&Pin| image.packages.iter().any(|package| package.name == pin.name);
-        let manifest = manifest(role, files, &image, pinned.pins().filter(is_used), release)?;
-        fs::write(&manifest_file, format!("{manifest}\n"))?;
+        write_json(&manifest_file, &manifest(role, files, &image, pinned.pins().filter(is_used), release)?)?;
         written.extend([initrd, manifest_file]);
         images.push(image);
     }
+    let materials = output(Binary::Init.name(), ".cdx.json");
     sbom::write(Binary::Init, &init, &images, &materials, release)?;
     written.extend([firmware_file, kernel_file, init, init_notices, materials]);
     Ok(written)
 }
 
 /// Returns a JSON list of the launch measurements of the node image that [`write()`] has put in `directory`.
-pub(super) fn node_measurements(cgs: &Path, directory: &Path, release: &Release) -> Result<String> {
+pub(super) fn node_measurements(cgs: &Path, directory: &Path, release: &Release) -> Result<Value> {
     let manifest = directory.join(release.file(Role::Node.name(), MANIFEST_SUFFIX));
-    let arguments = ["deployment", "guest", "--release-measurements", "--output", "json"];
-    command_output(Command::new(cgs).args(arguments).arg(manifest))
+    Ok(output!("{cgs} deployment guest --release-measurements --output json {manifest}")?.parse()?)
 }
 
 /// Returns the content of a role's initramfs.
@@ -161,15 +160,10 @@ fn assemble(role: Role, system: &System, binaries: &Path, job_lock: &Path, modul
         image.add_file(&path, module.content.as_slice());
         module_paths.push(path);
     }
-    let mut settings = vec![
-        ("role", role.name().into()),
-        ("modules", module_paths.into_iter().collect()),
-        ("program", role.program_path().into()),
-    ];
-    if role != Role::Node {
-        settings.push(("workload", image.entrypoint.iter().map(String::as_str).collect()));
-    }
-    image.add_file("/etc/cgs/guest.json", format!("{}\n", Json::object(settings)));
+    let workload = (role != Role::Node).then_some(&image.entrypoint);
+    let settings =
+        json!({ "role": role.name(), "modules": module_paths, "program": role.program_path(), "workload": workload });
+    image.add_file("/etc/cgs/guest.json", format!("{}\n", without_nulls(settings)));
     Ok(image)
 }
 
@@ -179,53 +173,39 @@ fn manifest<'a>(
     image: &Image,
     pins: impl Iterator<Item = &'a Pin>,
     release: &Release,
-) -> Result<Json> {
-    let describe = |file: &Path| -> Result<Json> {
-        let name = file.file_name().unwrap_or_default().display().to_string();
-        Ok(Json::object([("file", name.into()), ("sha256", digest(file)?.into())]))
+) -> Result<Value> {
+    let describe = |file: &Path| -> Result<Value> {
+        Ok(json!({ "file": file.file_name().unwrap_or_default().to_str(), "sha256": digest(file)? }))
     };
-    let programs = image.programs.iter();
-    let programs = programs.map(|(binary, digest)| (binary.name(), digest.as_str().into()));
-    let packages = pins.map(|pin| [&pin.name, &pin.version, &pin.sha256]);
-    let wheels = image.wheels.iter().map(|wheel| [&wheel.name, &wheel.version, &wheel.digest]);
-    let package = |values: [&String; 3]| {
-        let values = values.map(|value| Json::from(value.as_str()));
-        Json::object(["name", "version", "sha256"].into_iter().zip(values))
-    };
-    let mut fields = vec![
-        ("format", MANIFEST_FORMAT.into()),
-        ("role", role.name().into()),
-        ("version", release.version.as_str().into()),
-        ("firmware", describe(firmware)?),
-        ("kernel", describe(kernel)?),
-        ("initrd", describe(initrd)?),
-        ("commandLine", kernel::COMMAND_LINE.join(" ").into()),
-        ("programs", Json::object(programs)),
-        ("packages", Json::List(packages.map(package).chain(wheels.map(package)).collect())),
-    ];
-    if let Some(environment) = &image.environment {
-        fields.push(("environment", environment.as_str().into()));
-        fields.push(("unpackedMiB", image.unpacked_mib()?.into()));
-    }
-    Ok(Json::object(fields))
+    let packages = pins.map(|pin| json!({ "name": pin.name, "version": pin.version, "sha256": pin.sha256 }));
+    let wheels = image.wheels.iter().map(|wheel| json!(wheel));
+    Ok(without_nulls(json!({
+        "format": MANIFEST_FORMAT,
+        "role": role.name(),
+        "version": release.version,
+        "firmware": describe(firmware)?,
+        "kernel": describe(kernel)?,
+        "initrd": describe(initrd)?,
+        "commandLine": kernel::COMMAND_LINE.join(" "),
+        "programs": Value::from_iter(image.programs.iter().map(|(binary, digest)| (binary.name(), digest.as_str()))),
+        "packages": Value::from_iter(packages.chain(wheels)),
+        "environment": image.environment,
+        "unpackedMiB": image.environment.as_ref().map(|_| image.unpacked_mib()).transpose()?,
+    })))
 }
 
-fn copy(from: &Path, to: &Path, mode: u32) -> Result<()> {
-    fs::copy(from, to).map_err(|why| format!("cannot copy {} to {}: {why}", from.display(), to.display()))?;
-    set_mode(to, mode)
+fn without_nulls(mut document: Value) -> Value {
+    if let Value::Object(fields) = &mut document {
+        fields.retain(|_, value| !value.is_null());
+    }
+    document
 }
 
-/// Returns the output of `xz` for a file.
-fn xz(options: &[&str], file: &Path) -> Result<Vec<u8>> {
-    let mut xz = Command::new("xz");
-    xz.env_remove("XZ_DEFAULTS").env_remove("XZ_OPT").args(options);
-    let output = xz.stdin(File::open(file)?).output();
-    let output = output.map_err(|why| format!("xz: {why}: install the package xz-utils"))?;
-    if output.status.success() {
-        Ok(output.stdout)
-    } else {
-        Err(format!("{}: {}", file.display(), String::from_utf8_lossy(&output.stderr).trim()).into())
-    }
+/// Passes `input` through `xz`.
+fn xz(options: &[&str], input: &[u8]) -> Result<Vec<u8>> {
+    let shell = Shell::new()?;
+    let xz = cmd!(shell, "xz {options...}").env_remove("XZ_DEFAULTS").env_remove("XZ_OPT").stdin(input);
+    Ok(xz.output().map_err(|why| format!("{why} (xz is in the package xz-utils)"))?.stdout)
 }
 
 #[cfg(test)]

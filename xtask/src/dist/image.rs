@@ -12,20 +12,21 @@ mod spark;
 use std::{
     fs::File,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use super::{
     IMAGE_SUFFIX, Release,
     archive::{ROOT, Tree},
-    command_output, digest,
+    digest,
     libraries::Package,
+    output,
+    shell::command,
     system::System,
 };
 use crate::{
     Result,
     binaries::Binary,
-    places::{remove_directory, repository},
+    places::{repository, succeed},
 };
 
 /// The user and group ID that container processes run as.
@@ -37,6 +38,7 @@ const DATA: &str = "data";
 const LICENCES: &str = "/usr/share/common-licenses/";
 
 /// The file system of a single-layer container image, or of a guest.
+#[derive(Default)]
 pub(super) struct Image {
     /// The image name, without a registry.
     pub(super) name: &'static str,
@@ -60,10 +62,11 @@ pub(super) struct Image {
 }
 
 /// A published Python package.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(serde::Serialize)]
 pub(super) struct Wheel {
     pub(super) name: String,
     pub(super) version: String,
+    #[serde(rename = "sha256")]
     pub(super) digest: String,
 }
 
@@ -88,19 +91,8 @@ impl Image {
         files.text("etc/nsswitch.conf", "hosts: files dns\n");
         files.copy("etc/os-release", &system.locate(Path::new("/etc/os-release")), 0o644);
         files.copy("usr/share/doc/cgs/copyright", &repository().join("LICENSE"), 0o644);
-        Ok(Self {
-            name,
-            description,
-            entrypoint: Vec::new(),
-            variables: vec!["PATH=/usr/bin".to_owned()],
-            files,
-            system: system.clone(),
-            programs: Vec::new(),
-            packages: Vec::new(),
-            wheels: Vec::new(),
-            environment: None,
-            workload_programs: Vec::new(),
-        })
+        let variables = vec!["PATH=/usr/bin".into()];
+        Ok(Self { name, description, variables, files, system: system.clone(), ..Self::default() })
     }
 
     /// Adds one of the project's binaries at the absolute path `path`, with the shared libraries that it loads.
@@ -165,13 +157,8 @@ impl Image {
         self.files.text("usr/share/doc/cgs/notices.txt", notices);
     }
 
-    /// Returns the file name of the image's archive. The `cgs-` prefix is dropped from names such as `cgs-node`, so
-    /// that only the archive of the `cgs` image matches `cgs-*`.
-    pub(super) fn archive(&self, release: &Release) -> String {
-        release.file(self.name, IMAGE_SUFFIX)
-    }
-
-    pub(super) fn write(&self, to: &Path, release: &Release) -> Result<()> {
+    /// Writes the image's OCI archive to a directory, and returns its path.
+    pub(super) fn write_to(&self, directory: &Path, release: &Release) -> Result<PathBuf> {
         for package in &self.packages {
             for file in &package.modified_targets {
                 release.deviate(&format!(
@@ -182,22 +169,18 @@ impl Image {
                 ))?;
             }
         }
-        let parts = to.with_extension("parts");
-        remove_directory(&parts)?;
-        std::fs::create_dir_all(&parts)?;
-        let layout = self.layout(&parts, release);
-        let written = layout.and_then(|layout| layout.write(to, release.epoch));
-        std::fs::remove_dir_all(parts)?;
-        written
+        std::fs::create_dir_all(directory)?;
+        let parts = tempfile::tempdir_in(directory)?;
+        let file = directory.join(release.file(self.name, IMAGE_SUFFIX));
+        self.layout(parts.path(), release)?.write(&file, release.epoch)?;
+        Ok(file)
     }
 }
 
 /// Returns an image's digest and the layer hashes that container policies need. `format` selects human-readable or JSON
 /// output.
 pub(super) fn describe(binary: &Path, image: &Path, format: &str) -> Result<String> {
-    let mut command = Command::new(binary);
-    command.args(["deployment", "layers", "--output", format]);
-    command_output(command.arg(image))
+    output!("{binary} deployment layers --output {format} {image}")
 }
 
 /// Returns the path and content of the file from which Trivy identifies the distribution. Trivy does not read
@@ -223,11 +206,10 @@ fn describe_package(package: &Package, system: &System, tree: &mut Tree) -> Resu
     let text = std::fs::read(system.locate(Path::new(&file)));
     let text = text.map_err(|why| format!("{file}, which has to be in the image: {why}"))?;
     for mention in String::from_utf8_lossy(&text).split(LICENCES).skip(1) {
-        let end = mention.find(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter));
-        let licence = mention.get(..end.unwrap_or(mention.len())).unwrap_or_default().trim_end_matches('.');
-        let file = PathBuf::from(format!("{LICENCES}{licence}"));
+        let mut words = mention.split(|letter: char| !letter.is_ascii_alphanumeric() && !"-.".contains(letter));
+        let file = Path::new(LICENCES).join(words.next().unwrap_or_default().trim_end_matches('.'));
         let source = system.locate(&file);
-        if !licence.is_empty() && source.exists() {
+        if source.is_file() {
             tree.copy(relative(&file)?, &source, 0o644);
         }
     }
@@ -243,14 +225,10 @@ fn relative(file: &Path) -> Result<&str> {
 
 /// Compresses an archive, omitting the name and timestamp from the gzip header.
 fn compress(archive: &Path, compressed: &Path) -> Result<()> {
-    let mut command = Command::new("gzip");
     // The tests pack unoptimised binaries, which are several times larger than released ones.
-    if cfg!(test) {
-        command.arg("--fast");
-    }
-    command.arg("--no-name").env_remove("GZIP").stdin(File::open(archive)?).stdout(File::create(compressed)?);
-    let status = command.status()?;
-    if status.success() { Ok(()) } else { Err(format!("gzip ended with {status}").into()) }
+    let level = cfg!(test).then_some("--fast");
+    let mut gzip = command!("gzip {level...} --no-name")?;
+    succeed(gzip.env_remove("GZIP").stdin(File::open(archive)?).stdout(File::create(compressed)?))
 }
 
 #[cfg(test)]

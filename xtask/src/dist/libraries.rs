@@ -4,10 +4,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     ffi::OsStr,
     path::{Path, PathBuf},
-    process::Command,
 };
 
-use super::command_output;
+use super::{output, shell::command};
 use crate::Result;
 
 /// A Debian package that provides required files.
@@ -44,8 +43,7 @@ pub(super) fn packages_of<'a>(binaries: impl IntoIterator<Item = &'a Path>) -> R
 /// Returns the paths of the shared libraries that a binary loads, except those with a file name in `bundled`. Python
 /// wheels bring such libraries with them.
 fn libraries_of(binary: &Path, bundled: &BTreeSet<&OsStr>) -> Result<Vec<String>> {
-    let listing =
-        command_output(Command::new("ldd").env_remove("LD_LIBRARY_PATH").env_remove("LD_PRELOAD").arg(binary))?;
+    let listing = output!("env -u LD_LIBRARY_PATH -u LD_PRELOAD ldd {binary}")?;
     let is_bundled = |line: &str| line.split_whitespace().next().is_some_and(|name| bundled.contains(OsStr::new(name)));
     let lines: Vec<&str> = listing.lines().filter(|line| !is_bundled(line)).collect();
     if let Some(missing) = lines.iter().find(|line| line.contains("not found")) {
@@ -57,7 +55,7 @@ fn libraries_of(binary: &Path, bundled: &BTreeSet<&OsStr>) -> Result<Vec<String>
 
 /// Returns the installed package `name` with the files for which `is_needed` returns `true`, sorted by path.
 pub(super) fn package_with(name: &str, is_needed: impl Fn(&str) -> bool) -> Result<Package> {
-    let files = command_output(dpkg_query().args(["--listfiles", name]))?;
+    let files = dpkg_query(&["--listfiles", name])?;
     let needed = files.lines().filter(|file| is_needed(file)).map(PathBuf::from);
     let mut files: Vec<PathBuf> = needed.filter(|file| file.is_file()).collect();
     files.sort();
@@ -68,25 +66,24 @@ pub(super) fn package_with(name: &str, is_needed: impl Fn(&str) -> bool) -> Resu
 fn owner(file: &str) -> Result<String> {
     // Try both paths: packages from before the `/usr` merge list the file under `/`, and later packages list it under
     // `/usr`.
-    let names = [file.to_owned(), format!("/usr{file}")];
-    let found = names.iter().find_map(|name| command_output(dpkg_query().args(["--search", name])).ok());
+    let found = dpkg_query(&["--search", file]).or_else(|_| dpkg_query(&["--search", &format!("/usr{file}")]));
     let found =
-        found.ok_or_else(|| format!("{file} is in no package of Debian, from which the image takes libraries"))?;
+        found.map_err(|_| format!("{file} is in no package of Debian, from which the image takes libraries"))?;
     Ok(found.split(':').next().unwrap_or_default().to_owned())
 }
 
 fn package(name: &str, files: Vec<PathBuf>) -> Result<Package> {
     // `dpkg --verify` prints the files that differ from the package. Ignore its exit code, because only some versions
     // fail in that case.
-    let changed = Command::new("dpkg").args(["--verify", name]).output()?.stdout;
+    let changed = command!("dpkg --verify {name}")?.output()?.stdout;
     let changed = String::from_utf8_lossy(&changed);
-    if let Some(file) = files.iter().find(|file| is_listed(&changed, file)) {
+    if let Some(file) = listed_files(&changed).find(|listed| files.iter().any(|file| file == listed)) {
         return Err(
             format!("{} is not the file of the package {name}: install the package again", file.display()).into()
         );
     }
     let format = "${Version} ${Architecture} ${source:Package} ${source:Version}\n";
-    let fields = command_output(dpkg_query().args(["--show", "--showformat", format, name]))?;
+    let fields = dpkg_query(&["--show", "--showformat", format, name])?;
     let mut fields = fields.lines().next().unwrap_or_default().split(' ').map(str::to_owned);
     let mut next = || fields.next().ok_or_else(|| format!("dpkg-query says too little about {name}"));
     Ok(Package {
@@ -100,11 +97,7 @@ fn package(name: &str, files: Vec<PathBuf>) -> Result<Package> {
     })
 }
 
-/// Returns whether the output of `dpkg --verify` lists a file.
-fn is_listed(changed: &str, file: &Path) -> bool {
-    listed_files(changed).any(|listed| listed == file)
-}
-
+/// Returns the files in the output of `dpkg --verify`.
 fn listed_files(changed: &str) -> impl Iterator<Item = &Path> {
     changed.lines().filter_map(|line| line.split(' ').next_back()).map(Path::new)
 }
@@ -118,18 +111,15 @@ fn listed_link_targets(changed: &str, files: &[PathBuf]) -> Vec<PathBuf> {
 
 /// Returns the name and release of the build machine's distribution.
 fn distribution() -> Result<(String, String)> {
-    let text = std::fs::read_to_string("/etc/os-release")?;
-    let field = |name: &str| {
-        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-        value.map(|value| value.trim_matches('"').to_owned()).ok_or_else(|| format!("/etc/os-release has no {name}"))
-    };
-    Ok((field("ID")?, field("VERSION_ID")?))
+    // The file's format is defined as shell assignments.
+    let script = ". /etc/os-release && echo ${ID:?} ${VERSION_ID:?}";
+    let fields = output!("env -u ID -u VERSION_ID sh -c {script}")?;
+    let (name, release) = fields.split_once(' ').unwrap_or_default();
+    Ok((name.into(), release.into()))
 }
 
-fn dpkg_query() -> Command {
-    let mut command = Command::new("dpkg-query");
-    command.env("LC_ALL", "C");
-    command
+fn dpkg_query(arguments: &[&str]) -> Result<String> {
+    output!("env LC_ALL=C dpkg-query {arguments...}")
 }
 
 #[cfg(test)]
@@ -138,21 +128,21 @@ mod tests {
 
     #[test]
     fn edited_setting_is_found_behind_a_link() {
-        let link = std::env::temp_dir().join(format!("xtask-setting-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("link");
         std::os::unix::fs::symlink("/etc/passwd", &link).unwrap();
         let changed = "??5?????? c /etc/passwd\n??5?????? c /etc/hosts\n";
-        let found = listed_link_targets(changed, &[link.clone(), "/etc/group".into()]);
-        std::fs::remove_file(link).unwrap();
+        let found = listed_link_targets(changed, &[link, "/etc/group".into()]);
         assert_eq!(found, [Path::new("/etc/passwd")]);
     }
 
     #[test]
     fn modified_file_is_found_when_dpkg_lists_it_below_a_link() {
-        let link = std::env::temp_dir().join(format!("xtask-directory-{}", std::process::id()));
+        let directory = tempfile::tempdir().unwrap();
+        let link = directory.path().join("link");
         std::os::unix::fs::symlink("/etc", &link).unwrap();
         let changed = format!("??5??????   {}/passwd\n", link.display());
         let found = listed_link_targets(&changed, &["/etc/passwd".into(), "/etc/group".into()]);
-        std::fs::remove_file(link).unwrap();
         assert_eq!(found, [Path::new("/etc/passwd")]);
     }
 

@@ -1,16 +1,14 @@
 //! Collects copyright notices and licences, which most authors require with each copy.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
-use super::{
-    bundled::source,
-    sbom::{crates, tree},
+use walkdir::{DirEntry, WalkDir};
+
+use super::{build::cargo_home, read_text, sbom::crates};
+use crate::{
+    Result,
+    binaries::{Binary, Dependency},
 };
-use crate::{Result, binaries::Binary, places::repository};
 
 /// Lower-case file name prefixes that identify licence files.
 const LICENCE_FILE_PREFIXES: [&str; 6] = ["license", "licence", "copying", "copyright", "notice", "unlicense"];
@@ -27,52 +25,53 @@ const RULE: &str = "\n----------------------------------------------------------
 /// use it.
 pub(super) fn notices(binary: Binary) -> Result<String> {
     let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for one in crates(&tree(binary)?).0.values() {
-        let name = format!("{} {}", one.name, one.version);
-        let mut files = Vec::new();
-        find_licence_files(&source(one)?, &mut files)?;
-        let mut texts = files.iter().map(fs::read_to_string).collect::<std::io::Result<Vec<_>>>()?;
-        if texts.is_empty() {
-            texts.push(format!("The crate has no text of its licence, which is {}.", one.licence));
-        }
-        for text in texts {
-            let users = users.entry(text.replace('\r', "").trim().to_owned()).or_default();
-            if users.last() != Some(&name) {
-                users.push(name.clone());
-            }
+    let mut add = |name: String, text: String| {
+        let users = users.entry(text.replace('\r', "").trim().to_owned()).or_default();
+        users.push(name);
+        users.dedup();
+    };
+    for krate in crates(binary)?.0.values() {
+        for text in licence_texts(krate)? {
+            add(format!("{} {}", krate.name, krate.version), text);
         }
     }
     if binary == Binary::Full {
-        let text = fs::read_to_string(repository().join(SAMPLE_LICENCE))?;
-        let name = "the evidence sample from Azure/azure-cleanroom".to_owned();
-        users.entry(text.replace('\r', "").trim().to_owned()).or_default().push(name);
+        add("the evidence sample from Azure/azure-cleanroom".into(), read_text(SAMPLE_LICENCE)?);
     }
     let mut parts: Vec<(Vec<String>, String)> = users.into_iter().map(|(text, users)| (users, text)).collect();
     parts.sort_unstable();
-    let own = fs::read_to_string(repository().join("LICENSE"))?;
+    let own = read_text("LICENSE")?;
     let others = parts.iter().map(|(users, text)| format!("{RULE}{}:\n\n{text}\n", users.join(", ")));
     Ok(own
         + "\nThe binary also contains the following, and the standard library of Rust (MIT OR Apache-2.0).\n"
         + &others.collect::<String>())
 }
 
-/// Recursively adds the licence files under `directory` to `found`, sorted by name.
-fn find_licence_files(directory: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
-    let mut entries = fs::read_dir(directory)?.collect::<std::io::Result<Vec<_>>>()?;
-    entries.sort_unstable_by_key(fs::DirEntry::file_name);
-    for entry in entries {
-        let name = entry.file_name().to_string_lossy().to_lowercase();
-        let kind = entry.file_type()?;
-        if kind.is_dir() && !UNLINKED_DIRECTORIES.contains(&name.as_str()) {
-            find_licence_files(&entry.path(), found)?;
-        } else if kind.is_file()
-            && LICENCE_FILE_PREFIXES.iter().any(|start| name.starts_with(start))
-            && !name.ends_with(".rs")
-        {
-            found.push(entry.path());
+/// Returns the directory in which Cargo has unpacked a crate's sources.
+pub(super) fn source(krate: &Dependency) -> Result<PathBuf> {
+    let name = format!("{}-{}", krate.name, krate.version);
+    let registries = fs::read_dir(cargo_home()?.join("registry/src"))?.flatten();
+    let found = registries.map(|registry| registry.path().join(&name)).find(|place| place.exists());
+    Ok(found.ok_or_else(|| format!("the sources of {name} are missing: run cargo fetch"))?)
+}
+
+fn licence_texts(krate: &Dependency) -> Result<Vec<String>> {
+    let name = |entry: &DirEntry| entry.file_name().to_string_lossy().to_lowercase();
+    let mut texts = Vec::new();
+    for entry in
+        WalkDir::new(source(krate)?).into_iter().filter_entry(|entry| !UNLINKED_DIRECTORIES.contains(&&*name(entry)))
+    {
+        let entry = entry?;
+        let name = name(&entry);
+        let is_licence = LICENCE_FILE_PREFIXES.iter().any(|start| name.starts_with(start)) && !name.ends_with(".rs");
+        if is_licence && entry.file_type().is_file() {
+            texts.push(read_text(entry.path())?);
         }
     }
-    Ok(())
+    if texts.is_empty() {
+        texts.push(format!("The crate has no text of its licence, which is {}.", krate.licence));
+    }
+    Ok(texts)
 }
 
 #[cfg(test)]

@@ -4,15 +4,19 @@
 //! in the image may depend on the build machine's patch level.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
-use super::{command_output, digest};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{digest, output, read_text};
 use crate::{
-    Result,
-    places::{repository, succeed, target},
+    Result, debian,
+    places::{command_output, repository, succeed, target},
 };
 
 const LOCK_FILE: &str = "xtask/src/dist/guest-packages.lock";
@@ -22,9 +26,11 @@ const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 /// The release number of each Debian suite that a pin can follow.
 const RELEASES: [(&str, &str); 3] = [("bookworm", "12"), ("trixie", "13"), ("forky", "14")];
 
-/// One version of a Debian package.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// One version of a Debian package. The fields are named as in Debian's package lists.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
 pub(super) struct Pin {
+    #[serde(rename = "Package")]
     pub(super) name: String,
     /// The suite from which updates are taken, such as `trixie` or `trixie-security`.
     suite: String,
@@ -32,18 +38,20 @@ pub(super) struct Pin {
     pub(super) follows: Option<String>,
     pub(super) version: String,
     pub(super) architecture: String,
-    /// The source package's name and version.
-    pub(super) source: (String, String),
+    /// The source package, as `NAME (VERSION)`.
+    source: Option<String>,
     /// The path in Debian's archive.
-    pool_path: String,
+    filename: String,
+    #[serde(rename = "SHA256")]
     pub(super) sha256: String,
     /// The key under which snapshot.debian.org stores the file. Only `sha256` is used for verification.
+    #[serde(rename = "SHA1")]
     sha1: String,
 }
 
 /// Returns the committed pins.
 pub(super) fn read() -> Result<Vec<Pin>> {
-    parse(&fs::read_to_string(repository().join(LOCK_FILE))?).map_err(|why| format!("{LOCK_FILE}: {why}").into())
+    parse(&read_text(LOCK_FILE)?).map_err(|why| format!("{LOCK_FILE}: {why}").into())
 }
 
 /// Returns the directory that contains the downloaded packages.
@@ -54,7 +62,7 @@ pub(super) fn directory() -> PathBuf {
 /// Pins the current version of each package in its suite, and rewrites the lock file. apt verifies the archive's
 /// signatures.
 pub(super) fn update() -> Result<bool> {
-    let text = fs::read_to_string(repository().join(LOCK_FILE))?;
+    let text = read_text(LOCK_FILE)?;
     let wanted = stanzas(&text)
         .map(|stanza| Ok((field(stanza, "Package")?, field(stanza, "Suite")?, field(stanza, "Follows").ok())))
         .collect::<Result<Vec<_>>>()?;
@@ -82,6 +90,13 @@ impl Pin {
         Ok(number)
     }
 
+    /// Returns the source package's name and version. Debian omits them where they equal the package's.
+    pub(super) fn source(&self) -> (String, String) {
+        let source = self.source.as_ref().unwrap_or(&self.name);
+        let (name, version) = source.split_once(" (").unwrap_or((source, &self.version));
+        (name.into(), version.trim_end_matches(')').into())
+    }
+
     /// Returns the verified package file, and downloads it if necessary.
     pub(super) fn download(&self) -> Result<PathBuf> {
         // The archive drops a version soon after it is superseded, whereas snapshot.debian.org keeps every version.
@@ -90,12 +105,13 @@ impl Pin {
     }
 
     fn archive_url(&self) -> String {
-        format!("{}/{}", archive(&self.suite), self.pool_path)
+        format!("{}/{}", archive(&self.suite), self.filename)
     }
 
     fn download_from(&self, urls: &[String], directory: &Path) -> Result<PathBuf> {
-        let file = directory.join(self.pool_path.rsplit('/').next().unwrap_or_default());
-        if file.exists() && digest(&file)? == self.sha256 {
+        let Self { name, version, sha256, .. } = self;
+        let file = directory.join(self.filename.rsplit('/').next().unwrap_or_default());
+        if file.exists() && digest(&file)? == *sha256 {
             return Ok(file);
         }
         fs::create_dir_all(directory)?;
@@ -105,65 +121,33 @@ impl Pin {
                 fs::remove_file(&file)?;
             }
             // apt's downloader uses the machine's proxy settings, and fails unless the file has the given digest.
-            let mut apt = Command::new("/usr/lib/apt/apt-helper");
-            apt.args(["-o", "APT::Sandbox::User=", "download-file", url]);
-            match command_output(apt.arg(&file).arg(format!("SHA256:{}", self.sha256))) {
+            match output!("/usr/lib/apt/apt-helper -o APT::Sandbox::User= download-file {url} {file} SHA256:{sha256}") {
                 Ok(_) => return Ok(file),
                 Err(why) => failures += &format!("\n{why}"),
             }
         }
         Err(format!(
-            "cannot download {} {} with SHA-256 {}. Copy the package to {}, or pin the current versions with \
-             `cargo xtask dist --update-pins`{failures}",
-            self.name,
-            self.version,
-            self.sha256,
+            "cannot download {name} {version} with SHA-256 {sha256}. Copy the package to {}, or pin the current versions \
+             with `cargo xtask dist --update-pins`{failures}",
             file.display()
         )
         .into())
     }
 
-    /// Parses a stanza of the lock file, whose fields are named as in Debian's package lists.
     fn parse(stanza: &str) -> Result<Self> {
-        let text = |name: &str| field(stanza, name).map(str::to_owned);
-        let name = text("Package")?;
-        let version = text("Version")?;
-        // Debian omits the source's name and version where they equal the package's.
-        let source = field(stanza, "Source").unwrap_or(&name);
-        let (source_name, source_version) = source.split_once(" (").unwrap_or((source, &version));
-        let source = (source_name.to_owned(), source_version.trim_end_matches(')').to_owned());
-        let sha256 = text("SHA256")?;
+        let fields = Value::from_iter(stanza.lines().filter_map(|line| line.split_once(": ")));
+        let pin = Self::deserialize(fields).map_err(|why| format!("{why} in:\n{stanza}"))?;
+        let Self { name, sha256, .. } = &pin;
         if sha256.len() != 64 || !sha256.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             return Err(format!("the SHA256 of {name} must be 64 hexadecimal digits, but is {sha256}").into());
         }
-        Ok(Self {
-            name,
-            suite: text("Suite")?,
-            follows: text("Follows").ok(),
-            version,
-            architecture: text("Architecture")?,
-            source,
-            pool_path: text("Filename")?,
-            sha256,
-            sha1: text("SHA1")?,
-        })
+        Ok(pin)
     }
 
     fn stanza(&self) -> String {
-        let source = format!("{} ({})", self.source.0, self.source.1);
-        let fields = [
-            ("Package", Some(&self.name)),
-            ("Suite", Some(&self.suite)),
-            ("Follows", self.follows.as_ref()),
-            ("Version", Some(&self.version)),
-            ("Architecture", Some(&self.architecture)),
-            ("Source", Some(&source)),
-            ("Filename", Some(&self.pool_path)),
-            ("SHA256", Some(&self.sha256)),
-            ("SHA1", Some(&self.sha1)),
-        ];
-        let line = |(name, value): (&str, Option<&String>)| Some(format!("{name}: {}\n", value?));
-        fields.into_iter().filter_map(line).collect()
+        let fields = json!(self);
+        let fields = fields.as_object().into_iter().flatten();
+        fields.filter_map(|(name, value)| Some(format!("{name}: {}\n", value.as_str()?))).collect()
     }
 }
 
@@ -187,19 +171,16 @@ fn archive(suite: &str) -> &'static str {
 
 /// Downloads the package lists of `suites` into `state`, leaving the machine's own lists unchanged.
 fn fetch_package_lists<'a>(state: &Path, suites: impl Iterator<Item = &'a str>) -> Result<()> {
-    fs::create_dir_all(state.join("lists/partial"))?;
-    let mut sources: Vec<String> =
-        suites.map(|suite| format!("deb [arch=amd64 signed-by={KEYRING}] {} {suite} main\n", archive(suite))).collect();
-    sources.sort();
-    sources.dedup();
-    fs::write(state.join("sources.list"), sources.concat())?;
-    succeed(apt("apt-get", state).args(["-qq", "--error-on=any", "update"]))
+    let mut update = apt("apt-get", state)?;
+    let source = |suite| format!("deb [arch=amd64 signed-by={KEYRING}] {} {suite} main\n", archive(suite));
+    fs::write(state.join("sources.list"), String::from_iter(BTreeSet::from_iter(suites).into_iter().map(source)))?;
+    succeed(update.args(["-qq", "--error-on=any", "update"]))
 }
 
 /// Looks up and downloads the current version of a package.
 fn current_pin(state: &Path, name: &str, suite: &str, follows: Option<&str>) -> Result<Pin> {
     let show = |name: &str| -> Result<String> {
-        let records = command_output(apt("apt-cache", state).arg("show").arg(format!("{name}/{suite}")))?;
+        let records = command_output(apt("apt-cache", state)?.arg("show").arg(format!("{name}/{suite}")))?;
         let newest = stanzas(&records).next();
         Ok(newest.ok_or_else(|| format!("{suite} has no package {name}"))?.to_owned())
     };
@@ -214,27 +195,18 @@ fn current_pin(state: &Path, name: &str, suite: &str, follows: Option<&str>) -> 
     let mut pin = Pin::parse(&format!("{record}\nSuite: {suite}\nSHA1: unknown"))?;
     pin.follows = follows.map(str::to_owned);
     let file = pin.download_from(&[pin.archive_url()], &directory())?;
-    let line = command_output(Command::new("sha1sum").arg(file))?;
-    line.split(' ').next().unwrap_or_default().clone_into(&mut pin.sha1);
+    pin.sha1 = output!("sha1sum {file}")?.split(' ').next().unwrap_or_default().into();
+    let (source, version) = pin.source();
+    pin.source = Some(format!("{source} ({version})"));
     Ok(pin)
 }
 
-fn apt(program: &str, state: &Path) -> Command {
-    let state = state.display();
-    let options = [
-        format!("Dir::State={state}"),
-        format!("Dir::Cache={state}"),
-        format!("Dir::Etc::SourceList={state}/sources.list"),
-        "Dir::Etc::SourceParts=-".into(),
-        "Dir::State::status=/dev/null".into(),
-        "APT::Architecture=amd64".into(),
-        // When run as root, apt switches to a sandbox user that cannot write to this directory.
-        "APT::Sandbox::User=".into(),
-        "Debug::NoLocking=1".into(),
-    ];
-    let mut command = Command::new(program);
+fn apt(program: &str, state: &Path) -> Result<Command> {
+    let list = format!("Dir::Etc::SourceList={}/sources.list", state.display());
+    let options = [&list, "Dir::Etc::SourceParts=-", "Dir::State::status=/dev/null", "APT::Architecture=amd64"];
+    let mut command = debian::private_apt(program, state)?;
     command.args(options.iter().flat_map(|option| ["-o", option]));
-    command
+    Ok(command)
 }
 
 #[cfg(test)]
@@ -248,7 +220,7 @@ mod tests {
 
     #[test]
     fn committed_lock_file_is_as_the_update_writes_it() {
-        let text = fs::read_to_string(repository().join(LOCK_FILE)).unwrap();
+        let text = read_text(LOCK_FILE).unwrap();
         let pins = read().unwrap();
         let written: Vec<String> = pins.iter().map(Pin::stanza).collect();
         assert_eq!(text.split_once("\n\n").unwrap().1, written.join("\n"));
@@ -257,7 +229,7 @@ mod tests {
 
     #[test]
     fn source_defaults_to_the_package_name_and_version() {
-        let source = |line: &str| Pin::parse(&format!("{STANZA}{line}")).unwrap().source;
+        let source = |line: &str| Pin::parse(&format!("{STANZA}{line}")).unwrap().source();
         assert_eq!(source(""), ("libabc1".into(), "1:2-3+b1".into()));
         assert_eq!(source("Source: abc"), ("abc".into(), "1:2-3+b1".into()));
         assert_eq!(source("Source: abc (1:2-3)"), ("abc".into(), "1:2-3".into()));
@@ -280,9 +252,9 @@ mod tests {
     #[test]
     #[ignore = "needs dpkg-deb"]
     fn download_accepts_only_the_pinned_content() {
-        let directory = std::env::temp_dir().join(format!("xtask-pins-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
         let downloads = directory.join("downloads");
-        fs::create_dir_all(&directory).unwrap();
         fs::write(directory.join("genuine"), "abc").unwrap();
         fs::write(directory.join("altered"), "abd").unwrap();
         let pin = Pin::parse(STANZA).unwrap();
@@ -297,6 +269,5 @@ mod tests {
         assert_eq!(download(&[]).unwrap(), file, "a verified copy needs no download");
         fs::write(&file, "abd").unwrap();
         assert!(download(&[]).is_err());
-        fs::remove_dir_all(directory).unwrap();
     }
 }

@@ -3,16 +3,24 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs,
     path::Path,
 };
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::{
     Release, bundled, digest,
     image::{Image, Wheel},
-    json::{Json, timestamp},
     libraries::Package,
+    read_text, write_json,
 };
-use crate::{Result, binaries::Binary, places::repository};
+use crate::{
+    Result,
+    binaries::{Binary, Dependency},
+    places::repository,
+};
 
 /// The binary's `bom-ref` in the SBOM.
 const BINARY: &str = "cgs";
@@ -23,242 +31,193 @@ const UNUSED_ALLOCATOR_CRATES: [&str; 2] = ["mimalloc", "libmimalloc-sys"];
 /// The dependency graph, which maps each component's `bom-ref` to the references of its dependencies.
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
-/// A crate from a registry.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Crate {
-    pub(super) name: String,
-    pub(super) version: String,
-    pub(super) licence: String,
-    repository: String,
+#[derive(Default, Serialize)]
+pub(super) struct Component {
+    #[serde(rename = "type")]
+    kind: &'static str,
+    #[serde(rename = "bom-ref")]
+    reference: String,
+    name: String,
+    version: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    description: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hashes: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    licenses: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    purl: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", rename = "externalReferences")]
+    references: Option<Value>,
 }
 
-impl Crate {
-    /// Returns the package URL, which also serves as the crate's `bom-ref`.
-    pub(super) fn url(&self) -> String {
-        format!("pkg:cargo/{}@{}", self.name, encoded(&self.version))
+impl Component {
+    /// Describes a library. Its package URL, which is also its `bom-ref`, consists of `origin` and the version.
+    /// `licence` is an SPDX expression, or empty if it is unknown.
+    pub(super) fn library(origin: &str, name: &str, version: &str, licence: &str) -> Self {
+        let url = package_url(origin, version);
+        // Older crates separate alternatives with a slash instead of `OR`.
+        let licenses = (!licence.is_empty()).then(|| json!([{ "expression": licence.replace('/', " OR ") }]));
+        let (name, version) = (name.into(), version.into());
+        Self { kind: "library", reference: url.clone(), name, version, licenses, purl: Some(url), ..Self::default() }
     }
 
-    fn component(&self, checksums: &BTreeMap<(String, String), String>) -> Json {
-        let Self { name, version, licence, repository } = self;
-        let mut members = vec![
-            ("type", Json::from("library")),
-            ("bom-ref", self.url().into()),
-            ("name", name.as_str().into()),
-            ("version", version.as_str().into()),
-        ];
-        members.extend(checksums.get(&(name.clone(), version.clone())).map(|checksum| ("hashes", sha256(checksum))));
-        members.extend((!licence.is_empty()).then(|| ("licenses", licences(licence))));
-        members.push(("purl", self.url().into()));
-        let source = Json::object([("type", "vcs".into()), ("url", repository.as_str().into())]);
-        members.extend((!repository.is_empty()).then(|| ("externalReferences", [source].into_iter().collect())));
-        Json::object(members)
+    fn from_binary(binary: Binary, digest: &str, release: &Release) -> Self {
+        let name = binary.name();
+        Self {
+            kind: "application",
+            description: Some(binary.description().into()),
+            hashes: sha256(digest),
+            ..Self::library(&format!("pkg:generic/{name}@"), name, &release.version, env!("CARGO_PKG_LICENSE"))
+        }
+    }
+
+    fn from_crate(Dependency { name, version, licence, repository, .. }: &Dependency, lock: &LockFile) -> Self {
+        Self {
+            hashes: lock.checksum(name, version).and_then(sha256),
+            references: (!repository.is_empty()).then(|| json!([{ "type": "vcs", "url": repository }])),
+            ..Self::library(&format!("pkg:cargo/{name}@"), name, version, licence)
+        }
+    }
+
+    fn from_package(Package { name, version, architecture, distribution: (id, release), .. }: &Package) -> Self {
+        let licence = match name.as_str() {
+            "libc6" => "LGPL-2.1-or-later",
+            "libgcc-s1" => "GPL-3.0-or-later WITH GCC-exception-3.1",
+            "ca-certificates" => "MPL-2.0",
+            name if name.starts_with("linux-image-") => "GPL-2.0-only WITH Linux-syscall-note",
+            _ => "",
+        };
+        let library = Self::library(&format!("pkg:deb/{id}/{name}@"), name, version, licence);
+        let url = format!("{}?arch={architecture}&distro={id}-{release}", library.reference);
+        Self { reference: url.clone(), purl: Some(url), ..library }
+    }
+
+    fn from_wheel(Wheel { name, version, digest }: &Wheel) -> Self {
+        let licence = match name.as_str() {
+            "duckdb" | "opendp" | "deprecated" => "MIT",
+            "pyspark" => "Apache-2.0",
+            "wrapt" => "BSD-2-Clause",
+            _ => "",
+        };
+        Self { hashes: sha256(digest), ..Self::library(&format!("pkg:pypi/{name}@"), name, version, licence) }
+    }
+}
+
+/// The content of `Cargo.lock`. `cargo metadata` does not report the checksums.
+#[derive(Deserialize)]
+struct LockFile {
+    package: Vec<LockedPackage>,
+}
+
+#[derive(Deserialize)]
+struct LockedPackage {
+    name: String,
+    version: String,
+    checksum: Option<String>,
+}
+
+impl LockFile {
+    fn checksum(&self, name: &str, version: &str) -> Option<&str> {
+        self.package.iter().find(|package| package.name == name && package.version == version)?.checksum.as_deref()
     }
 }
 
 /// Writes the bill of materials of a binary, and of the given images.
 pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, release: &Release) -> Result<()> {
-    let (crates, mut graph) = crates(&tree(kind)?);
-    let checksums = checksums(&std::fs::read_to_string(repository().join("Cargo.lock"))?);
-    let mut components: Vec<Json> = crates.values().map(|krate| krate.component(&checksums)).collect();
-    for (user, library) in bundled::all(kind, crates.values())? {
-        graph.entry(user.map_or_else(|| BINARY.to_owned(), Crate::url)).or_default().insert(library.url());
-        components.push(library.component());
+    let (crates, mut graph) = crates(kind)?;
+    let lock = toml::from_str(&read_text("Cargo.lock")?)?;
+    let mut components = Vec::from_iter(crates.values().map(|krate| Component::from_crate(krate, &lock)));
+    let mut add_library = |user: &str, library: Component| {
+        graph.entry(user.into()).or_default().insert(library.reference.clone());
+        components.push(library);
+    };
+    for library in bundled::in_binary(kind)? {
+        add_library(BINARY, library);
+    }
+    for (url, krate) in &crates {
+        if let Some(library) = bundled::in_crate(krate)? {
+            add_library(url, library);
+        }
     }
     // Deduplicate packages, because one package can be in several images.
     let mut in_images = BTreeMap::new();
     for image in images {
         let reference = format!("image of {}", image.name);
         let used = graph.entry(reference.clone()).or_default();
+        let mut parts = Vec::from_iter(image.packages.iter().map(Component::from_package));
+        parts.extend(image.wheels.iter().map(Component::from_wheel));
         for (program, digest) in &image.programs {
             if *program == kind {
-                used.insert(BINARY.to_owned());
+                used.insert(BINARY.into());
             } else {
                 // The other binary's crates are listed in its own bill of materials.
-                let url = binary_url(*program, release);
-                in_images.insert(url.clone(), binary_component(*program, &url, digest, release));
-                used.insert(url);
+                parts.push(Component::from_binary(*program, digest, release));
             }
         }
-        let packages = image.packages.iter().map(|package| (package_url(package), package_component(package)));
-        let wheels = image.wheels.iter().map(|wheel| (wheel_url(wheel), wheel_component(wheel)));
-        for (url, component) in packages.chain(wheels) {
-            used.insert(url.clone());
-            in_images.insert(url, component);
+        for part in parts {
+            used.insert(part.reference.clone());
+            in_images.insert(part.reference.clone(), part);
         }
-        let (component_type, label) = match kind {
-            Binary::Init => ("operating-system", "Guest image"),
-            Binary::Full | Binary::Node | Binary::Sidecar => ("container", "Container image"),
-        };
-        components.push(Json::object([
-            ("type", component_type.into()),
-            ("bom-ref", reference.into()),
-            ("name", image.name.into()),
-            ("version", release.version.as_str().into()),
-            ("description", format!("{label}: {}", image.description).into()),
-        ]));
+        let (kind, label) =
+            if kind == Binary::Init { ("operating-system", "Guest image") } else { ("container", "Container image") };
+        let (name, version) = (image.name.into(), release.version.clone());
+        let description = Some(format!("{label}: {}", image.description));
+        components.push(Component { kind, reference, name, version, description, ..Component::default() });
     }
     components.extend(in_images.into_values());
-    let subject = binary_component(kind, BINARY, &digest(binary)?, release);
-    let content = [
-        ("metadata", Json::object([("timestamp", timestamp(release.epoch)?.into()), ("component", subject)])),
-        ("components", components.into_iter().collect()),
-        ("dependencies", graph.into_iter().map(dependency).collect()),
-    ];
+    let subject = Component { reference: BINARY.into(), ..Component::from_binary(kind, &digest(binary)?, release) };
+    let metadata = json!({ "timestamp": release.timestamp, "component": subject });
+    let graph = Value::from_iter(graph.iter().map(|(user, used)| json!({ "ref": user, "dependsOn": used })));
     // Derive the serial number from the content, so that the SBOM is reproducible.
-    std::fs::write(to, Json::object(content.clone()).to_string())?;
-    let number = serial_number(&digest(to)?);
-    let [metadata, components, dependencies] = content;
-    let document = Json::object([
-        ("$schema", "http://cyclonedx.org/schema/bom-1.6.schema.json".into()),
-        ("bomFormat", "CycloneDX".into()),
-        ("specVersion", "1.6".into()),
-        ("serialNumber", number.into()),
-        ("version", 1.into()),
-        metadata,
-        components,
-        dependencies,
-    ]);
-    Ok(std::fs::write(to, format!("{document}\n"))?)
+    fs::write(to, json!({ "metadata": metadata, "components": components, "dependencies": graph }).to_string())?;
+    let document = json!({
+        "$schema": "http://cyclonedx.org/schema/bom-1.6.schema.json",
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.6",
+        "serialNumber": serial_number(&digest(to)?),
+        "version": 1,
+        "metadata": metadata,
+        "components": components,
+        "dependencies": graph,
+    });
+    write_json(to, &document)
 }
 
-fn binary_url(binary: Binary, release: &Release) -> String {
-    format!("pkg:generic/{}@{}", binary.name(), encoded(&release.version))
+/// Returns the registry crates that a binary links, keyed by package URL, and their dependency graph.
+pub(super) fn crates(binary: Binary) -> Result<(BTreeMap<String, Dependency>, Graph)> {
+    Ok(parse_tree(&binary.tree(&["--prefix=depth"])?, &repository()))
 }
 
-fn binary_component(binary: Binary, reference: &str, digest: &str, release: &Release) -> Json {
-    Json::object([
-        ("type", "application".into()),
-        ("bom-ref", reference.into()),
-        ("name", binary.name().into()),
-        ("version", release.version.as_str().into()),
-        ("description", binary.description().into()),
-        ("hashes", sha256(digest)),
-        ("licenses", licences(env!("CARGO_PKG_LICENSE"))),
-        ("purl", binary_url(binary, release).into()),
-    ])
-}
-
-/// Returns `cargo tree` output for the crates linked into the binary. Each line contains the depth, package, licence
-/// and repository.
-pub(super) fn tree(binary: Binary) -> Result<String> {
-    binary.tree(&["--prefix=depth", "--format= {p}|{l}|{r}"])
-}
-
-/// Parses `cargo tree` output into the registry crates, keyed by package URL, and their dependency graph. This
-/// repository's crates are treated as part of the binary.
-pub(super) fn crates(tree: &str) -> (BTreeMap<String, Crate>, Graph) {
+/// Parses `cargo tree` output whose lines start with their depth. The crates below `root` count as part of the binary.
+fn parse_tree(tree: &str, root: &Path) -> (BTreeMap<String, Dependency>, Graph) {
     let mut crates = BTreeMap::new();
     let mut graph = Graph::new();
     // The `bom-ref` of each ancestor of the current line's package.
     let mut above: Vec<String> = Vec::new();
-    for line in tree.lines() {
-        let Some((depth, package)) = line.split_once(' ') else {
+    for (depth, line) in tree.lines().filter_map(|line| line.split_once(' ')) {
+        above.truncate(depth.parse().unwrap_or_default());
+        let Some(krate) = Dependency::parse(line, root).filter(|krate| krate.directory.is_none()) else {
+            above.push(BINARY.into());
             continue;
         };
-        let mut fields = package.trim_end_matches(" (*)").split('|').map(str::to_owned);
-        let mut next = || fields.next().unwrap_or_default();
-        let package = next();
-        let licence = next();
-        let repository = next();
-        let mut words = package.split(' ');
-        let name = words.next().unwrap_or_default().to_owned();
-        let version = words.next().unwrap_or_default().trim_start_matches('v').to_owned();
-        let is_own = words.next().is_some_and(|place| place.starts_with("(/"));
-        above.truncate(depth.parse().unwrap_or_default());
-        let parent = above.last().cloned().unwrap_or_else(|| BINARY.to_owned());
-        if is_own {
-            above.push(BINARY.to_owned());
-            continue;
+        let url = package_url(&format!("pkg:cargo/{}@", krate.name), &krate.version);
+        if !UNUSED_ALLOCATOR_CRATES.contains(&krate.name.as_str()) {
+            graph.entry(above.last().map_or(BINARY, String::as_str).into()).or_default().insert(url.clone());
+            crates.insert(url.clone(), krate);
         }
-        let package = Crate { name, version, licence, repository };
-        let url = package.url();
-        above.push(url.clone());
-        if !UNUSED_ALLOCATOR_CRATES.contains(&package.name.as_str()) {
-            graph.entry(parent).or_default().insert(url.clone());
-            crates.insert(url, package);
-        }
+        above.push(url);
     }
     (crates, graph)
 }
 
-/// Returns the crate checksums from a `Cargo.lock`, keyed by name and version.
-fn checksums(lock: &str) -> BTreeMap<(String, String), String> {
-    let read = |package: &str| {
-        let field = |name: &str| {
-            let start = format!("{name} = \"");
-            let value = package.lines().find_map(|line| line.strip_prefix(&start)?.strip_suffix('"'));
-            value.map(str::to_owned)
-        };
-        Some(((field("name")?, field("version")?), field("checksum")?))
-    };
-    lock.split("[[package]]").filter_map(read).collect()
+fn sha256(digest: &str) -> Option<Value> {
+    Some(json!([{ "alg": "SHA-256", "content": digest }]))
 }
 
-fn package_url(package: &Package) -> String {
-    let Package { name, version, architecture, distribution: (id, release), .. } = package;
-    format!("pkg:deb/{id}/{name}@{}?arch={architecture}&distro={id}-{release}", encoded(version))
-}
-
-fn package_component(package: &Package) -> Json {
-    let mut members = vec![
-        ("type", Json::from("library")),
-        ("bom-ref", package_url(package).into()),
-        ("name", package.name.as_str().into()),
-        ("version", package.version.as_str().into()),
-    ];
-    let licence = match package.name.as_str() {
-        "libc6" => Some("LGPL-2.1-or-later"),
-        "libgcc-s1" => Some("GPL-3.0-or-later WITH GCC-exception-3.1"),
-        "ca-certificates" => Some("MPL-2.0"),
-        name if name.starts_with("linux-image-") => Some("GPL-2.0-only WITH Linux-syscall-note"),
-        _ => None,
-    };
-    members.extend(licence.map(|licence| ("licenses", licences(licence))));
-    members.push(("purl", package_url(package).into()));
-    Json::object(members)
-}
-
-fn wheel_url(wheel: &Wheel) -> String {
-    format!("pkg:pypi/{}@{}", wheel.name, encoded(&wheel.version))
-}
-
-fn wheel_component(wheel: &Wheel) -> Json {
-    let mut members = vec![
-        ("type", Json::from("library")),
-        ("bom-ref", wheel_url(wheel).into()),
-        ("name", wheel.name.as_str().into()),
-        ("version", wheel.version.as_str().into()),
-        ("hashes", sha256(&wheel.digest)),
-    ];
-    let licence = match wheel.name.as_str() {
-        "duckdb" | "opendp" | "deprecated" => Some("MIT"),
-        "pyspark" => Some("Apache-2.0"),
-        "wrapt" => Some("BSD-2-Clause"),
-        _ => None,
-    };
-    members.extend(licence.map(|licence| ("licenses", licences(licence))));
-    members.push(("purl", wheel_url(wheel).into()));
-    Json::object(members)
-}
-
-fn dependency((user, used): (String, BTreeSet<String>)) -> Json {
-    Json::object([("ref", user.into()), ("dependsOn", used.into_iter().collect())])
-}
-
-fn sha256(digest: &str) -> Json {
-    [Json::object([("alg", "SHA-256".into()), ("content", digest.into())])].into_iter().collect()
-}
-
-/// Converts a licence expression to a component's `licenses` field. Older crates separate alternatives with a slash
-/// instead of `OR`.
-pub(super) fn licences(expression: &str) -> Json {
-    let expression = expression.replace('/', " OR ");
-    [Json::object([("expression", expression.into())])].into_iter().collect()
-}
-
-/// Percent-encodes a version for use in a package URL.
-pub(super) fn encoded(version: &str) -> String {
-    version.replace('+', "%2B").replace(':', "%3A")
+/// Appends a percent-encoded version to the start of a package URL.
+fn package_url(origin: &str, version: &str) -> String {
+    origin.to_owned() + &version.replace('+', "%2B").replace(':', "%3A")
 }
 
 /// Derives a version 8 UUID from a digest.
@@ -269,50 +228,48 @@ fn serial_number(digest: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-
-    use std::process::Command;
-
     use super::*;
-    use crate::dist::{image, testing::sample_release};
+    use crate::dist::{
+        image, output,
+        testing::{program, sample_release},
+    };
 
-    const TREE: &str = "0 cgs v0.1.0 (/src/crates/cgs)|MIT|\n\
-1 node v0.1.0 (/src/crates/node)|MIT|\n\
-2 hyper v1.2.3|MIT|https://example.com/hyper\n\
-3 bytes v1.0.0|MIT/Apache-2.0|\n\
-1 bytes v1.0.0|MIT/Apache-2.0| (*)\n\
-1 mimalloc v0.1.0|MIT|\n\
-2 libmimalloc-sys v0.1.0|MIT|";
+    const TREE: &str = "0 cgs v0.1.0 (/src/crates/cgs)||MIT|
+1 node v0.1.0 (/src/crates/node)||MIT|
+2 hyper v1.2.3|http1|MIT|https://example.com/hyper
+3 bytes v1.0.0||MIT/Apache-2.0|
+1 bytes v1.0.0||MIT/Apache-2.0| (*)
+1 mimalloc v0.1.0||MIT|
+2 libmimalloc-sys v0.1.0||MIT|";
 
     #[test]
     fn workspace_crates_are_merged_into_binary_component() {
-        let (crates, graph) = crates(TREE);
+        let (crates, graph) = parse_tree(TREE, Path::new("/src"));
         assert_eq!(crates.keys().collect::<Vec<_>>(), ["pkg:cargo/bytes@1.0.0", "pkg:cargo/hyper@1.2.3"]);
-        assert_eq!(graph[BINARY].iter().collect::<Vec<_>>(), ["pkg:cargo/bytes@1.0.0", "pkg:cargo/hyper@1.2.3"]);
-        assert_eq!(graph["pkg:cargo/hyper@1.2.3"].iter().collect::<Vec<_>>(), ["pkg:cargo/bytes@1.0.0"]);
+        assert_eq!(Vec::from_iter(&graph[BINARY]), ["pkg:cargo/bytes@1.0.0", "pkg:cargo/hyper@1.2.3"]);
+        assert_eq!(Vec::from_iter(&graph["pkg:cargo/hyper@1.2.3"]), ["pkg:cargo/bytes@1.0.0"]);
     }
 
     #[test]
     fn checksums_are_read_from_lock_file() {
-        let lock = "version = 4\n\n[[package]]\nname = \"a\"\nversion = \"1.0.0\"\nchecksum = \"00ff\"\n\n\
-            [[package]]\nname = \"own\"\nversion = \"1.0.0\"\n";
-        assert_eq!(checksums(lock).into_iter().collect::<Vec<_>>(), [(("a".into(), "1.0.0".into()), "00ff".into())]);
+        let lock =
+            "package = [{ name = 'a', version = '1.0.0', checksum = '00ff' }, { name = 'own', version = '1.0.0' }]";
+        let lock: LockFile = toml::from_str(lock).unwrap();
+        assert_eq!(["a", "own"].map(|name| lock.checksum(name, "1.0.0")), [Some("00ff"), None]);
     }
 
     /// Guards against a bundled C library being missing from the SBOM.
     #[test]
     #[ignore = "needs cargo fetch"]
     fn native_libraries_are_listed() {
-        let (crates, _) = crates(&tree(Binary::Full).unwrap());
+        let (crates, _) = crates(Binary::Full).unwrap();
         assert!(crates.len() > 100, "{}", crates.len());
         // These crates contain only bindings, and bundle no library.
         let bindings = ["cryptoki-sys", "dirs-sys", "linux-raw-sys"];
-        let users: BTreeSet<&str> =
-            crates.values().map(|krate| krate.name.as_str()).filter(|name| name.ends_with("-sys")).collect();
-        let listed = bundled::all(Binary::Full, crates.values()).unwrap();
-        let mut known: BTreeSet<&str> =
-            listed.iter().filter_map(|(user, _)| Some(user.as_ref()?.name.as_str())).collect();
-        known.extend(bindings);
-        assert_eq!(users, known);
+        let is_unlisted =
+            |krate: &&Dependency| krate.name.ends_with("-sys") && bundled::in_crate(krate).unwrap().is_none();
+        let unlisted = BTreeSet::from_iter(crates.values().filter(is_unlisted).map(|krate| krate.name.as_str()));
+        assert_eq!(unlisted, bindings.into());
     }
 
     #[test]
@@ -320,27 +277,25 @@ mod tests {
     fn sbom_is_valid_cyclonedx() {
         let binary = std::env::current_exe().unwrap();
         let release = sample_release();
-        let file = std::env::temp_dir().join(format!("xtask-sbom-{}.json", std::process::id()));
+        let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         let mut image = image::service::image(Binary::Full, &binary).unwrap();
         image.wheels.push(Wheel { name: "duckdb".into(), version: "2.0.1".into(), digest: digest(&binary).unwrap() });
         let images = [image];
         write(Binary::Full, &binary, &images, &file, &release).unwrap();
-        let text = std::fs::read_to_string(&file).unwrap();
+        let text = read_text(&file).unwrap();
         write(Binary::Full, &binary, &images, &file, &release).unwrap();
-        assert_eq!(text, std::fs::read_to_string(&file).unwrap());
+        assert_eq!(text, read_text(&file).unwrap());
         for name in [
             "pkg:github/aws/aws-lc@v",
             "pkg:deb/debian/libc6@",
             "pkg:pypi/duckdb@2.0.1",
-            &timestamp(release.epoch).unwrap(),
+            &release.timestamp,
             &digest(&binary).unwrap(),
         ] {
             assert!(text.contains(name), "{name}");
         }
-        let python = std::env::var_os("CGS_PYTHON").expect("CGS_PYTHON is not set");
-        let validated = crate::dist::command_output(Command::new(python).args(["-c", VALIDATE]).arg(&file));
-        std::fs::remove_file(&file).unwrap();
-        assert_eq!(validated.unwrap(), "None");
+        let python = program("CGS_PYTHON");
+        assert_eq!(output!("{python} -c {VALIDATE} {file}").unwrap(), "None");
     }
 
     /// A Python script that validates the SBOM. It checks only one component of each shape and licence, because

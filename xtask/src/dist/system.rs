@@ -9,8 +9,9 @@ use std::{
 };
 
 use super::{
-    command_output, elf,
+    elf,
     libraries::{self, Package},
+    output,
     pins::{self, Pin},
 };
 use crate::{
@@ -26,9 +27,10 @@ const LIBRARY_DIRECTORIES: [&str; 2] = ["/lib/x86_64-linux-gnu", "/usr/lib/x86_6
 /// Maximum number of symbolic links in one path, as in Linux.
 const MAX_LINKS: usize = 40;
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) enum System {
     /// The packages that are installed on the build machine.
+    #[default]
     Installed,
     Pinned(Rc<PinnedSystem>),
 }
@@ -116,9 +118,8 @@ impl PinnedSystem {
         install_once(&root, &content.join("\n"), || {
             remove_directory(&root)?;
             for pin in &pins {
-                let mut dpkg = Command::new("dpkg-deb");
-                dpkg.env("LC_ALL", "C.UTF-8").arg("--vextract");
-                fs::write(listing(pin), command_output(dpkg.arg(pin.download()?).arg(&root))?)?;
+                let package = pin.download()?;
+                fs::write(listing(pin), output!("env LC_ALL=C.UTF-8 dpkg-deb --vextract {package} {root}")?)?;
             }
             Ok(())
         })?;
@@ -209,7 +210,7 @@ fn describe(pin: &Pin, files: Vec<PathBuf>) -> Result<Package> {
         name: pin.name.clone(),
         version: pin.version.clone(),
         architecture: pin.architecture.clone(),
-        source: pin.source.clone(),
+        source: pin.source(),
         distribution: ("debian".to_owned(), pin.release()?.to_owned()),
         files,
         modified_targets: Vec::new(),
@@ -232,7 +233,8 @@ mod tests {
 
     #[test]
     fn links_in_pinned_packages_never_lead_to_the_build_machine() {
-        let root = std::env::temp_dir().join(format!("xtask-system-{}", std::process::id()));
+        let temporary = tempfile::tempdir().unwrap();
+        let root = temporary.path();
         fs::create_dir_all(root.join("usr/lib")).unwrap();
         for (link, target) in [
             ("usr/lib/absolute", "/etc/passwd"),
@@ -242,13 +244,12 @@ mod tests {
         ] {
             symlink(target, root.join(link)).unwrap();
         }
-        let system = PinnedSystem { root: root.clone(), packages: Vec::new() };
+        let system = PinnedSystem { root: root.into(), packages: Vec::new() };
         for file in ["/usr/lib/absolute", "/usr/lib/relative", "/lib/absolute"] {
             assert_eq!(system.locate(Path::new(file)), root.join("etc/passwd"), "{file}");
         }
         assert!(!system.locate(Path::new("/loop")).exists());
         let refused = system.libraries_of([Path::new("/bin/true")]).unwrap_err().to_string();
-        fs::remove_dir_all(root).unwrap();
         assert!(refused.contains("needs libc.so.6"), "{refused}");
     }
 }

@@ -1,29 +1,12 @@
 //! Fixtures for the tests of the packages.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::path::{Path, PathBuf};
 
-use super::{Release, architecture, command_output};
+use super::{Release, architecture, output};
 
-/// A directory that is removed on drop.
-pub(super) struct TemporaryDirectory(pub(super) PathBuf);
-
-impl TemporaryDirectory {
-    pub(super) fn new(name: &str) -> Self {
-        let directory = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
-        Self(directory)
-    }
-}
-
-impl Drop for TemporaryDirectory {
-    fn drop(&mut self) {
-        // Ignore errors, because the test has finished and nothing depends on the files.
-        let _ = fs::remove_dir_all(&self.0);
-    }
+/// Returns the path that the test runner passes in an environment variable.
+pub(super) fn program(variable: &str) -> PathBuf {
+    std::env::var_os(variable).expect(variable).into()
 }
 
 /// Describes a release without running git.
@@ -33,6 +16,7 @@ pub(super) fn sample_release() -> Release {
         version: "0.1.0+202601020304.abcdef012".to_owned(),
         architecture: architecture(std::env::consts::ARCH).unwrap(),
         epoch: 1_767_323_040,
+        timestamp: "2026-01-02T03:04:00Z".to_owned(),
         maintainer: "Ada <ada@cgs.example>".to_owned(),
         is_strict: false,
     }
@@ -41,5 +25,5 @@ pub(super) fn sample_release() -> Release {
 /// Compares the bytes, which is much faster than hashing two unoptimised binaries.
 #[track_caller]
 pub(super) fn assert_same_content(one: &Path, other: &Path) {
-    command_output(Command::new("cmp").args([one, other])).unwrap();
+    output!("cmp {one} {other}").unwrap();
 }

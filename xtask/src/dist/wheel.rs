@@ -5,8 +5,11 @@ use std::{
     process::Command,
 };
 
-use super::{Release, command_output, elf::ElfRequirements};
-use crate::{Result, places::repository};
+use super::{Release, elf::ElfRequirements, shell::command};
+use crate::{
+    Result,
+    places::{command_output, repository},
+};
 
 /// Writes the wheel to `directory`, and returns its path. The file `notices` has the licences of the binary's libraries.
 pub(super) fn write(binary: &Path, notices: &Path, directory: &Path, release: &Release) -> Result<PathBuf> {
@@ -15,12 +18,10 @@ pub(super) fn write(binary: &Path, notices: &Path, directory: &Path, release: &R
 
 fn build_command(binary: &Path, notices: &Path, directory: &Path, release: &Release) -> Result<Command> {
     let platform = ElfRequirements::from_binary(binary)?.wheel_platform()?;
-    let mut python = Command::new("python3");
-    python.arg(repository().join("packages/build_packages.py"));
-    python.args(["--version", &release.version, "--platform", &platform]);
-    python.arg("--binary").arg(binary).arg("--notices").arg(notices);
-    python.arg("--to").arg(directory);
-    Ok(python)
+    let (script, version) = (repository().join("packages/build_packages.py"), &release.version);
+    Ok(command!(
+        "python3 {script} --version {version} --platform {platform} --binary {binary} --notices {notices} --to {directory}"
+    )?)
 }
 
 #[cfg(test)]
@@ -32,8 +33,8 @@ mod tests {
 
     use super::*;
     use crate::dist::{
-        set_mode,
-        testing::{TemporaryDirectory, assert_same_content, sample_release},
+        output, set_mode,
+        testing::{assert_same_content, program, sample_release},
     };
 
     /// pip does not verify a wheel's `RECORD`, but other installers do.
@@ -54,9 +55,10 @@ print(*(package.read_text(f'licenses/{name}') for name in package.metadata.get_a
     #[test]
     #[ignore = "needs Python"]
     fn wheel_is_reproducible_and_lists_its_files_and_licences() {
-        let TemporaryDirectory(directory) = &TemporaryDirectory::new("equal-wheels");
+        let directory = tempfile::tempdir().unwrap();
         let [one, other] = [("one", 0o755, 0), ("other", 0o600, 1000)].map(|(name, mode, age)| {
-            let [binary, notices, output] = ["bin", "txt", "out"].map(|end| directory.join(name).with_extension(end));
+            let [binary, notices, output] =
+                ["bin", "txt", "out"].map(|end| directory.path().join(name).with_extension(end));
             fs::copy("/bin/true", &binary).unwrap();
             set_mode(&binary, mode).unwrap();
             let time = SystemTime::now() - Duration::from_secs(age);
@@ -65,35 +67,31 @@ print(*(package.read_text(f'licenses/{name}') for name in package.metadata.get_a
             write(&binary, &notices, &output, &sample_release()).unwrap()
         });
         assert_same_content(&one, &other);
-        let licences = command_output(Command::new("python3").args(["-c", VERIFY]).arg(one)).unwrap();
+        let licences = output!("python3 -c {VERIFY} {one}").unwrap();
         assert!(licences.starts_with("MIT License") && licences.ends_with("Other authors"), "{licences}");
     }
 
     #[test]
     #[ignore = "needs CGS_BIN, CGS_PYTHON"]
     fn installed_wheel_runs_the_demo_without_rust() {
-        let [binary, python] = ["CGS_BIN", "CGS_PYTHON"].map(|name| PathBuf::from(std::env::var_os(name).expect(name)));
-        let TemporaryDirectory(directory) = &TemporaryDirectory::new("installed-wheel");
+        let [binary, python] = ["CGS_BIN", "CGS_PYTHON"].map(program);
+        let temporary = tempfile::tempdir().unwrap();
+        let directory = temporary.path();
         let mut build = build_command(&binary, &repository().join("LICENSE"), directory, &sample_release()).unwrap();
         let wheel = command_output(build.arg("--compression=0")).unwrap();
         let environment = directory.join("venv");
-        command_output(Command::new(&python).args(["-m", "venv", "--without-pip"]).arg(&environment)).unwrap();
-        let mut pip = Command::new(&python);
-        pip.args(["-m", "pip", "--isolated", "--python"]).arg(&environment);
-        command_output(pip.args(["install", "--no-index", &wheel])).unwrap();
+        output!("{python} -m venv --without-pip {environment}").unwrap();
+        output!("{python} -m pip --isolated --python {environment} install --no-index {wheel}").unwrap();
         assert_same_content(&environment.join("bin/cgs"), &binary);
 
-        let run = |program: &str, arguments: &[&str]| {
-            let mut command = Command::new(program);
-            command.env_clear().env("PATH", environment.join("bin"));
-            command.envs([("HOME", directory), ("TMPDIR", directory)]);
-            command_output(command.current_dir(directory).args(arguments)).unwrap()
+        let run = |words: &[&str]| {
+            output!("env -i --chdir={directory} PATH={environment}/bin HOME={directory} TMPDIR={directory} {words...}")
         };
-        let demo = run("cgs", &["demo", "--fast"]);
+        let demo = run(&["cgs", "demo", "--fast"]).unwrap();
         assert!(demo.contains("transactions"), "{demo}");
 
         // The SDK owns the module `cgs`, and takes a distribution called `cgs` for an outdated copy of itself.
         let list = "import os, sysconfig; print(*os.listdir(sysconfig.get_path('purelib')))";
-        assert_eq!(run("python", &["-c", list]), format!("cgs_cli-{}.dist-info", sample_release().version));
+        assert_eq!(run(&["python", "-c", list]).unwrap(), format!("cgs_cli-{}.dist-info", sample_release().version));
     }
 }

@@ -44,13 +44,13 @@ const ERASED: u8 = 0xff;
 /// Writes the modified firmware to `to`.
 pub(super) fn write(system: &System, to: &Path) -> Result<()> {
     let original = fs::read(system.locate(Path::new(FILE)))?;
-    let modified = disable_shim(&original, &to.with_extension("part")).map_err(|why| {
+    let modified = disable_shim(&original).map_err(|why| {
         format!("cannot disable booting through a shim in {PACKAGE}: {why}. Check how this version loads the kernel")
     })?;
     Ok(fs::write(to, modified)?)
 }
 
-fn disable_shim(firmware: &[u8], scratch: &Path) -> Result<Vec<u8>> {
+fn disable_shim(firmware: &[u8]) -> Result<Vec<u8>> {
     let unexpected = "the compressed volume has an unexpected layout";
     let start = find_once(firmware, LZMA_SECTION, "compressed section")?.checked_sub(SECTION_GUID);
     let (before, rest) = firmware.split_at(start.ok_or(unexpected)?);
@@ -60,10 +60,10 @@ fn disable_shim(firmware: &[u8], scratch: &Path) -> Result<Vec<u8>> {
     if header[FILE_ATTRIBUTES] != 0 || size != SECTION + read_size(&header, SECTION) {
         return Err(unexpected.into());
     }
-    let mut volumes = lzma("--decompress", rest.get(SECTION_DATA..size).ok_or(unexpected)?, scratch)?;
+    let mut volumes = xz(&["--format=lzma", "--decompress"], rest.get(SECTION_DATA..size).ok_or(unexpected)?)?;
     let path = find_once(&volumes, SHIM_PATH, "shim path")?;
     volumes.splice(path..path + SHIM_PATH.len(), UNREACHABLE_PATH.iter().copied());
-    let compressed = compress(&volumes, scratch)?;
+    let compressed = compress(&volumes)?;
 
     let new_size = SECTION_DATA + compressed.len();
     let sum = |header: &[u8]| header.iter().take(SECTION).fold(0, |sum: u8, byte| sum.wrapping_add(*byte));
@@ -104,32 +104,21 @@ fn write_size(header: &mut [u8], at: usize, size: usize) {
     }
 }
 
-fn compress(content: &[u8], scratch: &Path) -> Result<Vec<u8>> {
-    let mut compressed = lzma("--lzma1=preset=6,dict=16MiB", content, scratch)?;
+fn compress(content: &[u8]) -> Result<Vec<u8>> {
+    let mut compressed = xz(&["--format=lzma", "--lzma1=preset=6,dict=16MiB"], content)?;
     // xz leaves the size unspecified, but OVMF needs it to allocate the output.
     let size = compressed.get_mut(LZMA_SIZE).ok_or("xz wrote no LZMA header")?;
     size.copy_from_slice(&(content.len() as u64).to_le_bytes());
     Ok(compressed)
 }
 
-fn lzma(option: &str, input: &[u8], scratch: &Path) -> Result<Vec<u8>> {
-    fs::write(scratch, input)?;
-    let output = xz(&["--format=lzma", option], scratch);
-    fs::remove_file(scratch)?;
-    output
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn scratch(name: &str) -> std::path::PathBuf {
-        std::env::temp_dir().join(format!("xtask-firmware-{name}-{}", std::process::id()))
-    }
-
     /// Returns 1 KiB of firmware whose compressed file starts at offset 8 and is followed by `filler`.
-    fn firmware(volumes: &[u8], filler: u8, scratch: &Path) -> Vec<u8> {
-        let compressed = compress(volumes, scratch).unwrap();
+    fn firmware(volumes: &[u8], filler: u8) -> Vec<u8> {
+        let compressed = compress(volumes).unwrap();
         let size = u8::try_from(48 + compressed.len()).unwrap();
         let file_header = [&[0; 16][..], &[size.wrapping_neg(), 0, 0, 0, size, 0, 0, 0]].concat();
         let section_header = [&[size - 24, 0, 0, 2][..], LZMA_SECTION].concat();
@@ -141,25 +130,23 @@ mod tests {
 
     #[test]
     fn only_the_shim_path_and_the_sizes_change() {
-        let scratch = scratch("changed");
         // The repetition makes the two versions compress to different sizes.
         let volumes = |path: &[u8]| [b"before\x12\x00s\0h\0i\0m\0", path, b"after"].concat();
-        let original = firmware(&volumes(SHIM_PATH), ERASED, &scratch);
-        let expected = firmware(&volumes(UNREACHABLE_PATH), ERASED, &scratch);
+        let original = firmware(&volumes(SHIM_PATH), ERASED);
+        let expected = firmware(&volumes(UNREACHABLE_PATH), ERASED);
         assert_ne!(original[8 + FILE_SIZE], expected[8 + FILE_SIZE]);
-        assert_eq!(disable_shim(&original, &scratch).unwrap(), expected);
+        assert_eq!(disable_shim(&original).unwrap(), expected);
     }
 
     #[test]
     fn unknown_firmware_is_rejected() {
-        let scratch = scratch("unknown");
         for (firmware, expected) in [
             (vec![ERASED; 1024], "one compressed section, but found 0"),
-            (firmware(b"other", ERASED, &scratch), "one shim path, but found 0"),
-            (firmware(&SHIM_PATH.repeat(2), ERASED, &scratch), "but found 2"),
-            (firmware(SHIM_PATH, 0, &scratch), "no free space"),
+            (firmware(b"other", ERASED), "one shim path, but found 0"),
+            (firmware(&SHIM_PATH.repeat(2), ERASED), "but found 2"),
+            (firmware(SHIM_PATH, 0), "no free space"),
         ] {
-            let refused = disable_shim(&firmware, &scratch).unwrap_err().to_string();
+            let refused = disable_shim(&firmware).unwrap_err().to_string();
             assert!(refused.contains(expected), "{refused}");
         }
     }

@@ -72,7 +72,7 @@ pub(super) fn modules(system: &System, kernel: &Package) -> Result<Vec<Module>> 
         let is_module = |file: &&PathBuf| module_name(file).is_some_and(|found| found == name);
         let file = kernel.files.iter().find(is_module);
         let file = file.ok_or_else(|| format!("{} has no module {name}", kernel.name))?;
-        xz(&["--decompress"], &system.locate(file))
+        xz(&["--decompress"], &std::fs::read(system.locate(file))?)
     })
 }
 

@@ -1,43 +1,41 @@
-use super::*;
-use crate::dist::testing::sample_release;
+use tempfile::{TempDir, tempdir};
 
-/// A temporary directory with stand-alone executables in place of the cgs binaries. It is removed on drop.
-struct Binaries(PathBuf);
+use super::*;
+use crate::dist::{shell::command, testing::sample_release};
+
+/// A temporary directory with stand-alone executables in place of the cgs binaries.
+struct Binaries(TempDir);
 
 impl Binaries {
-    fn new(name: &str) -> Self {
-        let directory = std::env::temp_dir().join(format!("xtask-{name}-{}", std::process::id()));
-        fs::create_dir_all(&directory).unwrap();
-        fs::copy("/bin/true", directory.join("cgs-init")).unwrap();
-        fs::copy("/bin/false", directory.join("cgs-node")).unwrap();
-        Self(directory)
+    fn new() -> Self {
+        let binaries = Self(tempdir().unwrap());
+        fs::copy("/bin/true", binaries.file("cgs-init")).unwrap();
+        fs::copy("/bin/false", binaries.file("cgs-node")).unwrap();
+        binaries
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
     }
 
     /// Assembles a node image from the build machine's packages, which needs no download.
     fn node_image(&self) -> Image {
         let modules = ["ring", "disk"].map(|name| Module { name: name.to_owned(), content: b"module".to_vec() });
-        assemble(Role::Node, &System::Installed, &self.0, Path::new(DEFAULT_JOB_LOCK), &modules).unwrap()
+        assemble(Role::Node, &System::Installed, self.0.path(), Path::new(DEFAULT_JOB_LOCK), &modules).unwrap()
     }
 
     fn initramfs(&self, image: &Image) -> Result<Vec<u8>> {
-        let file = self.0.join("initrd.gz");
+        let file = self.file("initrd.gz");
         image.write_initramfs(&file)?;
         Ok(fs::read(file)?)
-    }
-}
-
-impl Drop for Binaries {
-    fn drop(&mut self) {
-        // Ignore errors, because the test has finished and nothing depends on the files.
-        let _ = fs::remove_dir_all(&self.0);
     }
 }
 
 #[test]
 #[ignore = "needs ca-certificates"]
 fn initramfs_depends_only_on_file_contents() {
-    let [one, other] = ["guest-one", "guest-other"].map(Binaries::new);
-    let node = other.0.join("cgs-node");
+    let [one, other] = [Binaries::new(), Binaries::new()];
+    let node = other.file("cgs-node");
     set_mode(&node, 0o700).unwrap();
     File::open(&node).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     let image = other.node_image();
@@ -48,8 +46,8 @@ fn initramfs_depends_only_on_file_contents() {
     fs::write(&node, content).unwrap();
     assert!(original != other.initramfs(&image).unwrap());
 
-    let mut gzip = Command::new("gzip");
-    let archive = gzip.arg("-dc").arg(other.0.join("initrd.gz")).output().unwrap().stdout;
+    let initrd = other.file("initrd.gz");
+    let archive = command!("gzip -dc {initrd}").unwrap().output().unwrap().stdout;
     let settings = concat!(
         r#"{"role":"node","modules":["/usr/lib/modules/ring.ko","/usr/lib/modules/disk.ko"],"#,
         r#""program":"/usr/bin/cgs-node"}"#
@@ -62,7 +60,7 @@ fn initramfs_depends_only_on_file_contents() {
 
 #[test]
 fn initramfs_rejects_shells_and_login_programs() {
-    let binaries = Binaries::new("guest-programs");
+    let binaries = Binaries::new();
     let mut image = Image::new("guest", "", &System::Installed).unwrap();
     image.add_file("/usr/share/doc/bash", "");
     binaries.initramfs(&image).unwrap();
@@ -76,10 +74,10 @@ fn initramfs_rejects_shells_and_login_programs() {
 
 #[test]
 fn manifest_lists_the_digest_of_every_part() {
-    let binaries = Binaries::new("guest-manifest");
+    let binaries = Binaries::new();
     let files = ["firmware", "kernel", "initrd"].map(|name| {
-        fs::write(binaries.0.join(name), name).unwrap();
-        binaries.0.join(name)
+        fs::write(binaries.file(name), name).unwrap();
+        binaries.file(name)
     });
     let mut image = Image::new("guest", "", &System::Installed).unwrap();
     image.programs = vec![(Binary::Init, "11".into()), (Binary::Sidecar, "22".into())];
@@ -89,16 +87,16 @@ fn manifest_lists_the_digest_of_every_part() {
     let paths = files.each_ref().map(PathBuf::as_path);
     let written = manifest(Role::CleanRoom, paths, &image, [pin].into_iter(), &release).unwrap();
     let [firmware, kernel, initrd] = files.map(|file| digest(&file).unwrap());
-    let expected = format!(
-        r#"{{"format":1,"role":"clean-room","version":"{}",
-        "firmware":{{"file":"firmware","sha256":"{firmware}"}},"kernel":{{"file":"kernel","sha256":"{kernel}"}},
-        "initrd":{{"file":"initrd","sha256":"{initrd}"}},"commandLine":"{}",
-        "programs":{{"cgs-init":"11","cgs-sidecar":"22"}},
-        "packages":[{{"name":"ovmf-amdsev","version":"{}","sha256":"{}"}}]}}"#,
-        release.version,
-        kernel::COMMAND_LINE.join(" "),
-        pin.version,
-        pin.sha256
-    );
-    assert_eq!(written.to_string(), expected.lines().map(str::trim).collect::<String>());
+    let expected = json!({
+        "format": 1,
+        "role": "clean-room",
+        "version": release.version,
+        "firmware": { "file": "firmware", "sha256": firmware },
+        "kernel": { "file": "kernel", "sha256": kernel },
+        "initrd": { "file": "initrd", "sha256": initrd },
+        "commandLine": kernel::COMMAND_LINE.join(" "),
+        "programs": { "cgs-init": "11", "cgs-sidecar": "22" },
+        "packages": [{ "name": "ovmf-amdsev", "version": pin.version, "sha256": pin.sha256 }],
+    });
+    assert_eq!(written.to_string(), expected.to_string());
 }

@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use crate::{Result, dist::command_output};
+use crate::{Result, places::command_output};
 
 /// Reads lines of the form `PATH<tab>FILE` from the file in the first argument, writes the bytecode below the directory
 /// in the second argument, and prints each new file's path in the image. Hash-based bytecode (PEP 552) contains no

@@ -1,6 +1,6 @@
 //! Writes an image as an initramfs, which the kernel unpacks into memory as the guest's root file system.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use super::{Image, compress};
 use crate::{Result, binaries::Binary};
@@ -8,11 +8,11 @@ use crate::{Result, binaries::Binary};
 /// The directories in which Debian packages install programs.
 const PROGRAM_DIRECTORIES: [&str; 3] = ["bin", "sbin", "libexec"];
 
-const PAGE_BYTES: u64 = 4096;
+const PAGE_BYTES: usize = 4096;
 
 impl Image {
     /// Returns the memory that the unpacked files take in a guest.
-    pub(in crate::dist) fn unpacked_mib(&self) -> Result<u64> {
+    pub(in crate::dist) fn unpacked_mib(&self) -> Result<usize> {
         Ok(self.files.size(PAGE_BYTES)?.div_ceil(1 << 20))
     }
 
@@ -24,14 +24,12 @@ impl Image {
         }
         let mut files = self.files.clone();
         // The kernel opens this device as the standard streams of `/init`, before anything can mount `/dev`.
-        files.character_device("dev/console", 0o600, (5, 1));
+        files.character_device("dev/console", 0o600, 5, 1);
         // Rust's runtime opens this device if a standard stream is closed, as it is in a VM without a serial port.
-        files.character_device("dev/null", 0o666, (1, 3));
-        let archive = to.with_extension("cpio");
+        files.character_device("dev/null", 0o666, 1, 3);
+        let archive = tempfile::TempPath::try_from_path(to.with_extension("cpio"))?;
         files.write_cpio(&archive)?;
-        let compressed = compress(&archive, to);
-        fs::remove_file(archive)?;
-        compressed
+        compress(&archive, to)
     }
 
     fn is_unexpected_program(&self, path: &str) -> bool {

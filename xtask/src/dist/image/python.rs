@@ -7,13 +7,16 @@ use std::{
     process::Command,
 };
 
+use walkdir::{DirEntry, WalkDir};
+use xshell::Shell;
+
 use super::{
     Image, Wheel, bytecode, relative, source_packages,
     spark::{Java, SUPPORT_DIRECTORY},
 };
 use crate::{
     Result,
-    dist::{Release, command_output, digest, git, libraries::Package, system::System},
+    dist::{Release, digest, git, libraries::Package, output, shell::command, system::System},
     places::{install_once, remove_directory, repository, succeed, target},
 };
 
@@ -177,7 +180,7 @@ impl PythonWorkload {
             if self.has_spark {
                 fetch_with_pyspark(python, requirements, &folder)
             } else {
-                succeed(&mut pip_download(Path::new("python3"), python, requirements, &folder))
+                succeed(&mut pip_download(Path::new("python3"), python, requirements, &folder)?)
             }
         })?;
         Ok(folder)
@@ -192,7 +195,7 @@ impl PythonWorkload {
                 sources.push((name, repository().join(file)));
             }
         }
-        let wheels: Vec<PathBuf> = entries(folder)?.into_iter().filter(is_wheel).collect();
+        let wheels: Vec<PathBuf> = Shell::new()?.read_dir(folder)?.into_iter().filter(is_wheel).collect();
         if self.reads_lock {
             // The runner would refuse to start with a lock file that differs from its packages.
             if pin_count(&fs::read_to_string(requirements)?) == wheels.len() {
@@ -263,12 +266,10 @@ impl WorkloadFiles {
         let wheels = image.wheels.iter().map(|wheel| self.unpacked.join(&wheel.name));
         let scratch = self.unpacked.join(".spark");
         let support = java.prepare(image.system.python(program)?, &self.sources, wheels, &scratch)?;
-        let mut files = Vec::new();
-        for file in files_below(&support)? {
-            let name = format!("{SUPPORT_DIRECTORY}/{}", file.strip_prefix(&support)?.display());
-            files.push((name, file));
-        }
-        Ok(files)
+        Ok(files_below(&support)?
+            .into_iter()
+            .map(|(name, file)| (format!("{SUPPORT_DIRECTORY}/{name}"), file))
+            .collect())
     }
 
     /// Records the wheels in the image, and returns their files with their paths relative to the package directory.
@@ -278,9 +279,8 @@ impl WorkloadFiles {
         for wheel in &self.wheels {
             let about = Wheel::read(wheel)?;
             let place = self.unpacked.join(&about.name);
-            unpack(wheel, &place)?;
-            for file in files_below(&place)? {
-                let name = file.strip_prefix(&place)?.to_string_lossy().into_owned();
+            output!("{PYTHON} -m zipfile --extract {wheel} {place}")?;
+            for (name, file) in files_below(&place)? {
                 files.extend(installed_path(&name).map(|path| (path.to_owned(), file)));
             }
             image.wheels.push(about);
@@ -339,32 +339,22 @@ fn is_library(path: &str) -> bool {
 /// Downloads the published dependencies into `folder`, and builds a wheel of PySpark, which is published without one.
 fn fetch_with_pyspark(python: &str, requirements: &Path, folder: &Path) -> Result<()> {
     let builder = source_packages::build_environment(&folder.join("builder"))?;
-    let mut pip = pip_download(&builder, python, requirements, folder);
+    let mut pip = pip_download(&builder, python, requirements, folder)?;
     succeed(pip.args(["--no-binary", "pyspark", "--no-build-isolation"]))?;
     let is_source = |file: &PathBuf| file.to_string_lossy().ends_with(source_packages::SUFFIX);
-    let archive = entries(folder)?.into_iter().find(is_source);
+    let archive = Shell::new()?.read_dir(folder)?.into_iter().find(is_source);
     let archive = archive.ok_or_else(|| format!("{} does not list pyspark", requirements.display()))?;
     source_packages::build_wheel(&builder, &archive, folder)
 }
 
 /// Returns the command with which `interpreter` downloads the wheels for the Python version `python` into `folder`.
-fn pip_download(interpreter: &Path, python: &str, requirements: &Path, folder: &Path) -> Command {
-    let own = format!("cp{}", python.replace('.', ""));
-    let mut pip = Command::new(interpreter);
-    pip.args(["-m", "pip", "download", "--quiet", "--disable-pip-version-check"])
-        .args(["--no-deps", "--require-hashes", "--only-binary", ":all:"])
-        .args(["--platform", PLATFORM, "--platform", OLDER_PLATFORM, "--python-version", python])
-        .args(["--implementation", "cp", "--abi", &own, "--abi", "abi3", "--abi", "none"]);
-    pip.arg("--dest").arg(folder).arg("--requirement").arg(requirements);
-    pip
-}
-
-/// Unpacks a wheel into a new directory.
-fn unpack(wheel: &Path, folder: &Path) -> Result<()> {
-    let mut python = Command::new(PYTHON);
-    python.args(["-m", "zipfile", "--extract"]);
-    command_output(python.arg(wheel).arg(folder))?;
-    Ok(())
+fn pip_download(interpreter: &Path, python: &str, requirements: &Path, folder: &Path) -> Result<Command> {
+    let abi = python.replace('.', "");
+    Ok(command!(
+        "{interpreter} -m pip download --quiet --disable-pip-version-check --no-deps --require-hashes --only-binary :all:
+         --platform {PLATFORM} --platform {OLDER_PLATFORM} --python-version {python}
+         --implementation cp --abi cp{abi} --abi abi3 --abi none --dest {folder} --requirement {requirements}"
+    )?)
 }
 
 /// Returns the path of a wheel's file in the package directory. Returns `None` for the programs, headers and manual
@@ -378,25 +368,20 @@ fn installed_path(name: &str) -> Option<&str> {
     }
 }
 
-fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(folder).map_err(|why| format!("{}: {why}", folder.display()))?;
-    let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
-    paths.sort();
-    Ok(paths)
-}
-
-/// Returns the files of an unpacked Python package, excluding compiled bytecode and type stubs.
-fn files_below(folder: &Path) -> Result<Vec<PathBuf>> {
+/// Returns the relative and the full path of each file in an unpacked Python package, excluding compiled bytecode and
+/// type stubs.
+fn files_below(folder: &Path) -> Result<Vec<(String, PathBuf)>> {
+    let is_needed = |entry: &DirEntry| {
+        let name = entry.file_name().to_string_lossy();
+        name != "__pycache__" && !name.ends_with("-stubs") && !name.ends_with(".pyc")
+    };
     let mut files = Vec::new();
-    for entry in entries(folder)? {
-        let name = entry.file_name().unwrap_or_default().to_string_lossy();
-        if name == "__pycache__" || name.ends_with("-stubs") || name.ends_with(".pyc") {
-            continue;
-        }
-        if entry.is_dir() {
-            files.extend(files_below(&entry)?);
-        } else {
-            files.push(entry);
+    for entry in
+        WalkDir::new(folder).min_depth(1).follow_links(true).sort_by_file_name().into_iter().filter_entry(is_needed)
+    {
+        let file = entry?.into_path();
+        if !file.is_dir() {
+            files.push((file.strip_prefix(folder)?.display().to_string(), file));
         }
     }
     Ok(files)

@@ -1,12 +1,10 @@
 //! Builds wheels of the Python packages that are published only as source archives.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::path::{Path, PathBuf};
 
 use crate::{
     Result,
+    dist::shell::command,
     places::{repository, succeed},
     python,
 };
@@ -29,10 +27,10 @@ pub(super) fn build_environment(directory: &Path) -> Result<PathBuf> {
 
 /// Writes a source archive's wheel to `folder`.
 pub(super) fn build_wheel(interpreter: &Path, archive: &Path, folder: &Path) -> Result<()> {
-    let mut pip = Command::new(interpreter);
+    let mut pip = command!(
+        "{interpreter} -I -m pip wheel --quiet --disable-pip-version-check --no-deps --no-index --no-build-isolation
+         --no-cache-dir --use-pep517 --wheel-dir {folder} {archive}"
+    )?;
     // With these variables, PySpark's build would download other jars, which no lock covers.
-    pip.env_remove("PYSPARK_HADOOP_VERSION").env_remove("PYSPARK_HIVE_VERSION");
-    pip.args(["-I", "-m", "pip", "wheel", "--quiet", "--disable-pip-version-check"]);
-    pip.args(["--no-deps", "--no-index", "--no-build-isolation", "--no-cache-dir"]);
-    succeed(pip.args(["--use-pep517", "--wheel-dir"]).arg(folder).arg(archive))
+    succeed(pip.env_remove("PYSPARK_HADOOP_VERSION").env_remove("PYSPARK_HIVE_VERSION"))
 }

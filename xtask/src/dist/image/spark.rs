@@ -8,7 +8,7 @@ use std::{
 };
 
 use super::{Image, relative};
-use crate::{Result, dist::command_output};
+use crate::{Result, places::command_output};
 
 /// Where the runner looks for the output of `prepare-spark`, relative to the package directory.
 pub(super) const SUPPORT_DIRECTORY: &str = "cgs_jobs/spark-support";
