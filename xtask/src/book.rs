@@ -1,37 +1,41 @@
 //! `cargo xtask book`: builds the manual with mdBook and checks the links in the result.
 
-mod links;
-
 use std::path::{Path, PathBuf};
 
-use crate::Result;
-use crate::dist::shell::command;
-use crate::places::{cargo, install_once, repository, succeed, target};
+use crate::places::{repository, succeed, target};
 use crate::report::Report;
+use crate::shell::command;
+use crate::{Result, tidy, tools};
 
-/// The names and versions of the tools that build the manual. conda-forge and crates.io use the same package names.
-const TOOLS: [(&str, &str); 2] = [("mdbook", "0.5.2"), ("mdbook-mermaid", "0.17.0")];
+/// The conda-forge packages that build the manual.
+const TOOLS: [&str; 2] = ["mdbook=0.5.2", "mdbook-mermaid=0.17.0"];
 const RERUN_COMMAND: &str = "cargo xtask book";
 
 /// Builds and checks the book. Returns whether both steps succeeded.
 pub(crate) fn run() -> Result<bool> {
     let mut report = Report::default();
     check(&mut report)?;
-    println!("the manual: {}", output().join("index.html").display());
+    println!("the manual: {}", directory().join("index.html").display());
     Ok(report.finish())
 }
 
-/// Builds the manual and checks its links, recording the outcome in `report`.
+/// Builds the manual, and checks the links in it and in all Markdown files. The book differs from the files on a Git
+/// host: it contains only the pages listed in `SUMMARY.md`, and mdBook derives its own heading IDs.
 pub(crate) fn check(report: &mut Report) -> Result<()> {
-    report.complaints("Book: build the manual and check its links", RERUN_COMMAND, || {
-        match install_tools().and_then(|tools| build(&tools)) {
-            Ok(()) => links::find_broken(&output()),
-            Err(why) => Ok(vec![why.to_string()]),
-        }
-    })
+    let Some(prefix) = report.tool("mdBook", tools::conda_packages("mdbook", &TOOLS)) else { return Ok(()) };
+    report.complaints("mdBook", RERUN_COMMAND, || {
+        Ok(Vec::from_iter(build(&prefix.join("bin")).err().map(|why| why.to_string())))
+    })?;
+    let Some(lychee) = report.tool("lychee", tools::program("lychee", ">=0.23")) else { return Ok(()) };
+    let mut links = command!("{lychee} --config .config/lychee.toml")?;
+    report.check(
+        "lychee",
+        RERUN_COMMAND,
+        links.current_dir(repository()).arg(directory()).args(tidy::files(&["*.md"])?),
+    )
 }
 
-fn output() -> PathBuf {
+fn directory() -> PathBuf {
     target().join("book")
 }
 
@@ -39,7 +43,7 @@ fn build(tools: &Path) -> Result<()> {
     let source = repository().join("docs");
     install_mermaid(tools, &source)?;
     // mdBook looks up its preprocessors in `PATH`.
-    let (path, output) = (std::env::var_os("PATH").unwrap_or_default(), output());
+    let (path, output) = (std::env::var_os("PATH").unwrap_or_default(), directory());
     succeed(&mut command!("env PATH={tools}:{path} {tools}/mdbook build {source} --dest-dir {output}")?)
 }
 
@@ -53,22 +57,4 @@ fn install_mermaid(tools: &Path, source: &Path) -> Result<()> {
         text = text.replace(&format!("ById({theme})"), &format!("ById('mdbook-theme-' + {theme})"));
     }
     Ok(std::fs::write(script, text)?)
-}
-
-/// Installs the tools under `target/` and returns their directory.
-///
-/// conda-forge has prebuilt binaries. Without micromamba, Cargo compiles them, which takes several minutes.
-fn install_tools() -> Result<PathBuf> {
-    let prefix = target().join("mdbook");
-    let packages = TOOLS.map(|(name, version)| format!("{name}={version}"));
-    install_once(&prefix, &packages.join("\n"), || {
-        succeed(command!("micromamba create --yes --quiet --channel conda-forge --prefix {prefix}")?.args(&packages))
-            .or_else(|_| {
-                let mut install = cargo();
-                install.args(["install", "--locked", "--debug", "--force", "--root"]).arg(&prefix);
-                install.env_remove("RUSTC_WORKSPACE_WRAPPER");
-                succeed(install.args(TOOLS.map(|(name, version)| format!("{name}@{version}"))))
-            })
-    })?;
-    Ok(prefix.join("bin"))
 }

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use crate::places::{cargo, command_output, package_directory, repository};
 use crate::report::Report;
+use crate::shell::output;
 use crate::{Result, test_build, test_run, tidy};
 
 const RERUN_COMMAND: &str = "cargo xtask check";
@@ -35,10 +36,10 @@ pub(crate) fn run(names: &[String]) -> Result<bool> {
 
 /// Returns the files that differ from the upstream branch, or from HEAD if there is none, and the untracked files.
 fn unpushed_files() -> Result<Vec<String>> {
-    let git = |words: &[&str]| command_output(Command::new("git").current_dir(repository()).args(words));
-    let base = git(&["merge-base", "HEAD", "@{upstream}"]).unwrap_or_else(|_| "HEAD".into());
-    let mut files = git(&["diff", "-z", "--name-only", "--no-renames", &base, "--"])?;
-    files += &git(&["ls-files", "-z", "--others", "--exclude-standard"])?;
+    let root = repository();
+    let base = output!("git -C {root} merge-base HEAD '@{upstream}'").unwrap_or_else(|_| "HEAD".into());
+    let mut files = output!("git -C {root} diff -z --name-only --no-renames {base} --")?;
+    files += &output!("git -C {root} ls-files -z --others --exclude-standard")?;
     Ok(files.split_terminator('\0').map(str::to_owned).collect())
 }
 

@@ -6,8 +6,8 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
 use crate::Result;
-use crate::dist::shell::command;
 use crate::places::{succeed, target};
+use crate::shell::command;
 
 /// Root sets this variable to 1 to let tests and lints install the system packages that they lack.
 pub(crate) const MAY_INSTALL: &str = "CGS_INSTALL_SYSTEM_PACKAGES";

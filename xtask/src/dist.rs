@@ -14,7 +14,6 @@ mod libraries;
 mod notices;
 mod pins;
 mod sbom;
-pub(crate) mod shell;
 mod system;
 #[cfg(test)]
 mod testing;
@@ -33,6 +32,7 @@ use crate::{
     binaries::Binary,
     packages,
     places::{remove_directory, repository, target},
+    shell::{self, output},
 };
 use build::toolchain;
 use check::ReproducibilityCheck;
@@ -42,7 +42,6 @@ use image::{
     Image,
     python::{JOB_RUNNER, PythonWorkload, QUERY_ENGINE, SPARK_RUNNER},
 };
-use shell::output;
 
 const IMAGE_SUFFIX: &str = ".oci.tar";
 

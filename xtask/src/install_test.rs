@@ -5,8 +5,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use crate::dist::shell::{command, output};
 use crate::places::{remove_directory, repository, succeed, target};
+use crate::shell::{command, output};
 use crate::{Result, debian};
 
 /// The oldest Debian release that has the required glibc version.

@@ -7,25 +7,37 @@ use std::sync::LazyLock;
 
 use crate::places::{cargo, install_once, repository, succeed, target};
 use crate::report::Report;
+use crate::shell::command;
 use crate::{Result, binaries, book, packages, python, tidy, tools};
 
-const CLIPPY: [&str; 3] = ["--", "-D", "warnings"];
 const RERUN_COMMAND: &str = "cargo xtask lint";
 /// Flags for rustdoc. Links to private items are allowed, because the documentation is built with private items. Bare
 /// URLs are allowed, because doc comments on commands double as CLI help.
 const RUSTDOC_FLAGS: &str = "-D warnings -A rustdoc::private-intra-doc-links -A rustdoc::bare_urls";
 
 /// The folders of Python scripts outside the packages. Each has its own `ruff.toml`.
-const SCRIPT_FOLDERS: [&str; 9] = [
+const SCRIPT_FOLDERS: [&str; 11] = [
     "apps/toolkit/src/python",
     "tests/alarms",
     "tests/browser",
     "tests/clouds",
     "tests/cluster",
+    "tests/compat",
     "tests/guest",
     "tests/hardware-check",
     "tests/kubernetes",
+    "tests/support",
     "tools/hardware-check",
+];
+/// Git pathspecs for the manifests that are complete resources.
+const MANIFESTS: [&str; 7] = [
+    "deploy/kubernetes/service/*.yaml",
+    "deploy/kubernetes/further-node/*.yaml",
+    "deploy/kubernetes/clean-room/base/*.yaml",
+    "deploy/kubernetes/clean-room/jobs/*.yaml",
+    "deploy/kubernetes/clean-room/key-broker/*.yaml",
+    "deploy/kubernetes/clean-room/virtual-node/*.yaml",
+    ":!*/kustomization.yaml",
 ];
 /// The package whose lock file pins tsc and the types of Node.js.
 const TYPESCRIPT_SDK: &str = "packages/typescript";
@@ -90,15 +102,13 @@ fn with_python(report: &mut Report, tool: &str, check: fn(&mut Report, &Path) ->
 }
 
 fn compilers(report: &mut Report) -> Result<()> {
-    let mut clippy = cargo();
-    clippy.args(["clippy", "--workspace", "--all-targets"]).args(CLIPPY);
-    report.check("clippy", RERUN_COMMAND, &mut clippy)?;
-    report.check("clippy of the suites", RERUN_COMMAND, &mut clippy_for_suites())?;
-    // A workspace build enables features that the released binaries lack.
-    for binary in binaries::Binary::ATTESTED {
-        let mut clippy = cargo();
-        clippy.args(["clippy", "--package", binary.name()]).args(CLIPPY);
-        report.check(&format!("clippy of {}", binary.name()), RERUN_COMMAND, &mut clippy)?;
+    // `--all-targets` omits the suites, which set `test = false`. A workspace build enables features that the released
+    // binaries lack.
+    let workspace = ["--all-targets", "--test=*"].map(|targets| ["--workspace", targets]);
+    for selection in workspace.into_iter().chain(binaries::Binary::ATTESTED.map(|binary| ["--package", binary.name()]))
+    {
+        let title = format!("clippy {}", selection.join(" "));
+        report.check(&title, RERUN_COMMAND, cargo().arg("clippy").args(selection).args(["--", "-D", "warnings"]))?;
     }
     let mut doc = cargo();
     // Include the examples, as clippy does, so that Cargo selects the same features and reuses the checked
@@ -112,10 +122,8 @@ fn compilers(report: &mut Report) -> Result<()> {
 fn check_javascript(report: &mut Report) -> Result<()> {
     let Some(modules) = report.tool("tsc", install_typescript()) else { return Ok(()) };
     for project in [TYPESCRIPT_SDK, "tools/audit"] {
-        let mut tsc = Command::new(modules.join(".bin/tsc"));
-        tsc.current_dir(repository()).args(["--noEmit", "--project", project]);
-        tsc.arg("--typeRoots").arg(modules.join("@types"));
-        report.check(&format!("tsc {project}"), RERUN_COMMAND, &mut tsc)?;
+        let mut tsc = command!("{modules}/.bin/tsc --noEmit --project {project} --typeRoots {modules}/@types")?;
+        report.check(&format!("tsc {project}"), RERUN_COMMAND, tsc.current_dir(repository()))?;
     }
     Ok(())
 }
@@ -130,9 +138,7 @@ fn install_typescript() -> Result<PathBuf> {
         for file in ["package.json", "package-lock.json"] {
             std::fs::copy(sdk.join(file), directory.join(file))?;
         }
-        let mut npm = Command::new("npm");
-        npm.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]);
-        succeed(npm.current_dir(&directory))
+        succeed(command!("npm ci --ignore-scripts --no-audit --no-fund")?.current_dir(&directory))
     })?;
     Ok(directory.join("node_modules"))
 }
@@ -149,18 +155,15 @@ fn check_python_types(report: &mut Report, python: &Path) -> Result<()> {
 /// Runs ruff, which applies the nearest `ruff.toml` to each file.
 fn check_python_style(report: &mut Report, python: &Path) -> Result<()> {
     let paths = [SCRIPT_FOLDERS.as_slice(), &packages::PYTHON_SOURCES].concat();
-    let tool = |words: &[&str]| python::tool(python, &repository(), &[words, &paths].concat());
-    let again = format!("ruff format {}", paths.join(" "));
-    report.check("ruff format", &again, &mut tool(&["ruff", "format", "--check"]))?;
-    report.check("ruff", RERUN_COMMAND, &mut tool(&["ruff", "check"]))?;
-    // In `tests/interop`, check only `entra.py`, because the other scripts there do not follow the lint rules.
-    let tool = |words: &[&str]| python::tool(python, &repository().join("tests/interop"), words);
-    let rules = ["--config", "../browser/ruff.toml", "entra.py"];
-    let again = "ruff format --config tests/browser/ruff.toml tests/interop/entra.py";
-    let mut format = tool(&["ruff", "format", "--check"]);
-    report.check("ruff format tests/interop/entra.py", again, format.args(rules))?;
-    let mut check = tool(&["ruff", "check"]);
-    report.check("ruff tests/interop/entra.py", RERUN_COMMAND, check.args(rules))
+    // The other scripts in `tests/interop` do not follow the lint rules.
+    let interop = ["--config=tests/browser/ruff.toml", "tests/interop/entra.py"];
+    for files in [paths.as_slice(), &interop] {
+        for task in [["ruff", "format", "--check"].as_slice(), &["ruff", "check"]] {
+            let words = [task, files].concat();
+            report.check(&task.join(" "), &words.join(" "), &mut python::tool(python, &repository(), &words))?;
+        }
+    }
+    Ok(())
 }
 
 /// Compiles the job runner's Java classes with warnings as errors. Runners use the compiler in Spark's jars, which
@@ -168,29 +171,24 @@ fn check_python_style(report: &mut Report, python: &Path) -> Result<()> {
 fn check_java(report: &mut Report) -> Result<()> {
     let jars = tools::JAVA.ensure_installed().and_then(|()| python::spark_jars());
     let Some(jars) = report.tool("javac with PySpark", jars) else { return Ok(()) };
-    let mut javac = Command::new(tools::JAVA.path);
+    let (javac, classes) = (tools::JAVA.path, target().join("java-lint"));
     // The `path` and `classfile` warnings are about Spark's jars.
-    javac.args(["--release", "17", "-proc:none", "-Werror", "-Xlint:all,-path,-classfile"]);
-    javac.arg("-classpath").arg(jars.join("*"));
-    javac.arg("-d").arg(target().join("java-lint"));
-    for entry in std::fs::read_dir(repository().join("packages/jobs/src/cgs_jobs/java"))? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "java") {
-            javac.arg(path);
-        }
-    }
-    report.check("javac", RERUN_COMMAND, &mut javac)
+    let mut javac = command!(
+        "{javac} --release 17 -proc:none -Werror -Xlint:all,-path,-classfile -classpath {jars}/* -d {classes}"
+    )?;
+    javac.args(tidy::files(&["packages/jobs/src/cgs_jobs/java/*.java"])?);
+    report.check("javac", RERUN_COMMAND, javac.current_dir(repository()))
 }
 
 /// Runs actionlint on the GitHub workflows.
 fn check_workflows(report: &mut Report) -> Result<()> {
-    let Some(program) = report.tool("actionlint", tools::actionlint()) else { return Ok(()) };
+    let Some(program) = report.tool("actionlint", tools::program("actionlint", "=1")) else { return Ok(()) };
     report.check("actionlint", RERUN_COMMAND, Command::new(program).current_dir(repository()))
 }
 
 /// Checks the dependencies' licences and sources, and their security advisories if there is a copy of the database.
 fn check_dependencies(report: &mut Report) -> Result<()> {
-    let Some(program) = report.tool("cargo-deny", tools::cargo_plugin("cargo-deny", "")) else { return Ok(()) };
+    let Some(program) = report.tool("cargo-deny", tools::program("cargo-deny", "")) else { return Ok(()) };
     let deny = |words: &[&str]| {
         let mut command = Command::new(&program);
         command.current_dir(repository()).arg("--log-level=error").args(words);
@@ -212,29 +210,7 @@ fn check_dependencies(report: &mut Report) -> Result<()> {
 /// Validates the manifests in `deploy/kubernetes` against the Kubernetes schemas.
 fn check_manifests(report: &mut Report, python: &Path) -> Result<()> {
     let mut command = Command::new(python.with_file_name("kubernetes-validate"));
-    command.current_dir(repository().join("deploy/kubernetes")).args(["--strict", "--quiet", "--no-warn"]);
-    for folder in [
-        "service",
-        "further-node",
-        "clean-room/base",
-        "clean-room/jobs",
-        "clean-room/key-broker",
-        "clean-room/virtual-node",
-    ] {
-        for entry in std::fs::read_dir(repository().join("deploy/kubernetes").join(folder))? {
-            let path = entry?.path();
-            let is_resource = path.file_name().is_some_and(|name| name != "kustomization.yaml");
-            if is_resource && path.extension().is_some_and(|end| end == "yaml") {
-                command.arg(path);
-            }
-        }
-    }
+    let files = tidy::files(&MANIFESTS)?;
+    command.current_dir(repository()).args(["--strict", "--quiet", "--no-warn"]).args(files);
     report.check("kubernetes-validate", RERUN_COMMAND, &mut command)
-}
-
-/// Returns the clippy command for the test suites. `--all-targets` omits them, because they set `test = false`.
-fn clippy_for_suites() -> std::process::Command {
-    let mut command = cargo();
-    command.args(["clippy", "--workspace", "--test", "*"]).args(CLIPPY);
-    command
 }

@@ -22,6 +22,7 @@ mod prerequisites;
 mod python;
 mod report;
 mod seeds;
+mod shell;
 mod test;
 mod test_build;
 mod test_run;

@@ -17,19 +17,7 @@ const RERUN_COMMAND: &str = "cargo xtask lint";
 const REFERENCE_SCRIPT: &str = "packages/reference.py";
 
 /// The Python sources of the packages, their examples, tests and benchmarks.
-pub(crate) const PYTHON_SOURCES: [&str; 11] = [
-    "packages",
-    "examples",
-    "tests/packages",
-    "tests/workloads",
-    "bench/answers.py",
-    "bench/imports.py",
-    "bench/jobs.py",
-    "bench/results.py",
-    "bench/spark.py",
-    "bench/spark_queries.py",
-    "bench/spark_usage.py",
-];
+pub(crate) const PYTHON_SOURCES: [&str; 5] = ["packages", "examples", "tests/packages", "tests/workloads", "bench"];
 
 /// The mypy runs, as (working directory, arguments, directory of additional modules to import).
 const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
@@ -43,20 +31,7 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
     // This example is checked separately, because `regression` also has a module called `train`.
     ("examples/jobs/training", &["--ignore-missing-imports", "."], ""),
     ("tests/workloads", &["--ignore-missing-imports", "."], ""),
-    (
-        "bench",
-        &[
-            "--ignore-missing-imports",
-            "accuracy.py",
-            "answers.py",
-            "imports.py",
-            "jobs.py",
-            "results.py",
-            "spark.py",
-            "spark_queries.py",
-        ],
-        "packages/answers/src",
-    ),
+    ("bench", &["--ignore-missing-imports", "."], "packages/answers/src"),
     ("packages", &["build_packages.py", "reference.py"], ""),
     ("tests/packages", &["."], "packages"),
     ("examples/joined-data", &["--ignore-missing-imports", "."], "packages/python/src"),

@@ -1,11 +1,11 @@
-//! Checks that the documentation is consistent with itself and with the code: links, commands, test names, decisions,
+//! Checks that the documentation is consistent with itself and with the code: commands, test names, decisions,
 //! settings and metrics.
 
 mod guides;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
+use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag};
 
 const DECISIONS: usize = 45;
 const DECISIONS_PAGE: &str = "docs/internals/decisions.md";
@@ -98,7 +98,6 @@ fn is_error_code(word: &str) -> bool {
 pub(crate) fn complaints(files: &BTreeMap<String, String>, tests: &BTreeSet<String>) -> Vec<String> {
     let mut found = Vec::new();
     let commands = parse_commands(files.get(COMMANDS_PAGE).map_or("", String::as_str));
-    let targets = link_targets(files);
     for (name, text) in files.iter().filter(|(name, _)| name.ends_with(".md")) {
         check_test_references(name, text, tests, &mut found);
         check_inline_commands(name, text, &commands, &mut found);
@@ -107,7 +106,6 @@ pub(crate) fn complaints(files: &BTreeMap<String, String>, tests: &BTreeSet<Stri
             guides::prerequisites_and_actors(name, text, &mut found);
         }
         guides::check_listed(name, files, &mut found);
-        check_links(name, text, &targets, &mut found);
     }
     check_decisions(files.get(DECISIONS_PAGE).map_or("", String::as_str), tests, &mut found);
     for reference in &REFERENCES {
@@ -297,73 +295,6 @@ fn check_decisions(page: &str, tests: &BTreeSet<String>, found: &mut Vec<String>
     }
 }
 
-/// The anchors in each file of the repository.
-type LinkTargets<'a> = BTreeMap<&'a str, BTreeSet<String>>;
-
-fn link_targets(files: &BTreeMap<String, String>) -> LinkTargets<'_> {
-    files
-        .iter()
-        .map(|(name, text)| (name.as_str(), anchors(if name.ends_with(".md") { text } else { "" }).collect()))
-        .collect()
-}
-
-/// Checks that each relative link points to an existing file or directory in the repository, and that its fragment
-/// matches a heading. A page of the book can link only to other files of the book.
-fn check_links(page: &str, text: &str, files: &LinkTargets<'_>, found: &mut Vec<String>) {
-    for (_, event) in events(text) {
-        let Event::Start(Tag::Link { dest_url: link, .. } | Tag::Image { dest_url: link, .. }) = event else {
-            continue;
-        };
-        if link.contains("://") || link.starts_with("mailto:") {
-            continue;
-        }
-        let (path, heading) = link.split_once('#').unwrap_or((&link, ""));
-        let target = if path.is_empty() { page.to_owned() } else { resolve(page, path) };
-        if guides::is_in_book(page) && !guides::is_in_book(&target) {
-            found.push(format!("{page}: {link}: not in the book: give the path in code font"));
-            continue;
-        }
-        let is_folder = || files.keys().any(|name| name.starts_with(&format!("{}/", target.trim_end_matches('/'))));
-        match files.get(target.as_str()) {
-            Some(anchors) if heading.is_empty() || anchors.contains(heading) => {}
-            Some(_) => found.push(format!("{page}: {link}: no such heading")),
-            None if is_folder() => {}
-            None => found.push(format!("{page}: {link}: no such file")),
-        }
-    }
-}
-
-/// Resolves `path` relative to the directory that contains `page`.
-pub(crate) fn resolve(page: &str, path: &str) -> String {
-    let mut parts: Vec<&str> = page.split('/').collect();
-    parts.pop();
-    for part in path.split('/') {
-        match part {
-            ".." => drop(parts.pop()),
-            "." => {}
-            part => parts.push(part),
-        }
-    }
-    parts.join("/")
-}
-
-/// Returns the anchors that GitHub generates for a page's headings.
-fn anchors(text: &str) -> impl Iterator<Item = String> {
-    let mut title = String::new();
-    events(text).filter_map(move |(_, event)| {
-        match event {
-            Event::Start(Tag::Heading { .. }) => title.clear(),
-            Event::Text(part) | Event::Code(part) => title += &part,
-            Event::End(TagEnd::Heading(_)) => {
-                let is_dropped = |letter: char| !letter.is_alphanumeric() && !" -_".contains(letter);
-                return Some(title.to_lowercase().replace(is_dropped, "").replace(' ', "-"));
-            }
-            _ => {}
-        }
-        None
-    })
-}
-
 /// Checks that a reference page mentions every relevant name from its source files.
 fn check_reference_names(reference: &Reference, files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let Reference { page, sources, is_name } = reference;
@@ -513,38 +444,6 @@ mod tests {
         found.clear();
         check_decisions("", &BTreeSet::new(), &mut found);
         assert_eq!(found.len(), DECISIONS);
-    }
-
-    #[test]
-    fn links_must_resolve_to_files_and_headings() {
-        let files = files(&[("docs/a.md", "# One `cgs x`, two\n"), ("docs/in/b.md", "")]);
-        let files = link_targets(&files);
-        let mut found = Vec::new();
-        let good = "[](../a.md) [](../a.md#one-cgs-x-two) [](../in) [](https://example.org)";
-        check_links("docs/in/b.md", good, &files, &mut found);
-        assert_eq!(found, [""; 0]);
-        check_links("docs/in/b.md", "[](a.md) [](../a.md#three)", &files, &mut found);
-        assert_eq!(found, ["docs/in/b.md: a.md: no such file", "docs/in/b.md: ../a.md#three: no such heading"]);
-    }
-
-    #[test]
-    fn book_cannot_link_to_files_outside_it() {
-        let files = files(&[("README.md", ""), ("docs/a.md", ""), (DECISIONS_PAGE, "# Details")]);
-        let files = link_targets(&files);
-        let mut found = Vec::new();
-        check_links("README.md", "[](docs/internals/decisions.md)", &files, &mut found);
-        let outward = "[](#details) [](../a.md) [](../../README.md)";
-        check_links(DECISIONS_PAGE, outward, &files, &mut found);
-        assert_eq!(found, [""; 0]);
-        let links = "[](internals/decisions.md#details) [](../README.md)";
-        check_links("docs/a.md", links, &files, &mut found);
-        assert_eq!(
-            found,
-            [
-                "docs/a.md: internals/decisions.md#details: not in the book: give the path in code font",
-                "docs/a.md: ../README.md: not in the book: give the path in code font"
-            ]
-        );
     }
 
     #[test]

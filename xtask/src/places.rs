@@ -63,24 +63,13 @@ pub(crate) fn remove_directory(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Free disk space in KiB below which builds or tests fail for lack of space.
-const MIN_FREE_SPACE_KIB: u64 = 2 << 20;
-
 /// Returns a warning with the remaining disk space if it is too little for a build and its tests.
 pub(crate) fn low_disk_space_warning() -> Option<String> {
-    let measured = Command::new("df").arg("-Pk").arg(repository()).output().ok()?;
-    let free = free_space(&String::from_utf8_lossy(&measured.stdout))?;
-    (free < MIN_FREE_SPACE_KIB).then(|| {
-        format!(
-            "only {} MiB are free on this disk, and tests fail without any: `cargo clean` frees what earlier builds left",
-            free >> 10
-        )
-    })
-}
-
-/// Parses the available space in KiB from the output of `df -Pk`.
-fn free_space(table: &str) -> Option<u64> {
-    table.lines().nth(1)?.split_whitespace().nth(3)?.parse().ok()
+    const MIN_FREE_MIB: u64 = 2048;
+    let disk = rustix::fs::statvfs(repository()).ok()?;
+    let free = (disk.f_bavail * disk.f_frsize) >> 20;
+    (free < MIN_FREE_MIB)
+        .then(|| format!("only {free} MiB are free on this disk, so tests can fail. Run `cargo clean`"))
 }
 
 /// Calls `install` unless `folder` already contains exactly these packages. A successful installation is recorded in
@@ -103,7 +92,7 @@ pub(crate) fn install_once(folder: &Path, packages: &str, install: impl FnOnce()
 mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
-    use super::{free_space, install_once};
+    use super::install_once;
 
     #[test]
     fn concurrent_tasks_install_only_once() {
@@ -123,13 +112,5 @@ mod tests {
         });
         std::fs::remove_dir_all(parent).unwrap();
         assert_eq!(installations.into_inner(), 1);
-    }
-
-    #[test]
-    fn free_space_is_read_from_fourth_column() {
-        let table =
-            "Filesystem 1024-blocks Used Available Capacity Mounted on\n/dev/vda 263174212 88000000 6500000 93% /\n";
-        assert_eq!(free_space(table), Some(6_500_000));
-        assert_eq!(free_space("df: no file system\n"), None);
     }
 }

@@ -2,7 +2,6 @@
 
 pub(crate) mod basic;
 mod job_sandbox;
-mod samples;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -65,7 +64,7 @@ pub(crate) fn parse(reason: &str) -> Option<Vec<&str>> {
         name.starts_with(SAMPLES)
             || PROVIDED.contains(&name)
             || HOST_FEATURES.iter().any(|feature| feature.name == name)
-            || basic::PROGRAMS.iter().any(|program| program.name == name)
+            || basic::is_listed(name)
             || TOOLS.iter().any(|tool| tool.name == name)
             || SYSTEM_PROGRAMS.iter().any(|program| program.name == name)
     };
@@ -92,10 +91,10 @@ impl Availability {
     pub(crate) fn has(&mut self, prerequisite: &str) -> bool {
         *self.0.entry(prerequisite.to_owned()).or_insert_with(|| {
             if let Some(sample) = prerequisite.strip_prefix(SAMPLES) {
-                return samples::is_present(&outside_samples::path(""), samples::MANIFEST, sample);
+                return outside_samples::has(sample);
             }
-            if let Some(program) = basic::PROGRAMS.iter().find(|program| program.name == prerequisite) {
-                return (program.is_present)();
+            if basic::is_listed(prerequisite) {
+                return basic::is_present(prerequisite);
             }
             let feature = HOST_FEATURES.iter().find(|feature| feature.name == prerequisite);
             feature.is_none_or(|feature| (feature.is_present)())

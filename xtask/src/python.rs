@@ -8,7 +8,7 @@ use crate::places::{command_output, install_once, repository, succeed, target};
 
 pub(crate) const PYTEST: &str = "pytest==9.2.0";
 
-const PACKAGES: [&str; 20] = [
+const PACKAGES: [&str; 21] = [
     "ccf==6.0.28",
     // The `ccf` package is incompatible with cbor2 version 6.
     "cbor2<6",
@@ -38,6 +38,8 @@ const PACKAGES: [&str; 20] = [
     PYTEST,
     "ruff==0.17.8",
     "mypy==2.5.0",
+    // mypy checks `tests/compat` against its types.
+    "griffelib==2.5.0",
     // Schema validators for Kubernetes manifests and the SBOM.
     "kubernetes-validate==1.37.0",
     "cyclonedx-python-lib[json-validation]==11.14.0",
@@ -66,14 +68,16 @@ const GPU_VERIFIER: &str = "nv-local-gpu-verifier==2.7.3";
 /// the path. By default the verifier gets its own virtual environment, because it needs older versions of the packages
 /// in `PACKAGES`.
 pub(crate) fn gpu_verifier(variable: &str) -> Result<PathBuf> {
-    if let Some(python) = std::env::var_os(variable) {
-        return Ok(python.into());
-    }
-    let directory = target().join("gpu-verifier");
+    std::env::var_os(variable).map_or_else(|| with_package("gpu-verifier", GPU_VERIFIER), |python| Ok(python.into()))
+}
+
+/// Returns the Python interpreter of the virtual environment `name`, which contains only one package.
+pub(crate) fn with_package(name: &str, package: &str) -> Result<PathBuf> {
+    let directory = target().join(name);
     let python = directory.join("bin/python");
-    install_once(&directory, GPU_VERIFIER, || {
+    install_once(&directory, package, || {
         make_environment(&directory)?;
-        succeed(pip_install(&python).arg(GPU_VERIFIER))
+        succeed(pip_install(&python).arg(package))
     })?;
     Ok(python)
 }

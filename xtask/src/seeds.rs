@@ -8,6 +8,7 @@ mod spark;
 
 use std::num::NonZeroUsize;
 
+use self::Length::{Seeds, Whole};
 use crate::nextest::{prefix_filter, union};
 use crate::places::repository;
 use crate::report::Report;
@@ -86,159 +87,127 @@ enum Length {
     Whole(&'static str, &'static str),
 }
 
-const fn power_loss(test: &'static str) -> Simulation {
-    Simulation { package: "replication", suite: "power_loss", test, length: Length::Seeds(10_000) }
-}
+const EVERY_PLACE: Length = Whole("EVERY_PLACE", "1");
+const EVERY_BYTE: Length = Whole("EVERY_BYTE", "1");
+/// For a simulation that has a fixed list of cases, and runs all of them whatever the number of seeds.
+const ALL_CASES: Length = Whole("SEEDS", "1");
 
-const fn cluster(test: &'static str) -> Simulation {
-    Simulation { package: "replication", suite: "cluster", test, length: Length::Seeds(1_000) }
-}
+/// A package, one of its suites, and that suite's simulations.
+type Suite = (&'static str, &'static str, &'static [(&'static str, Length)]);
 
-const fn start(test: &'static str) -> Simulation {
-    Simulation { package: "node", suite: "lib", test, length: Length::Whole("EVERY_PLACE", "1") }
-}
-
-const fn group(test: &'static str) -> Simulation {
-    Simulation { package: "replication", suite: "group", test, length: Length::Seeds(1_000) }
-}
-
-const fn ledgers(test: &'static str) -> Simulation {
-    Simulation { package: "ledger", suite: "ledgers", test, length: Length::Whole("EVERY_BYTE", "1") }
-}
-
-const fn evidence(test: &'static str) -> Simulation {
-    Simulation { package: "attestation", suite: "lib", test, length: Length::Whole("EVERY_BYTE", "1") }
-}
-
-/// Marks a simulation that has a fixed list of cases, and runs all of them whatever the number of seeds.
-const fn all_cases(simulation: Simulation) -> Simulation {
-    Simulation { length: Length::Whole("SEEDS", "1"), ..simulation }
-}
-
-const SIMULATIONS: &[Simulation] = &[
-    power_loss("random_crashes_lose_no_acknowledged_transaction"),
-    power_loss("a_crash_at_any_operation_loses_no_acknowledged_transaction"),
-    power_loss("an_io_error_at_any_operation_is_reported_and_recoverable"),
-    Simulation { length: Length::Seeds(41), ..power_loss("an_io_error_at_any_read_is_recoverable") },
-    Simulation { length: Length::Seeds(500), ..power_loss("d109_overlapping_batches_lose_no_acknowledged_write") },
-    power_loss("renames_seen_by_a_restart_are_durable"),
-    all_cases(power_loss("enabled_failpoints_are_detected")),
-    all_cases(power_loss("every_sync_is_necessary_and_in_order")),
-    cluster("network_faults_lose_no_acknowledged_write"),
-    all_cases(cluster("enabled_failpoints_are_detected")),
-    Simulation { length: Length::Seeds(100), ..cluster("simulations_are_reproducible_by_seed") },
-    all_cases(cluster("group_restarts_while_most_voters_are_being_removed")),
-    group("there_is_a_leader_soon_and_a_healthy_one_stays"),
-    all_cases(group("enabled_failpoints_are_detected")),
-    all_cases(group("leadership_can_be_handed_back_and_forth")),
-    start("startup_survives_power_loss_at_every_disk_operation"),
-    start("startup_detects_every_modified_byte_unless_listed_as_harmless"),
-    start("acknowledged_rekeys_survive_power_loss"),
-    start("corrupt_sealing_key_is_rejected_by_name"),
-    Simulation { package: "governance", suite: "powers", test: "d32_", length: Length::Whole("EVERY_PLACE", "1") },
-    ledgers("every_byte::"),
-    ledgers("mutations::every_modified_byte_is_located"),
-    ledgers("mutations::bit_flips_at_end_of_ledger_are_detected"),
-    ledgers("snapshots::every_modified_byte_is_detected"),
-    evidence("bit_flip_in_report_fails_check_for_its_field"),
-    evidence("bit_flip_in_document_fails_corresponding_check"),
-    evidence("bit_flip_in_quote_fails_corresponding_check"),
-    evidence("bit_flip_in_gpu_report_fails_corresponding_check"),
-    evidence("every_modified_quote_is_rejected"),
-    evidence("modified_collateral_fails_corresponding_check"),
-    evidence("modified_reference_values_are_rejected"),
-    Simulation {
-        package: "attestation",
-        suite: "lib",
-        test: "results_match_nvidia_verifier",
-        length: Length::Whole("DIFFERENTIAL_CASES", "100"),
-    },
-    Simulation {
-        package: "attestation",
-        suite: "differential",
-        test: "both_reject_modified",
-        length: Length::Whole("DIFFERENTIAL_CASES", "4000"),
-    },
-    Simulation {
-        package: "suites",
-        suite: "suites",
-        test: "recovery_drill_predicts_recovery_and_changes_nothing",
-        length: Length::Whole("CGS_REHEARSALS", "100"),
-    },
-    Simulation {
-        package: "suites",
-        suite: "suites",
-        test: "d40_acknowledged_writes_survive_sigkill",
-        length: Length::Whole("CGS_KILLS", "100"),
-    },
-    Simulation {
-        package: "suites",
-        suite: "suites",
-        test: "d64_only_accepted_quorums_decrypt_deposits_in_any_copy",
-        length: Length::Whole("CGS_HISTORIES", "50"),
-    },
-    Simulation {
-        package: "suites",
-        suite: "suites",
-        test: "d153_limits_and_withdrawals_hold_over_all_copies",
-        length: Length::Whole("CGS_HISTORIES", "20"),
-    },
-    Simulation {
-        package: "suites",
-        suite: "suites",
-        test: "responses_match_openapi_description",
-        length: Length::Whole("EVERY_PLACE", "1"),
-    },
-    Simulation {
-        package: "cgs",
-        suite: "command_line",
-        test: "drill_verdict_equals_outcome_of_recovery",
-        length: Length::Seeds(500),
-    },
-    Simulation {
-        package: "cgs",
-        suite: "command_line",
-        test: "check_fails_exactly_when_export_would_differ",
-        length: Length::Seeds(30),
-    },
-    Simulation {
-        package: "answers",
-        suite: PYTHON,
-        test: "test_d58_results_are_exact_and_neighbours_are_within_the_sensitivity",
-        length: Length::Seeds(400),
-    },
-    Simulation {
-        package: "answers",
-        suite: PYTHON,
-        test: "test_neighbours_are_within_the_charge_for_every_operation",
-        length: Length::Seeds(30),
-    },
-    Simulation {
-        package: "answers",
-        suite: PYTHON,
-        test: "test_people_2_work_does_not_depend_on_a_person_with_many_rows",
-        length: Length::Whole("SEEDS", "1"),
-    },
-    Simulation {
-        package: "answers",
-        suite: PYTHON,
-        test: "test_random_analyses_equal_the_oracle",
-        length: Length::Seeds(100),
-    },
-    Simulation {
-        package: "sql",
-        suite: PYTHON,
-        test: "test_random_accepted_queries_equal_duckdb",
-        length: Length::Seeds(2_000),
-    },
+const SUITES: &[Suite] = &[
+    (
+        "replication",
+        "power_loss",
+        &[
+            ("random_crashes_lose_no_acknowledged_transaction", Seeds(10_000)),
+            ("a_crash_at_any_operation_loses_no_acknowledged_transaction", Seeds(10_000)),
+            ("an_io_error_at_any_operation_is_reported_and_recoverable", Seeds(10_000)),
+            ("an_io_error_at_any_read_is_recoverable", Seeds(41)),
+            ("d109_overlapping_batches_lose_no_acknowledged_write", Seeds(500)),
+            ("renames_seen_by_a_restart_are_durable", Seeds(10_000)),
+            ("enabled_failpoints_are_detected", ALL_CASES),
+            ("every_sync_is_necessary_and_in_order", ALL_CASES),
+        ],
+    ),
+    (
+        "replication",
+        "cluster",
+        &[
+            ("network_faults_lose_no_acknowledged_write", Seeds(1_000)),
+            ("enabled_failpoints_are_detected", ALL_CASES),
+            ("simulations_are_reproducible_by_seed", Seeds(100)),
+            ("group_restarts_while_most_voters_are_being_removed", ALL_CASES),
+        ],
+    ),
+    (
+        "replication",
+        "group",
+        &[
+            ("there_is_a_leader_soon_and_a_healthy_one_stays", Seeds(1_000)),
+            ("enabled_failpoints_are_detected", ALL_CASES),
+            ("leadership_can_be_handed_back_and_forth", ALL_CASES),
+        ],
+    ),
+    (
+        "node",
+        "lib",
+        &[
+            ("startup_survives_power_loss_at_every_disk_operation", EVERY_PLACE),
+            ("startup_detects_every_modified_byte_unless_listed_as_harmless", EVERY_PLACE),
+            ("acknowledged_rekeys_survive_power_loss", EVERY_PLACE),
+            ("corrupt_sealing_key_is_rejected_by_name", EVERY_PLACE),
+        ],
+    ),
+    ("governance", "powers", &[("d32_", EVERY_PLACE)]),
+    (
+        "ledger",
+        "ledgers",
+        &[
+            ("every_byte::", EVERY_BYTE),
+            ("mutations::every_modified_byte_is_located", EVERY_BYTE),
+            ("mutations::bit_flips_at_end_of_ledger_are_detected", EVERY_BYTE),
+            ("snapshots::every_modified_byte_is_detected", EVERY_BYTE),
+        ],
+    ),
+    (
+        "attestation",
+        "lib",
+        &[
+            ("bit_flip_in_report_fails_check_for_its_field", EVERY_BYTE),
+            ("bit_flip_in_document_fails_corresponding_check", EVERY_BYTE),
+            ("bit_flip_in_quote_fails_corresponding_check", EVERY_BYTE),
+            ("bit_flip_in_gpu_report_fails_corresponding_check", EVERY_BYTE),
+            ("every_modified_quote_is_rejected", EVERY_BYTE),
+            ("modified_collateral_fails_corresponding_check", EVERY_BYTE),
+            ("modified_reference_values_are_rejected", EVERY_BYTE),
+            ("results_match_nvidia_verifier", Whole("DIFFERENTIAL_CASES", "100")),
+        ],
+    ),
+    ("attestation", "differential", &[("both_reject_modified", Whole("DIFFERENTIAL_CASES", "4000"))]),
+    (
+        "suites",
+        "suites",
+        &[
+            ("recovery_drill_predicts_recovery_and_changes_nothing", Whole("CGS_REHEARSALS", "100")),
+            ("d40_acknowledged_writes_survive_sigkill", Whole("CGS_KILLS", "100")),
+            ("d64_only_accepted_quorums_decrypt_deposits_in_any_copy", Whole("CGS_HISTORIES", "50")),
+            ("d153_limits_and_withdrawals_hold_over_all_copies", Whole("CGS_HISTORIES", "20")),
+            ("responses_match_openapi_description", EVERY_PLACE),
+        ],
+    ),
+    (
+        "cgs",
+        "command_line",
+        &[
+            ("drill_verdict_equals_outcome_of_recovery", Seeds(500)),
+            ("check_fails_exactly_when_export_would_differ", Seeds(30)),
+        ],
+    ),
+    (
+        "answers",
+        PYTHON,
+        &[
+            ("test_d58_results_are_exact_and_neighbours_are_within_the_sensitivity", Seeds(400)),
+            ("test_neighbours_are_within_the_charge_for_every_operation", Seeds(30)),
+            ("test_people_2_work_does_not_depend_on_a_person_with_many_rows", ALL_CASES),
+            ("test_random_analyses_equal_the_oracle", Seeds(100)),
+        ],
+    ),
+    ("sql", PYTHON, &[("test_random_accepted_queries_equal_duckdb", Seeds(2_000))]),
 ];
+
+fn simulations() -> impl Iterator<Item = Simulation> {
+    SUITES.iter().flat_map(|&(package, suite, tests)| {
+        tests.iter().map(move |&(test, length)| Simulation { package, suite, test, length })
+    })
+}
 
 /// Returns the names of the simulations among the packages' own tests. Even their short versions take longer than all
 /// other tests of their packages. The `powers` tests are not listed, because nothing else checks who must approve each
 /// action.
 pub(crate) fn among_package_tests() -> impl Iterator<Item = &'static str> {
-    SIMULATIONS
-        .iter()
+    simulations()
         .filter(|simulation| ![PYTHON, "suites", "command_line", "powers"].contains(&simulation.suite))
         .map(|simulation| simulation.test)
 }
@@ -263,12 +232,11 @@ impl Options {
 }
 
 fn validate_name(name: &str) -> std::result::Result<String, String> {
-    let is_named = |simulation: &Simulation| simulation.suite == name || simulation.test == name;
-    if OTHER_NAMES.contains(&name) || SIMULATIONS.iter().any(is_named) {
+    let is_named = |simulation: Simulation| simulation.suite == name || simulation.test == name;
+    if OTHER_NAMES.contains(&name) || simulations().any(is_named) {
         return Ok(name.to_owned());
     }
-    let all: Vec<_> = SIMULATIONS
-        .iter()
+    let all: Vec<_> = simulations()
         .map(|simulation| format!("{} {}", simulation.suite, simulation.test))
         .chain(OTHER_NAMES.map(str::to_owned))
         .collect();
@@ -286,13 +254,13 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     let Some(binaries) = test_build::build_binaries(&mut report)? else {
         return Ok(report.finish());
     };
-    for simulation in SIMULATIONS.iter().filter(|candidate| options.includes(candidate)) {
+    for simulation in simulations().filter(|candidate| options.includes(candidate)) {
         let settings = match simulation.length {
-            Length::Seeds(usual) => {
+            Seeds(usual) => {
                 let numbers = [("SEEDS", options.count.unwrap_or(usual)), ("FROM", options.from)];
                 numbers.map(|(variable, number)| (variable, number.to_string().into())).into()
             }
-            Length::Whole(variable, value) => vec![(variable, value.into())],
+            Whole(variable, value) => vec![(variable, value.into())],
         };
         simulation.run(settings, &mut report)?;
     }
@@ -320,13 +288,13 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
 mod tests {
     use std::path::Path;
 
-    use super::{Options, PYTHON, SIMULATIONS, validate_name};
+    use super::{Options, PYTHON, simulations, validate_name};
     use crate::places::repository;
 
     #[test]
     fn options_accept_only_known_simulations() {
         let options = Options { count: None, from: 0, only: Some(validate_name("power_loss").unwrap()) };
-        assert!(SIMULATIONS.iter().any(|simulation| options.includes(simulation)));
+        assert!(simulations().any(|simulation| options.includes(&simulation)));
         assert!(validate_name("nothing").is_err());
     }
 
@@ -343,7 +311,7 @@ mod tests {
     /// A misspelt name would otherwise be found only hours into a run.
     #[test]
     fn every_simulation_exists() {
-        for one in SIMULATIONS {
+        for one in simulations() {
             let package = || crate::places::package_directory(one.package).unwrap();
             let (folder, word) = match one.suite {
                 "lib" => (package().join("src"), "fn"),

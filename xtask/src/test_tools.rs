@@ -80,6 +80,15 @@ impl Installation {
     }
 }
 
+/// Installs the Python environments and some prerequisites, and returns the variables for the tests. If a prerequisite is
+/// missing, reports the tests as skipped instead.
+pub(crate) fn provide(tests: &str, prerequisites: &[&str], report: &mut Report) -> Result<Option<Settings>> {
+    let installation = Installation::start(|name| matches!(name, PYTHON | SDKS) || prerequisites.contains(&name));
+    let (settings, mut availability) = installation.finish(report)?;
+    let reason = availability.reason_to_skip(prerequisites).inspect(|reason| report.skip(tests, reason));
+    Ok(reason.is_none().then_some(settings))
+}
+
 /// Installs the Python environments of the tests, and returns the interpreter of the main environment.
 fn install_python(needs_packages: bool) -> Result<PathBuf> {
     let python = python::environment()?;

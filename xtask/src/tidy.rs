@@ -3,10 +3,9 @@
 mod skips;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
-use std::process::Command;
 
 use crate::places::repository;
+use crate::shell::output;
 use crate::{Result, pages};
 
 const MAX_LINES: usize = 800;
@@ -27,7 +26,7 @@ pub(crate) fn complaints() -> Result<Vec<String>> {
     let root = repository();
     let mut found = Vec::new();
     let mut tests = BTreeSet::new();
-    let files: BTreeMap<String, String> = files(&root)?
+    let files: BTreeMap<String, String> = files(&[])?
         .into_iter()
         .map(|name| (std::fs::read_to_string(root.join(&name)).unwrap_or_default(), name))
         .map(|(text, name)| (name, text))
@@ -46,11 +45,10 @@ pub(crate) fn complaints() -> Result<Vec<String>> {
     Ok(found)
 }
 
-/// Returns all tracked files, and any untracked files that are not ignored.
-fn files(root: &Path) -> Result<Vec<String>> {
-    let listing = ["ls-files", "--cached", "--others", "--exclude-standard"];
-    let output = Command::new("git").current_dir(root).args(listing).output()?;
-    let names = String::from_utf8(output.stdout)?;
+/// Returns the files that match Git pathspecs, including untracked files that are not ignored. No pathspec means all.
+pub(crate) fn files(pathspecs: &[&str]) -> Result<Vec<String>> {
+    let root = repository();
+    let names = output!("git -C {root} ls-files --cached --others --exclude-standard -- {pathspecs...}")?;
     Ok(names.lines().filter(|name| root.join(name).exists()).map(str::to_owned).collect())
 }
 

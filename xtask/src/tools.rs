@@ -4,7 +4,7 @@ use std::env::consts::ARCH;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::places::{install_once, on_path, succeed, target};
+use crate::places::{command_output, install_once, on_path, succeed, target};
 use crate::{Result, bubblewrap, chromium, debian, python};
 
 /// Environment variable that passes the path of umoci, the Open Container Initiative's image tool, to the tests.
@@ -147,22 +147,16 @@ pub(crate) fn minio(variable: &str) -> Result<PathBuf> {
     provide(variable, || conda_packages("minio", &MINIO))
 }
 
-/// Returns the path of actionlint, which checks GitHub workflows.
-pub(crate) fn actionlint() -> Result<PathBuf> {
-    let install = || Ok(conda_packages("actionlint", &["actionlint=1"])?.join("bin/actionlint"));
-    provide("CGS_ACTIONLINT", install)
-}
-
 /// Returns the path of cargo-nextest. `.config/nextest.toml` has the same minimum version.
 pub(crate) fn nextest() -> Result<PathBuf> {
-    cargo_plugin("cargo-nextest", ">=0.9.132")
+    program("cargo-nextest", ">=0.9.132")
 }
 
-/// Returns the path of a Cargo subcommand. If it is not on `PATH`, installs it from conda-forge, which has it built.
-pub(crate) fn cargo_plugin(name: &str, version: &str) -> Result<PathBuf> {
+/// Returns the path of a program. If it is not on `PATH`, installs it from conda-forge.
+pub(crate) fn program(name: &str, version: &str) -> Result<PathBuf> {
     let install = || match conda_packages(name, &[&format!("{name}{version}")]) {
         Ok(directory) => Ok(directory.join("bin").join(name)),
-        Err(why) => Err(format!("{why}. Install micromamba, or run `cargo install --locked {name}`").into()),
+        Err(why) => Err(format!("{why}. Install micromamba or {name}").into()),
     };
     on_path(name).map_or_else(install, Ok)
 }
@@ -172,11 +166,8 @@ fn onnx_model() -> Result<PathBuf> {
     let directory = target().join("onnx-model");
     let model = directory.join("model");
     install_once(&directory, &ONNX_MODEL.join("\n"), || {
-        python::make_environment(&directory)?;
-        succeed(python::pip_install(&directory.join("bin/python")).arg(HUB_CLIENT))?;
-        let mut download = Command::new(directory.join("bin/hf"));
-        download.args(["download", "--quiet"]).args(ONNX_MODEL);
-        succeed(download.arg("--local-dir").arg(&model))
+        let mut download = Command::new(python::with_package("hub-client", HUB_CLIENT)?.with_file_name("hf"));
+        succeed(download.args(["download", "--quiet"]).args(ONNX_MODEL).arg("--local-dir").arg(&model))
     })?;
     Ok(model)
 }
@@ -187,18 +178,8 @@ fn npm_package(name: &str, package: &str) -> Result<PathBuf> {
     install_once(&directory, package, || {
         std::fs::create_dir_all(&directory)?;
         std::fs::write(directory.join("package.json"), "{}")?;
-        let quiet = ["--ignore-scripts", "--no-audit", "--no-fund", "--no-package-lock"];
-        let output = Command::new("npm")
-            .current_dir(&directory)
-            .arg("install")
-            .args(quiet)
-            .arg(package)
-            .output()
-            .map_err(|why| format!("npm: {why}"))?;
-        if !output.status.success() {
-            return Err(format!("npm install: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
-        }
-        Ok(())
+        let install = ["install", "--ignore-scripts", "--no-audit", "--no-fund", "--no-package-lock", package];
+        command_output(Command::new("npm").current_dir(&directory).args(install)).map(drop)
     })?;
     Ok(directory)
 }

@@ -1,6 +1,10 @@
 //! Locates the test samples that are stored outside the repository. The `README.md` of this package lists them.
 
+mod manifest;
+
 use std::path::{Path, PathBuf};
+
+pub use manifest::has;
 
 /// Replaces the sample directory if none is specified. It does not exist, and tells the reader of an error why.
 const UNSET: &str = "CGS_SAMPLES-is-not-set";

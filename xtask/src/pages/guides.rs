@@ -13,7 +13,7 @@ const PREREQUISITES: &str = "## Before you start";
 const REFERENCE_SECTION: &str = "docs/reference/";
 
 /// Returns whether a file is part of the built manual. The design decisions are only for contributors.
-pub(super) fn is_in_book(file: &str) -> bool {
+fn is_in_book(file: &str) -> bool {
     file.starts_with("docs/") && file != DECISIONS_PAGE
 }
 

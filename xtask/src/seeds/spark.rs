@@ -5,9 +5,8 @@ use std::path::Path;
 use crate::places::{install_once, repository, succeed, target};
 use crate::report::Report;
 use crate::test_build::Settings;
-use crate::test_tools::{Installation, PYTHON, SDKS};
 use crate::tools::{JAVA, SPARK};
-use crate::{Result, python};
+use crate::{Result, python, test_tools};
 
 /// The name by which `--only` selects these tests.
 pub(super) const NAME: &str = "spark";
@@ -18,12 +17,7 @@ const PREREQUISITES: [&str; 4] = ["bubblewrap", "a working job sandbox", JAVA.na
 
 /// Runs the tests, or reports them as skipped if this machine cannot run them.
 pub(super) fn run(binaries: &Settings, report: &mut Report) -> Result<()> {
-    let installation = Installation::start(|name| matches!(name, PYTHON | SDKS) || PREREQUISITES.contains(&name));
-    let (settings, mut availability) = installation.finish(report)?;
-    if let Some(missing) = PREREQUISITES.iter().find(|name| !availability.has(name)) {
-        report.skip("Spark jobs", &format!("needs {missing}"));
-        return Ok(());
-    }
+    let Some(settings) = test_tools::provide("Spark jobs", &PREREQUISITES, report)? else { return Ok(()) };
     let pytest = |python: &Path, tests: &str| {
         let words = ["pytest", "--verbose", "-p", "no:cacheprovider", tests];
         let mut command = python::tool(python, &repository(), &words);

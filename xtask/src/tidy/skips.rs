@@ -33,12 +33,20 @@ const ADVICE: &str = r#"a test must fail without its prerequisite, and declare i
 
 pub(super) fn check(file: &str, text: &str, complaints: &mut Vec<String>) {
     let lines = match file.rsplit_once('.') {
-        Some((_, "rs")) => rust_skips(file, text),
+        // Tokenising takes time, and most files contain nothing that the check looks for.
+        Some((_, "rs")) if may_skip(text) => rust_skips(file, text),
         Some((_, "py" | "js" | "mjs" | "ts" | "sh")) if file.contains("tests/") => script_skips(text),
         _ => Vec::new(),
     };
     complaints
         .extend(lines.iter().map(|(line, problem)| format!("{file}:{line}: {problem}: {ADVICE} (tests/README.md)")));
+}
+
+fn may_skip(text: &str) -> bool {
+    let tests = ["test]", "test("].iter().filter_map(|attribute| text.find(attribute)).min();
+    tests.is_some_and(|start| text[start..].contains("return"))
+        || text.contains("[ignore")
+        || text.contains(SKIP_MESSAGE)
 }
 
 fn script_skips(text: &str) -> Vec<(usize, &'static str)> {

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     Result,
-    dist::shell::command,
     places::{repository, succeed},
     python,
+    shell::command,
 };
 
 /// The file name suffix of a source archive.

@@ -15,7 +15,7 @@ macro_rules! command {
 /// Runs a command line. Returns its standard output, or an error with its standard error.
 macro_rules! output {
     ($line:tt) => {
-        $crate::dist::shell::output_of($crate::dist::shell::command!($line))
+        $crate::shell::output_of($crate::shell::command!($line))
     };
 }
 

@@ -3,11 +3,15 @@
 use std::path::Path;
 
 /// The SHA-256 digest and path of every sample file, in the format of `sha256sum`.
-pub(super) const MANIFEST: &str = include_str!("../../../tests/outside-samples/SHA256SUMS");
+const MANIFEST: &str = include_str!("../SHA256SUMS");
 
-/// Returns whether `sample` exists in `directory`, with every file that the manifest lists below it. Digests are not
+/// Returns whether `sample` exists in the sample directory, with every file that the manifest lists below it. Digests are not
 /// compared here, so a modified sample never causes a skip. The test `present_samples_match_manifest` reports it.
-pub(super) fn is_present(directory: &Path, manifest: &str, sample: &str) -> bool {
+pub fn has(sample: &str) -> bool {
+    is_present(&crate::path(""), MANIFEST, sample)
+}
+
+fn is_present(directory: &Path, manifest: &str, sample: &str) -> bool {
     let mut files = entries(manifest).filter(|(_, file)| Path::new(file).starts_with(sample));
     directory.join(sample).exists() && files.all(|(_, file)| directory.join(file).is_file())
 }
@@ -38,7 +42,7 @@ mod tests {
 
     #[test]
     fn present_samples_match_manifest() {
-        let directory = outside_samples::path("");
+        let directory = crate::path("");
         let modified = modified_files(&directory, MANIFEST);
         assert!(
             modified.is_empty(),
@@ -49,7 +53,7 @@ mod tests {
 
     #[test]
     fn every_manifest_line_has_digest_and_documented_source() {
-        let sources = include_str!("../../../tests/outside-samples/README.md");
+        let sources = include_str!("../README.md");
         assert_eq!(entries(MANIFEST).count(), MANIFEST.lines().count());
         for (digest, file) in entries(MANIFEST) {
             assert!(digest.len() == 64 && digest.bytes().all(|byte| byte.is_ascii_hexdigit()), "{file}");
@@ -63,7 +67,7 @@ mod tests {
         let empty_digest = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
         let manifest = ["set/a", "set/b", "settings/c"].map(|file| format!("{empty_digest}  {file}\n"));
         let manifest = manifest.concat();
-        let directory = std::env::temp_dir().join(format!("xtask-samples-{}", std::process::id()));
+        let directory = std::env::temp_dir().join(format!("outside-samples-{}", std::process::id()));
         assert!(!is_present(&directory, &manifest, "set"));
 
         fs::create_dir_all(directory.join("set")).unwrap();
