@@ -180,7 +180,8 @@ pub fn scratch(name: &str) -> Result<PathBuf> {
     Ok(directory)
 }
 
-fn target_directory() -> PathBuf {
+/// Returns the directory that contains the tools and the files of the tests.
+pub fn target_directory() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| repository().join("target"), PathBuf::from)
 }
 

@@ -5,14 +5,13 @@
 //! All processes load libfaketime, which reads the time from a file, so the test can move the clock while they run.
 //! `cargo xtask test` provides the library and passes its path in `CGS_FAKETIME`.
 
-use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
-use suites::{ChildGuard, ProgramOutput, Result, Settings, cgs_binary, chunks, node_binary, recompute, run, scratch};
+use suites::{NodeProcess, ProgramOutput, Result, Settings, cgs_binary, chunks, node_binary, recompute, run, scratch};
 
 const MEMBERS: [&str; 3] = ["ada", "birch", "cedar"];
 const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
@@ -23,7 +22,7 @@ struct Years {
     library: PathBuf,
     url: String,
     day: u32,
-    node: Option<ChildGuard>,
+    node: Option<NodeProcess>,
 }
 
 impl Years {
@@ -63,9 +62,8 @@ impl Years {
     /// Stops the node, moves the clock to `day`, and starts the node again.
     fn restart_on_day(&mut self, day: u32) -> Result<()> {
         if let Some(mut node) = self.node.take() {
-            let pid = Pid::from_raw(node.0.id().cast_signed()).ok_or("the node has no process id")?;
-            kill_process(pid, Signal::TERM)?;
-            node.0.wait()?;
+            node.signal(Signal::TERM)?;
+            node.wait_for_exit()?;
         }
         self.set_clock(day)?;
         self.node = Some(self.start_node("service")?);
@@ -73,16 +71,13 @@ impl Years {
     }
 
     /// Starts the node in the directory `name`, and writes its log to that directory.
-    fn start_node(&self, name: &str) -> Result<ChildGuard> {
-        let directory = self.directory.join(name);
-        let log = OpenOptions::new().create(true).append(true).open(directory.join("node.log"))?;
-        let mut command = self.command(node_binary());
+    fn start_node(&self, name: &str) -> Result<NodeProcess> {
+        let mut node = NodeProcess::new(&self.directory.join(name));
+        let mut command = node.command(self.command(node_binary()));
         // Fake the monotonic clock too, because a 30-day waiting period only ends once the service has been running for
         // that long.
-        command.env("FAKETIME_DONT_FAKE_MONOTONIC", "0");
-        command.current_dir(directory).args(["node", "--config", "node.json"]);
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        Ok(ChildGuard(command.spawn()?))
+        node.launch(command.env("FAKETIME_DONT_FAKE_MONOTONIC", "0"))?;
+        Ok(node)
     }
 
     fn is_ready(&self, url: &str) -> Result<bool> {
@@ -91,7 +86,7 @@ impl Years {
     }
 
     /// Starts another node and has all members trust it. Returns the node's process and URL.
-    fn join_node(&self, name: &str) -> Result<(ChildGuard, String)> {
+    fn join_node(&self, name: &str) -> Result<(NodeProcess, String)> {
         let address = format!("127.0.0.1:{}", Settings::on_free_port()?.port);
         let first = self.url.trim_start_matches("https://");
         self.run_ok(&format!(

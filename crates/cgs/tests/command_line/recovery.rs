@@ -10,9 +10,8 @@
 
 use std::{
     fs,
-    net::TcpStream,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
@@ -21,39 +20,13 @@ use serde_json::json;
 
 pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The node of a recovered service, which simulates a new machine. The process is killed on drop.
-pub(crate) struct RecoveryNode {
-    pub(crate) url: String,
-    child: Child,
-}
-
-impl RecoveryNode {
-    fn address() -> String {
-        format!("127.0.0.1:{}", free_port())
-    }
-
-    fn start(directory: &Path, address: &str) -> Self {
-        let log = fs::File::create(directory.join("node.log")).unwrap();
-        let mut command = Command::new(CGS);
-        command.args(["node", "--config", "node.json", "--stop-with-parent"]).current_dir(directory);
-        let child = command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
-        let mut started = Self { url: format!("https://{address}"), child };
-        let begun = Instant::now();
-        while TcpStream::connect(address).is_err() || !directory.join("service_cert.pem").exists() {
-            let ended = started.child.try_wait().unwrap();
-            let log = || fs::read_to_string(directory.join("node.log")).unwrap();
-            assert!(ended.is_none() && begun.elapsed() < WAIT_TIMEOUT, "{ended:?}\n{}", log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        started
-    }
-}
-
-impl Drop for RecoveryNode {
-    fn drop(&mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-    }
+/// Starts the node of a recovered service, which simulates a new machine.
+fn start_recovery_node(directory: &Path, address: &str) -> Node {
+    fs::File::create(directory.join("node.log")).unwrap();
+    let mut node = Node::in_directory(directory.to_path_buf(), address);
+    node.spawn();
+    node.wait_until_listening();
+    node
 }
 
 pub(crate) fn add_second_node(scratch: &Path, first: &Node, me: &TestUser) -> Node {
@@ -83,7 +56,7 @@ pub(crate) fn lose_machine(node: &mut Node) {
 
 /// Prepares a recovery node from the ledger backup `copy`, and returns the node's address.
 fn prepare(scratch: &Path, me: &TestUser, copy: &str) -> String {
-    let address = RecoveryNode::address();
+    let address = format!("127.0.0.1:{}", free_port());
     let prepared = me.run_line(&format!("service recover new --from {copy} --address {address}")).expect_exit(0);
     assert!(prepared.contains("cd new && cgs node --config node.json"), "{prepared}");
     let file = scratch.join("new/node.json");
@@ -94,9 +67,9 @@ fn prepare(scratch: &Path, me: &TestUser, copy: &str) -> String {
 }
 
 /// Prepares and starts a recovery node from the ledger backup `copy`.
-pub(crate) fn recover(scratch: &Path, me: &TestUser, copy: &str) -> RecoveryNode {
+pub(crate) fn recover(scratch: &Path, me: &TestUser, copy: &str) -> Node {
     let address = prepare(scratch, me, copy);
-    RecoveryNode::start(&scratch.join("new"), &address)
+    start_recovery_node(&scratch.join("new"), &address)
 }
 
 #[test]
@@ -252,10 +225,10 @@ fn node_with_pending_join_request_is_recovered_in_place() {
     fs::remove_file(state.join("sealing.key")).unwrap();
     me.run_line("service recover node").expect_exit(0);
     let address = node.url.trim_start_matches("https://");
-    let recovered = RecoveryNode::start(&node.directory, address);
+    let recovered = start_recovery_node(&node.directory, address);
     me.run_line("member recover").expect_exit(0);
     drop(recovered);
-    let _again = RecoveryNode::start(&node.directory, address);
+    let _again = start_recovery_node(&node.directory, address);
     me.run_line("contract list").expect_exit(0);
 }
 
@@ -290,7 +263,7 @@ fn reboot_does_not_repeat_recovery() {
     let address = successor.url.trim_start_matches("https://").to_owned();
     drop(successor);
     let new = scratch.path().join("new");
-    let successor = RecoveryNode::start(&new, &address);
+    let successor = start_recovery_node(&new, &address);
     me.run_line("contract list").expect_exit(0);
     drop(successor);
 
@@ -298,7 +271,7 @@ fn reboot_does_not_repeat_recovery() {
     let why = expect_startup_failure(&new);
     assert!(why.contains("is not repeated on restart") && why.contains("`cgs service recover ."), "{why}");
     me.run_line("service recover new").expect_exit(0);
-    let _again = RecoveryNode::start(&new, &address);
+    let _again = start_recovery_node(&new, &address);
     me.run_line("member recover").expect_exit(0);
 }
 
@@ -333,7 +306,7 @@ fn service_is_recovered_from_surviving_node() {
     let in_place = me.run_line("service recover second").expect_exit(1);
     assert!(in_place.contains("`cgs service recover NEW_DIRECTORY --from second`"), "{in_place}");
     let new = prepare(scratch.path(), &me, "second");
-    let successor = RecoveryNode::start(&scratch.path().join("new"), &new);
+    let successor = start_recovery_node(&scratch.path().join("new"), &new);
     me.run_line(&format!("member recover --url {}", successor.url)).expect_exit(0);
     assert_eq!(me.run_json("contract show trial")["data"]["text"], "§ 1");
 }

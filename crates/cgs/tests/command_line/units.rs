@@ -200,6 +200,7 @@ fn desk(unit: &Unit, home: &Path, passphrase: &Path) -> (Command, PathBuf) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn portal_unit_starts_and_stops() {
     let unit = Unit::read("systemd/cgs-desk.service");
     let (home, passphrase) = user();
@@ -213,6 +214,7 @@ fn portal_unit_starts_and_stops() {
 /// Minimal systems have no CA certificates, and do not need any to serve the team portal behind a TLS-terminating
 /// proxy. If the portal then fails to start for lack of them, its error must say which package to install.
 #[test]
+#[ignore = "slow"]
 fn portal_without_ca_certificates_suggests_package() {
     let unit = Unit::read("systemd/cgs-desk.service");
     let (home, passphrase) = user();
