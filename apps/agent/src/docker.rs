@@ -3,7 +3,6 @@
 //! `--governance-client` can have any value.
 
 use std::{
-    fmt,
     fs::File,
     future::Future,
     io,
@@ -195,11 +194,13 @@ fn unsupported_endpoint() -> Refusal {
 // Parsing of `DOCKER_HOST` addresses.
 
 /// Address of the Docker Engine API in `DOCKER_HOST` syntax: `tcp://127.0.0.1:PORT` or `unix:///PATH`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum DockerAddress {
     /// A TCP address on the loopback interface.
+    #[display("tcp://{_0}")]
     Tcp(SocketAddr),
+    #[display("unix://{}", _0.display())]
     Unix(PathBuf),
 }
 
@@ -227,15 +228,6 @@ impl FromStr for DockerAddress {
             return Ok(Self::Tcp(address));
         }
         Err(format!("{} is not a loopback address: clients expect the agent to run on the same machine", address.ip()))
-    }
-}
-
-impl fmt::Display for DockerAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Tcp(address) => write!(f, "tcp://{address}"),
-            Self::Unix(path) => write!(f, "unix://{}", path.display()),
-        }
     }
 }
 

@@ -12,7 +12,7 @@ use governance::resume::RESUMES;
 use kv::{UNIT_KEY, Versioned};
 use ledger::entry::Entry;
 use protocol::{
-    SecretId,
+    JsonFields as _, SecretId,
     owner_access::{RENEWAL_KIND, describe_access},
 };
 use serde_json::Value;
@@ -267,7 +267,7 @@ fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, val
         ("Time used to evaluate the terms", "time"),
     ];
     description.fields(&record, &fields);
-    if let Some(access) = record.get("access").and_then(Value::as_str) {
+    if let Some(access) = record.text("access") {
         description.fact("Access at the owner's services", describe_access(access));
     }
     let software = record.get("software").map(|software| Fact::new("Software", readable(software)));

@@ -1,6 +1,7 @@
 //! Checks and facts that apply to the records of both key releases and charges.
 
 use ledger::entry::Entry;
+use protocol::JsonFields as _;
 use serde_json::Value;
 
 use crate::{report::Fact, timeline::Description};
@@ -8,7 +9,7 @@ use crate::{report::Fact, timeline::Description};
 /// Returns the date that was used to determine the age of the attestation evidence, from a key release or charge
 /// record. The record contains this date if the attestation policy limits the age of the evidence.
 pub(crate) fn date_of_evidence(record: &Value) -> Option<Fact> {
-    let date = record.get("evidenceDate")?.as_u64()?;
+    let date = record.number("evidenceDate")?;
     Some(Fact::new("Date used to determine the age of the evidence", date.to_string()))
 }
 

@@ -2,6 +2,7 @@
 
 use application::countersigning::audit::Coverage;
 use client::custody::{KeyCustody, KeyHistory};
+use itertools::Itertools;
 use serde::Serialize;
 
 /// The custody chain and the constitutions of the audited ledger.
@@ -154,7 +155,7 @@ impl EpochSummary {
     pub fn describe(&self) -> String {
         let names = |is_listed: fn(&ShareHolder) -> bool| {
             let listed = self.holders.iter().filter(|holder| is_listed(holder));
-            listed.map(|holder| holder.name.as_str()).collect::<Vec<_>>().join(", ")
+            listed.map(|holder| holder.name.as_str()).join(", ")
         };
         let mut groups = Vec::new();
         if self.holders.iter().any(|holder| !holder.alone) {

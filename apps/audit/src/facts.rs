@@ -10,7 +10,7 @@ mod reviews;
 use std::collections::BTreeMap;
 
 use application::{CHARGES, QUESTIONS, RELEASES, RESULT_STEPS};
-use governance::proposals::{ProposalInfo, ProposalState};
+use governance::proposals::ProposalState;
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::{entry::Entry, tables};
 use protocol::{JsonFields as _, SecretId, tables::EXECUTION_CONSENT};
@@ -26,7 +26,7 @@ use crate::{
     },
     formatting::{display_time, quoted, utc},
     jobs,
-    narrative::{ActionSummary, Members, proposal_text},
+    narrative::{ActionSummary, Members, proposal_text, written_proposal_info},
     people::SignerAttribution,
     protection::AttestationFindings,
     records::{ANALYSES, AuditScope, EVENTS, contract_of, contract_records, json, table_writes, text, utf8},
@@ -154,8 +154,7 @@ impl<'a> FactCollector<'a> {
         members: &Members,
     ) {
         let at = entry.tx_id;
-        let record = entry.public.get(tables::PROPOSALS_INFO, decision.proposal.as_bytes()).flatten();
-        let record: Option<ProposalInfo> = record.and_then(|record| serde_json::from_slice(record).ok());
+        let record = written_proposal_info(entry, &decision.proposal);
         let Some(record) = record.filter(|record| record.state == ProposalState::Accepted) else {
             return;
         };

@@ -1,6 +1,7 @@
 //! Checklist findings: statements about what a ledger shows, each with its transaction and a command that reproduces
 //! the evidence.
 
+use itertools::Itertools;
 use kv::TxId;
 use serde::Serialize;
 
@@ -191,9 +192,12 @@ impl FindingList {
             .more
             .into_iter()
             .map(|(more, count)| TableFinding { text: format!("{count} more are not listed in this report"), ..more });
-        let mut all: Vec<TableFinding> = self.listed.into_iter().chain(more).collect();
-        all.sort_by_key(|table_finding| table_finding.answer != ChecklistAnswer::NotShown);
-        all.into_iter().map(|table_finding| table_finding.into_finding(fact, names)).collect()
+        self.listed
+            .into_iter()
+            .chain(more)
+            .sorted_by_key(|table_finding| table_finding.answer != ChecklistAnswer::NotShown)
+            .map(|table_finding| table_finding.into_finding(fact, names))
+            .collect()
     }
 }
 

@@ -2,6 +2,7 @@
 //! who signed what and when.
 
 use client::Names;
+use itertools::Itertools;
 use protocol::terms::TermsDocument;
 use strict_input::visible::shorten;
 use workflows::Phrase;
@@ -50,9 +51,7 @@ pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<Con
         // Votes that were omitted from a long timeline sort last.
         (entry.map_or(u64::MAX, |entry| entry.seqno), signed)
     };
-    let mut all: Vec<(u64, ContractSignature)> = contract.votes.iter().map(signed).collect();
-    all.sort_by_key(|(seqno, _)| *seqno);
-    all.into_iter().map(|(_, signed)| signed).collect()
+    contract.votes.iter().map(signed).sorted_by_key(|(seqno, _)| *seqno).map(|(_, signed)| signed).collect()
 }
 
 /// Returns a contract's terms in plain language, worded as in the web UI.
@@ -70,9 +69,9 @@ fn facts(terms: &TermsDocument, members: &[Member]) -> Vec<Fact> {
     let names = Names::chosen(names.collect());
     let facts = workflows::terms::facts(terms, None, &names).into_iter();
     let fact = facts.map(|fact| {
-        let sentences: Vec<String> = fact.phrases.into_iter().map(sentence).collect();
+        let sentences = fact.phrases.into_iter().map(sentence).join(" ");
         // Show terms from a newer software version verbatim rather than omitting them.
-        Fact::new(&fact.label, fact.value.unwrap_or_else(|| sentences.join(" ")))
+        Fact::new(&fact.label, fact.value.unwrap_or(sentences))
     });
     fact.collect()
 }

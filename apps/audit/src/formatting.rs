@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
-use workflows::{Part, Phrase};
+use workflows::Phrase;
 
 /// Maximum size in bytes of a value shown within a sentence or comparison.
 const MAX_VALUE: usize = 600;
@@ -67,11 +67,7 @@ pub(crate) fn readable_bytes(bytes: &[u8]) -> String {
 
 /// Formats a phrase as plain text. Names are quoted, so that a name containing a comma is not mistaken for two members.
 pub(crate) fn format_phrase(phrase: &Phrase) -> String {
-    let part = |part: &Part| match part {
-        Part::Text(text) | Part::Jargon(text) => text.clone(),
-        Part::Name(name) => quoted(name),
-    };
-    phrase.parts().iter().map(part).collect()
+    phrase.format_names(quoted)
 }
 
 /// Quotes participant-supplied text for use in a sentence.

@@ -12,8 +12,10 @@ use governance::{
     genesis::{GenesisInput, GenesisMember, GenesisNode, genesis},
     service::{ServiceConfiguration, ServiceInfo, THRESHOLD_FOLLOWS},
 };
+use itertools::Itertools;
 use kv::UNIT_KEY;
 use ledger::{entry::Entry, tables};
+use protocol::JsonFields as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -31,7 +33,7 @@ use crate::{
 /// Returns the application's name, version and build digest, as recorded in the transaction.
 pub(crate) fn application(entry: &Entry<'_>) -> Option<String> {
     let record: Value = serde_json::from_slice(entry.public.get(APPLICATION, &UNIT_KEY)??).ok()?;
-    let text = |name: &str| record.get(name).and_then(Value::as_str).unwrap_or_default();
+    let text = |name: &str| record.text(name).unwrap_or_default();
     Some(format!("{} {}, build {}", text("name"), text("version"), text("buildDigest")))
 }
 
@@ -48,14 +50,12 @@ pub(crate) fn lacks_attestation(entry: &Entry<'_>) -> bool {
 pub(crate) fn describe(entry: &Entry<'_>, members: &Members) -> Description {
     let value = |table: &str| entry.public.get(table, &UNIT_KEY).flatten();
     let ids = entry.public.map(tables::MEMBERS_INFO).into_iter().flat_map(|records| records.keys());
-    let names: Vec<String> = ids.map(|id| members.display_name(&String::from_utf8_lossy(id))).collect();
+    let names = ids.map(|id| members.display_name(&String::from_utf8_lossy(id))).join(", ");
     let constitution: Value =
         value(tables::CONSTITUTION).and_then(|text| serde_json::from_slice(text).ok()).unwrap_or_default();
     let text = constitution.as_str().unwrap_or_default();
-    let mut facts = vec![
-        Fact::new("Founding members", names.join(", ")),
-        Fact::new("SHA-256 of the constitution", crypto::sha256_hex(text)),
-    ];
+    let mut facts =
+        vec![Fact::new("Founding members", names), Fact::new("SHA-256 of the constitution", crypto::sha256_hex(text))];
     facts.extend(application(entry).map(|application| Fact::new("Application", application)));
     if let Some(mode) = value(RESUME_MODE) {
         facts.push(Fact::new("Restart mode", quoted(String::from_utf8_lossy(mode).trim_matches('"'))));

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use application::QUESTIONS;
+use itertools::Itertools;
 use kv::State;
 use protocol::{
     JsonFields as _, Principal, PrincipalKind,
@@ -46,7 +47,7 @@ pub(crate) fn describe_acceptance(id: &str, record: &Value, members: &Members) -
         PrincipalKind::Member => members.display_name(&recipient.id),
         PrincipalKind::User => format!("the user {}", quoted(&recipient.id)),
     };
-    let recipients: Vec<String> = job.results.recipients.iter().map(recipient).collect();
+    let recipients = job.results.recipients.iter().map(recipient).join(", ");
     let store = match &job.store {
         OutputStore::Service {} => "the service".to_owned(),
         OutputStore::Host {} => "the clean room's host".to_owned(),
@@ -64,7 +65,7 @@ pub(crate) fn describe_acceptance(id: &str, record: &Value, members: &Members) -
         description.fact("A failed run shows", shown);
     }
     description.fact("Reviewers", names(&job.results.reviewers).join(", "));
-    description.fact("Recipients", recipients.join(", "));
+    description.fact("Recipients", recipients);
     description.fact("Store for the encrypted output", store);
     description.fact("SHA-256 of the approved job", digest(record.get("data")?));
     if let Some(workers) = job.workers {
@@ -87,8 +88,8 @@ fn describe_project(description: &mut Description, job: &Job, members: &Members)
     }
     if let Some(environment) = &job.environment {
         description.fact("SHA-256 of the environment's lock file", environment.digest.as_str());
-        let pins = environment.packages.iter().map(|(name, version)| format!("{name}=={version}"));
-        let pins = pins.collect::<Vec<_>>().join("\n");
+        let mut pins = environment.packages.iter().map(|(name, version)| format!("{name}=={version}"));
+        let pins = pins.join("\n");
         description.details.push(Detail::new("Libraries", readable(&pins.into())));
     }
     for (name, output) in &job.private_outputs {

@@ -8,8 +8,10 @@ use governance::{
     proposals::{ProposalInfo, ProposalState, ScriptFailure},
     recovery,
 };
+use itertools::Itertools;
 use kv::{TxId, WriteSet};
 use ledger::{entry::Entry, tables};
+use protocol::JsonFields as _;
 use serde_json::Value;
 
 use crate::{
@@ -55,6 +57,11 @@ pub(crate) fn proposal_text(base: ReplayBase<'_>, entry: &Entry<'_>, proposal: &
     here.or_else(|| base.record(tables::PROPOSALS, proposal.as_bytes())).map(|text| text.to_vec()).unwrap_or_default()
 }
 
+/// Returns the proposal's record, if the transaction writes it.
+pub(crate) fn written_proposal_info(entry: &Entry<'_>, proposal: &str) -> Option<ProposalInfo> {
+    serde_json::from_slice(entry.public.get(tables::PROPOSALS_INFO, proposal.as_bytes())??).ok()
+}
+
 pub(crate) fn describe_decision(
     base: ReplayBase<'_>,
     entry: &Entry<'_>,
@@ -63,8 +70,7 @@ pub(crate) fn describe_decision(
 ) -> Description {
     let text = proposal_text(base, entry, &decision.proposal);
     let actions = ActionSummary::from_proposal(&text, members).words;
-    let record = entry.public.get(tables::PROPOSALS_INFO, decision.proposal.as_bytes()).flatten();
-    let record: Option<ProposalInfo> = record.and_then(|record| serde_json::from_slice(record).ok());
+    let record = written_proposal_info(entry, &decision.proposal);
     let (kind, title) = headline(base, decision, &actions, members);
     let state = record.as_ref().map_or(ProposalState::Open, |record| record.state);
     let mut description = Description::new(kind, format!("{title}{}", outcome(state)));
@@ -150,8 +156,8 @@ fn outcome(state: ProposalState) -> &'static str {
 fn votes(record: &ProposalInfo, members: &Members) -> Vec<Fact> {
     let all = record.final_votes.iter().flatten();
     let side = |wanted: bool| {
-        let names = all.clone().filter(|(_, vote)| **vote == wanted).map(|(id, _)| members.display_name(id));
-        names.collect::<Vec<_>>().join(", ")
+        let mut names = all.clone().filter(|(_, vote)| **vote == wanted).map(|(id, _)| members.display_name(id));
+        names.join(", ")
     };
     let failures = record.vote_failures.iter().flatten();
     let without =
@@ -159,7 +165,7 @@ fn votes(record: &ProposalInfo, members: &Members) -> Vec<Fact> {
     let facts = [
         ("Votes for", side(true)),
         ("Votes against", side(false)),
-        ("Invalid ballots", failures.map(without).collect::<Vec<_>>().join("; ")),
+        ("Invalid ballots", failures.map(without).join("; ")),
         ("Failure", record.failure.as_ref().map(|failure| failure.reason.clone()).unwrap_or_default()),
     ];
     facts.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| Fact::new(name, value)).collect()
@@ -177,7 +183,7 @@ fn changes(entry: &Entry<'_>) -> Option<Fact> {
         })
         .collect();
     let more = changed.len().saturating_sub(MAX_CHANGES);
-    let mut listed = changed.into_iter().take(MAX_CHANGES).collect::<Vec<_>>().join(", ");
+    let mut listed = changed.into_iter().take(MAX_CHANGES).join(", ");
     if more > 0 {
         listed = format!("{listed} and {more} more");
     }
@@ -219,8 +225,7 @@ impl ActionSummary {
     /// Summarises a proposal from its raw JSON text.
     pub(crate) fn from_proposal(proposal: &[u8], members: &Members) -> Self {
         let proposal: Value = serde_json::from_slice(proposal).unwrap_or_default();
-        let actions = proposal.get("actions").and_then(Value::as_array);
-        let actions: Vec<Action> = actions.into_iter().flatten().map(parse_action).collect();
+        let actions: Vec<Action> = proposal.list("actions").iter().map(parse_action).collect();
         if actions.is_empty() {
             return Self { words: "perform actions that could not be read".into(), contracts: Vec::new() };
         }

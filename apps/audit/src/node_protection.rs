@@ -9,7 +9,10 @@ use crypto::{Certificate, Digest};
 use handler::Body;
 use kv::{State, Tx, TxId};
 use ledger::{entry::Entry, tables};
-use protocol::nodes::{NodeRecord, NodeStatus};
+use protocol::{
+    JsonFields as _,
+    nodes::{NodeRecord, NodeStatus},
+};
 use serde_json::Value;
 
 use crate::{
@@ -62,7 +65,7 @@ impl NodeHistory {
                 self.record_evidence(&id, node.quote_info, entry.tx_id);
             }
             // A pending node's certificate still verifies signatures after the node's status has changed.
-            if let Some(certificate) = record.get("cert").and_then(Value::as_str) {
+            if let Some(certificate) = record.text("cert") {
                 self.check_certificate(&id, certificate, entry.tx_id);
             }
         }

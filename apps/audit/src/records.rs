@@ -20,9 +20,12 @@ use ledger::{entry::Entry, tables};
 pub(crate) use protocol::tables::{
     ACCEPTED_USER_DOCUMENTS as ANALYSES, DELEGATES, DOCUMENT_CONSENT, EVENTS, EXECUTION_CONSENT as EXECUTION,
 };
-use protocol::tables::{
-    AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, HANDOVER, HANDOVER_NODES, KEY_APPROVALS,
-    MEMBER_CONFIRMATIONS, ORIGINS,
+use protocol::{
+    JsonFields as _,
+    tables::{
+        AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, HANDOVER, HANDOVER_NODES, KEY_APPROVALS,
+        MEMBER_CONFIRMATIONS, ORIGINS,
+    },
 };
 use serde_json::Value;
 
@@ -154,7 +157,7 @@ pub(crate) fn json(record: &[u8]) -> Value {
 
 /// Returns a string field of a JSON record, or an empty string if it is missing.
 pub(crate) fn text<'a>(record: &'a Value, name: &str) -> &'a str {
-    record.get(name).and_then(Value::as_str).unwrap_or_default()
+    record.text(name).unwrap_or_default()
 }
 
 /// Converts a key or value to a string, replacing invalid UTF-8.

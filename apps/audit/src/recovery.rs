@@ -11,6 +11,7 @@ use governance::{
     recovery::{self, BeginInput, CompleteInput},
     service::{self, ServiceInfo, ServiceStatus},
 };
+use itertools::Itertools;
 use kv::{State, Tx, UNIT_KEY, WriteSet};
 use ledger::{entry::Entry, secrets::LedgerSecrets, shares::RecoveryShares, tables};
 use serde_json::Value;
@@ -216,13 +217,13 @@ fn describe_share(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) ->
 fn describe_end(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> Description {
     let submitters = submitters(base.state);
     let holders = ShareHolders::from_state(base.state);
-    let names: Vec<String> = submitters.iter().map(|id| members.display_name(id)).collect();
+    let names = submitters.iter().map(|id| members.display_name(id)).join(", ");
     let origin = governance::binding::origin(&mut base.tx()).ok().flatten();
     let is_handover = origin.is_some_and(|attested| attested.origin.is_handover());
     let title = if is_handover {
         "The successor opened the service.".to_owned()
     } else {
-        format!("The recovery was completed with shares from {}, and the service was opened.", names.join(", "))
+        format!("The recovery was completed with shares from {names}, and the service was opened.")
     };
     let mut description = Description::new(Kind::Recovery, title);
     let is_owner = |id: &String| text(&member(base.state, id), "recovery_role") == "Owner";

@@ -3,10 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use crypto::cose::{REASON, Sign1};
-use governance::{
-    envelope::{self, MessageType, Policy, SignedRequest},
-    proposals::ProposalInfo,
-};
+use governance::envelope::{self, MessageType, Policy, SignedRequest};
 use handler::ApiError;
 use kv::{State, Tx};
 use ledger::{entry::Entry, tables};
@@ -139,8 +136,7 @@ fn possible_payloads(request: &RecordedRequest, entry: &Entry<'_>) -> Vec<Vec<u8
         }
         MessageType::Ballot => {
             let id = request.proposal().unwrap_or_default();
-            let info = entry.public.get(tables::PROPOSALS_INFO, id.as_bytes()).flatten();
-            let info: Option<ProposalInfo> = info.and_then(|info| serde_json::from_slice(info).ok());
+            let info = crate::narrative::written_proposal_info(entry, &id);
             let ballot = info.and_then(|info| info.ballots.get(&request.member).map(|text| Value::from(text.as_str())));
             let spellings = |ballot| [format!("{{\"ballot\":{ballot}}}"), format!("{{\"ballot\": {ballot}}}")];
             ballot.into_iter().flat_map(spellings).map(String::into_bytes).collect()

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use application::{charges, terms::CONTRACT_TERMS};
 use kv::{State, Tx};
 use ledger::entry::Entry;
+use protocol::JsonFields as _;
 use serde_json::Value;
 use strict_input::amount::Amount;
 
@@ -28,7 +29,7 @@ impl BudgetSpending {
     /// Adds a transaction's charges to the totals.
     pub(crate) fn add(&mut self, entry: &Entry<'_>, scope: AuditScope<'_>) {
         for (contract, record) in contract_records(entry, &[application::CHARGES], scope) {
-            let analysis = record.get("analysis").and_then(Value::as_str).map(str::to_owned);
+            let analysis = record.text("analysis").map(str::to_owned);
             let name = (analysis, describe_software(&record));
             // The check of the charge reports unreadable amounts as a contradiction.
             for (budget, amount) in charges::exact_amounts(&record).into_iter().flatten() {
@@ -90,7 +91,7 @@ fn budget(
 fn describe_software(record: &Value) -> String {
     let software = record.get("software").unwrap_or(&Value::Null);
     let (feed, digest) = (text(software, "feed"), text(software, "digest"));
-    match software.get("svn").and_then(Value::as_u64) {
+    match software.number("svn") {
         Some(version) if !feed.is_empty() => format!("{feed}, version {version}"),
         _ if !digest.is_empty() => format!("software {}", short_id(digest)),
         _ => format!("software that satisfied policy {}", short_id(text(record, "policyVersion"))),

@@ -6,6 +6,7 @@ use application::{ACCEPTED_CONTRACTS, CONTRACTS, terms::CONTRACT_TERMS};
 use client::protection::ServiceProtection;
 use kv::{State, Tx, TxId};
 use ledger::verify::VerifyError;
+use protocol::JsonFields as _;
 use serde_json::Value;
 
 use crate::{
@@ -311,7 +312,7 @@ fn contract_summary(
         text: readable(&data),
         digest: digest(&data),
         terms: terms_in_force(id, state).or_else(|| record.get("terms").cloned()).map(|terms| readable(&terms)),
-        proposal: record.get("proposalId").and_then(Value::as_str).map(str::to_owned),
+        proposal: record.text("proposalId").map(str::to_owned),
         time: when.and_then(|entry| entry.time.clone()),
         transaction,
         votes: record.get("finalVotes").and_then(Value::as_object).into_iter().flatten().map(vote).collect(),

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use handler::ApiError;
+use itertools::Itertools;
+use protocol::JsonFields as _;
 use serde_json::Value;
 
 use crate::{
@@ -44,7 +46,7 @@ impl Description {
     /// Adds a fact for each `(label, field)` pair whose field is a string in `record`.
     pub(crate) fn fields(&mut self, record: &Value, fields: &[(&str, &str)]) {
         for (name, field) in fields {
-            let value = record.get(*field).and_then(Value::as_str);
+            let value = record.text(field);
             self.facts.extend(value.map(|value| Fact::new(name, value)));
         }
     }
@@ -168,9 +170,7 @@ impl Timeline {
     /// Returns all entries in ledger order.
     pub(crate) fn into_entries(self) -> Vec<TimelineEntry> {
         let kinds = self.kinds.into_values();
-        let mut all: Vec<TimelineEntry> = kinds.flat_map(Entries::into_entries).chain(self.important).collect();
-        all.sort_by_key(|entry| entry.seqno);
-        all
+        kinds.flat_map(Entries::into_entries).chain(self.important).sorted_by_key(|entry| entry.seqno).collect()
     }
 }
 

@@ -3,6 +3,7 @@
 use governance::envelope::MessageType;
 use kv::{State, Tx, UNIT_KEY, WriteSet};
 use ledger::{entry::Entry, signature::NodeSignature, tables, verify::EntrySeen};
+use protocol::JsonFields as _;
 use serde_json::Value;
 
 use crate::{
@@ -54,7 +55,7 @@ impl AcknowledgedHistory {
     /// Returns the last seqno that an acknowledgement covers, or `None` unless the member validly signed it.
     fn acknowledged_seqno(&self, member: &[u8], record: &[u8]) -> Option<u64> {
         let record: Value = serde_json::from_slice(record).ok()?;
-        let request = RecordedRequest::read(member, record.get("cose_sign1_req")?.as_str()?).ok()?;
+        let request = RecordedRequest::read(member, record.text("cose_sign1_req")?).ok()?;
         if request.kind != MessageType::Ack || request.verify(&mut Tx::new(self.state.clone())).is_err() {
             return None;
         }

@@ -10,6 +10,8 @@ mod policy;
 mod release;
 
 use crypto::{Certificate, certificates_from_pem};
+use itertools::Itertools;
+use protocol::JsonFields as _;
 use serde_json::{Map, Value};
 
 use crate::{
@@ -156,7 +158,7 @@ fn check_service(endpoint: &str, certificate: &str, input: &CheckInput<'_>, plac
                 "clean rooms connect to the service at {}, whereas you use {}. The pinned certificate prevents another \
              service from impersonating it at that address",
                 quote(endpoint),
-                service.urls.iter().map(|url| quote(url)).collect::<Vec<_>>().join(", ")
+                service.urls.iter().map(|url| quote(url)).join(", ")
             ),
         );
     }
@@ -224,16 +226,14 @@ fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
                 ),
             );
         }
-        let mut names: Vec<String> = container.variables().map(|(name, _)| name.to_ascii_lowercase()).collect();
-        names.sort_unstable();
+        let names: Vec<String> = container.variables().map(|(name, _)| name.to_ascii_lowercase()).sorted().collect();
         if let Some([twice, _]) = names.windows(2).find(|pair| pair.first() == pair.last()) {
             findings.wrong(
                 container.place(),
                 format!("the variable {} is set twice, so the workload could read either value", quote(twice)),
             );
         }
-        for variable in container.properties.get("environmentVariables").and_then(Value::as_array).into_iter().flatten()
-        {
+        for variable in container.properties.list("environmentVariables") {
             if variable.get("secureValue").is_some() && !is_built_in {
                 findings.wrong(
                     container.place(),
@@ -246,7 +246,7 @@ fn check_group(group: &ContainerGroup<'_>, findings: &mut Findings) {
 }
 
 fn check_volumes(group: &ContainerGroup<'_>, findings: &mut Findings) {
-    for volume in group.properties.get("volumes").and_then(Value::as_array).into_iter().flatten() {
+    for volume in group.properties.list("volumes") {
         let is_inner = volume.as_object().is_some_and(|members| {
             members.contains_key("emptyDir") && members.keys().all(|name| matches!(name.as_str(), "name" | "emptyDir"))
         });

@@ -4,6 +4,7 @@
 mod entry;
 mod open;
 
+use protocol::JsonFields as _;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use strict_input::json::unquoted;
@@ -162,7 +163,7 @@ fn is_pause(entry: &ContainerEntry) -> bool {
 /// Returns an error unless a policy fragment (a signed addition to the container policy) is the fragment for Azure's
 /// infrastructure containers. The issuer of any other fragment could add containers at any time.
 fn check_fragment(fragment: &Value) -> Result<(), String> {
-    let text = |name: &str| fragment.get(name).and_then(Value::as_str).unwrap_or_default();
+    let text = |name: &str| fragment.text(name).unwrap_or_default();
     let feed = text("feed");
     let issuer = text("issuer");
     let is_known = |name: &String| matches!(name.as_str(), "feed" | "issuer" | "includes" | "minimum_svn");

@@ -1,3 +1,4 @@
+use itertools::Itertools;
 use serde_json::Value;
 use strict_input::visible::shorten;
 
@@ -94,7 +95,7 @@ pub(crate) fn quote(text: &str) -> String {
 pub(crate) fn quote_all<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     const MAX_NAMES: usize = 8;
     let names: Vec<_> = names.into_iter().collect();
-    let mut text = names.iter().take(MAX_NAMES).map(|name| quote(name)).collect::<Vec<_>>().join(", ");
+    let mut text = names.iter().take(MAX_NAMES).map(|name| quote(name)).join(", ");
     if names.len() > MAX_NAMES {
         text += &format!(" and {} more", names.len() - MAX_NAMES);
     }

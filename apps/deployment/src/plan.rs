@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use client::{Action, ClientError, Service};
 use crypto::Certificate;
-use protocol::consent::{PolicyEdit, change_policy};
+use protocol::{
+    JsonFields as _,
+    consent::{PolicyEdit, change_policy},
+};
 use serde_json::{Map, Value};
 
 use crate::{
@@ -107,7 +110,7 @@ pub fn plans_for_new_contracts(service: &Service, proposal: &str, actions: &[Act
 fn affected_contracts(actions: &[Action]) -> BTreeSet<&str> {
     let changes =
         actions.iter().filter(|action| action.name == SET_TEMPLATE_ACTION || action.name == SET_POLICY_ACTION);
-    changes.filter_map(|action| action.args.as_ref()?.get("contractId")?.as_str()).collect()
+    changes.filter_map(|action| action.args.as_ref()?.text("contractId")).collect()
 }
 
 /// Reads a contract's accepted deployment and the open proposals that affect it, excluding the proposal `except`.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crypto::sha256_hex;
+use protocol::JsonFields as _;
 use serde_json::Value;
 
 use crate::{finding::quote, standalone::EVIDENCE, yaml};
@@ -127,7 +128,7 @@ impl Release {
         let mut governance_digest = None;
         let mut missing = Vec::new();
         for entry in &entries {
-            let text = |name: &str| entry.get(name).and_then(Value::as_str).unwrap_or_default();
+            let text = |name: &str| entry.text(name).unwrap_or_default();
             let image = text("image");
             let digest = text("digest");
             check_digest(digest).map_err(|why| format!("{INDEX}: {}: {why}", quote(image)))?;
@@ -220,7 +221,7 @@ fn content<'a>(files: &'a Files, manifest: &str) -> Result<Option<&'a [u8]>, Str
     let Some([layer]) = layers else {
         return Err(format!("the artifact {manifest} must contain exactly one file"));
     };
-    blob(files, layer.get("digest").and_then(Value::as_str).unwrap_or_default())
+    blob(files, layer.text("digest").unwrap_or_default())
 }
 
 /// The contents of `sidecar-digests.yaml`, preceded by its tag if it came from an OCI image layout.
@@ -233,11 +234,11 @@ fn find_index<'a>(files: &'a Files, version: Option<&str>) -> Result<Option<Inde
     };
     let layout: Value = serde_json::from_slice(layout).map_err(|why| format!("{LAYOUT}: {why}"))?;
     let mut found: Vec<Index<'a>> = Vec::new();
-    for manifest in layout.get("manifests").and_then(Value::as_array).into_iter().flatten() {
+    for manifest in layout.list("manifests") {
         let tag = manifest.pointer("/annotations/org.opencontainers.image.ref.name").and_then(Value::as_str);
         // Skip any artefact whose content cannot be read, because the OCI image layout can also hold artefacts that are
         // unrelated to the release.
-        let content = content(files, manifest.get("digest").and_then(Value::as_str).unwrap_or_default());
+        let content = content(files, manifest.text("digest").unwrap_or_default());
         let Ok(Some(bytes)) = content else { continue };
         let is_list = std::str::from_utf8(bytes).is_ok_and(|text| text.contains("policyDocumentDigest:"));
         let is_wanted = version.is_none_or(|version| tag.is_none_or(|tag| tag == version));

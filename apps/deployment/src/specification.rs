@@ -5,6 +5,7 @@
 
 mod shapes;
 
+use protocol::JsonFields as _;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -112,7 +113,7 @@ impl Specification {
 
 /// Returns the `name` field of an access point, application or identity.
 pub(crate) fn name_of(value: &Value) -> &str {
-    value.get("name").and_then(Value::as_str).unwrap_or_default()
+    value.text("name").unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Reads and fills Azure Resource Manager templates that contain one confidential container group.
 
+use protocol::JsonFields as _;
 use serde_json::{Map, Value};
 
 /// The resource type of a container group. Compared case-insensitively.
@@ -30,7 +31,7 @@ impl<'a> ContainerGroup<'a> {
     pub(crate) fn find(document: &'a Value) -> Option<Self> {
         let template = document.as_object()?;
         let resources = template.get("resources")?.as_array()?;
-        let kind = |resource: &'a Value| resource.get("type").and_then(Value::as_str).unwrap_or("unknown");
+        let kind = |resource: &'a Value| resource.text("type").unwrap_or("unknown");
         let (groups, others): (Vec<_>, Vec<_>) =
             resources.iter().partition(|resource| kind(resource).eq_ignore_ascii_case(CONTAINER_GROUP_TYPE));
         let [resource] = groups.as_slice() else { return None };
@@ -63,7 +64,7 @@ fn fields_ignoring_case<'a>(object: &'a Map<String, Value>, name: &'static str) 
 fn list<'a>(properties: &'a Map<String, Value>, name: &str, is_init: bool) -> Option<Vec<Container<'a>>> {
     let container = |container: &'a Value| {
         Some(Container {
-            name: container.get("name")?.as_str()?,
+            name: container.text("name")?,
             properties: container.get("properties")?.as_object()?,
             is_init,
         })
@@ -77,7 +78,7 @@ impl<'a> Container<'a> {
     }
 
     pub(crate) fn image(&self) -> &'a str {
-        self.properties.get("image").and_then(Value::as_str).unwrap_or_default()
+        self.properties.text("image").unwrap_or_default()
     }
 
     /// Returns the container's command. Empty means the image's default command.
@@ -87,15 +88,13 @@ impl<'a> Container<'a> {
 
     /// Returns the command's arguments as written in the template, without unescaping.
     pub(crate) fn words(&self) -> impl Iterator<Item = &'a str> {
-        let words = self.properties.get("command").and_then(Value::as_array);
-        words.into_iter().flatten().map(|word| word.as_str().unwrap_or_default())
+        self.properties.list("command").iter().map(|word| word.as_str().unwrap_or_default())
     }
 
     /// Returns the environment variables' names and values as written in the template, without unescaping.
     pub(crate) fn variables(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
-        let variables = self.properties.get("environmentVariables").and_then(Value::as_array);
-        variables.into_iter().flatten().map(|variable| {
-            let text = |name: &str| variable.get(name).and_then(Value::as_str);
+        self.properties.list("environmentVariables").iter().map(|variable| {
+            let text = |name: &str| variable.text(name);
             let value = text("value").or_else(|| text("secureValue"));
             (text("name").unwrap_or_default(), value.unwrap_or_default())
         })
@@ -107,9 +106,8 @@ impl<'a> Container<'a> {
 
     /// Returns each volume mount's path, volume name and read-only flag.
     pub(crate) fn mounts(&self) -> impl Iterator<Item = (&'a str, &'a str, bool)> {
-        let mounts = self.properties.get("volumeMounts").and_then(Value::as_array);
-        mounts.into_iter().flatten().map(|mount| {
-            let text = |name: &str| mount.get(name).and_then(Value::as_str).unwrap_or_default();
+        self.properties.list("volumeMounts").iter().map(|mount| {
+            let text = |name: &str| mount.text(name).unwrap_or_default();
             (text("mountPath"), text("name"), mount.get("readOnly").is_some_and(is_true))
         })
     }

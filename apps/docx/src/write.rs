@@ -1,5 +1,6 @@
 //! Exports text as a Word document with a title, headings and clauses. Importing the document yields the same text.
 
+use itertools::Itertools;
 use std::{
     collections::HashMap,
     io::{Cursor, Write as _},
@@ -178,13 +179,11 @@ fn paragraph(role: Role, text: &str) -> String {
 
 fn run(text: &str, is_rtl: bool) -> String {
     let line = |line: &str| {
-        let parts: Vec<String> =
-            line.split('\t').map(|part| format!(r#"<w:t xml:space="preserve">{}</w:t>"#, escape_xml(part))).collect();
-        parts.join("<w:tab/>")
+        line.split('\t').map(|part| format!(r#"<w:t xml:space="preserve">{}</w:t>"#, escape_xml(part))).join("<w:tab/>")
     };
-    let lines: Vec<String> = text.split('\n').map(line).collect();
+    let lines = text.split('\n').map(line).join("<w:br/>");
     let direction = if is_rtl { "<w:rPr><w:rtl/></w:rPr>" } else { "" };
-    format!("<w:r>{direction}{}</w:r>", lines.join("<w:br/>"))
+    format!("<w:r>{direction}{lines}</w:r>")
 }
 
 /// Escapes text for XML, replacing the control characters that XML does not allow.

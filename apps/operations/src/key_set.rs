@@ -11,6 +11,8 @@ use crypto::{
     KeyParts,
     issue::{Validity, carrier},
 };
+use itertools::Itertools;
+use protocol::JsonFields as _;
 use serde_json::{Map, Value, json};
 use toolkit::{
     error::{CliError, Result, bail},
@@ -36,7 +38,7 @@ pub fn read(file: &Path, issuer: &str, reporter: &Reporter) -> Result<Value> {
         let why = if unusable.is_empty() {
             "the key set is empty".into()
         } else {
-            unusable.iter().map(|key| key.why.as_str()).collect::<Vec<_>>().join("; ")
+            unusable.iter().map(|key| key.why.as_str()).join("; ")
         };
         bail!("{} contains no usable keys: {why}", file.display());
     }
@@ -78,7 +80,7 @@ fn normalise_key_set(file: &Path, set: Map<String, Value>) -> Result<Value> {
         return Ok(json!({ "keys": [set] }));
     }
     let file = file.display();
-    Err(CliError::usage(match set.get("jwks_uri").and_then(Value::as_str) {
+    Err(CliError::usage(match set.text("jwks_uri") {
         Some(url) => format!("{file} is not a key set, but it links to one at {url}"),
         None => format!("{file} is not a key set: the \"keys\" list is missing"),
     }))

@@ -1,6 +1,7 @@
 //! Makes the policies that a strict profile proposes require fresh evidence, or warns that they do not.
 
 use client::{Action, Service};
+use protocol::JsonFields as _;
 use serde_json::{Map, Value};
 use toolkit::{error::Result, reporter::Reporter};
 use workflows::{check::unless_refused, policy_change::PolicyChange};
@@ -32,7 +33,7 @@ pub async fn warnings(actions: &[Action], service: &Service) -> client::Result<V
     }
     let changes = actions.iter().filter(|action| action.name == "set_clean_room_policy");
     for arguments in changes.filter_map(|action| action.args.as_ref()?.as_object()) {
-        let contract = arguments.get("contractId").and_then(Value::as_str);
+        let contract = arguments.text("contractId");
         let change = PolicyChange::read(arguments.clone(), attestation::EvidenceKind::of_unnamed().name);
         if let (Some(contract), Ok(change)) = (contract, change) {
             let present = unless_refused(service.policy(contract).await)?;

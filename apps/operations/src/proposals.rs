@@ -1,6 +1,7 @@
 //! Looks up proposals and their outcomes on behalf of longer operations.
 
 use client::{Action, Proposal, Service};
+use protocol::JsonFields as _;
 use serde_json::Value;
 use toolkit::error::Result;
 
@@ -17,5 +18,5 @@ pub async fn find_open(service: &Service, is_wanted: impl Fn(&[Action]) -> bool)
 /// Returns the reason why a proposal or ballot failed, without the script's stack trace. `--output json` includes the
 /// trace.
 pub fn failure_reason(failure: &Value) -> String {
-    failure.get("reason").and_then(Value::as_str).map_or_else(|| failure.to_string(), client::plain_reason)
+    failure.text("reason").map_or_else(|| failure.to_string(), client::plain_reason)
 }

@@ -21,17 +21,22 @@ pub(crate) use self::{
 use crate::Omitted;
 
 /// The type of value that identifies a person.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum PersonKind {
     /// An arbitrary string, such as a customer number.
+    #[display("ID")]
     Id,
+    #[display("email address")]
     Email,
     /// The SHA-256 hash of a lower-case email address.
+    #[display("hashed email address (SHA-256)")]
     EmailSha256,
     /// A phone number, which is compared in its E.164 form, such as `+4915112345678`.
+    #[display("phone number")]
     Phone,
     /// The SHA-256 hash of a phone number in its E.164 form.
+    #[display("hashed phone number (SHA-256)")]
     PhoneSha256,
 }
 
@@ -57,18 +62,6 @@ impl PersonKind {
 
     pub(crate) fn is_hashed(self) -> bool {
         self != self.family()
-    }
-}
-
-impl fmt::Display for PersonKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Id => "ID",
-            Self::Email => "email address",
-            Self::EmailSha256 => "hashed email address (SHA-256)",
-            Self::Phone => "phone number",
-            Self::PhoneSha256 => "hashed phone number (SHA-256)",
-        })
     }
 }
 

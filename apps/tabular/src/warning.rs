@@ -171,37 +171,6 @@ impl fmt::Display for TableWarning {
     }
 }
 
-impl fmt::Display for LeftOut {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("It is empty, or contains only words for missing values."),
-            Self::NoName => f.write_str("Its name in the header row is missing or is also used by another column."),
-            Self::TooManyTexts => f.write_str("It has too many distinct values, as is typical of names or free text."),
-            Self::Ids => f.write_str("It contains IDs, and the description is public."),
-            Self::PersonalDetails => f.write_str(
-                "Its name suggests that it contains personal names or contact details, and the description is \
-                     public.",
-            ),
-            Self::RareWords => write!(
-                f,
-                "Most of its values are shared by fewer than {MIN_PEOPLE} people, and the description is public."
-            ),
-            Self::FewPeople => write!(
-                f,
-                "Too few people have a value in this column to suggest a range that hides the {MIN_PEOPLE} most \
-                 extreme values. You can enter a range yourself."
-            ),
-            Self::TooManyColumns => write!(f, "A description can have at most {MAX_COLUMNS} columns."),
-            Self::Nested => f.write_str("It contains lists, maps or structures. To use it, export it as flat columns."),
-            Self::UnsupportedType => {
-                f.write_str("Its Parquet type is not supported. To use it, export it as text, numbers or dates.")
-            }
-            Self::MergedCells => f.write_str("Its cells are merged, so too few rows have a value of their own."),
-            Self::NoPerson => f.write_str("Its values will be suggested after you choose the person column."),
-        }
-    }
-}
-
 fn about(f: &mut fmt::Formatter<'_>, column: &str, explanation: &str) -> fmt::Result {
     write!(f, "Column {column:?}: {explanation}")
 }
@@ -275,30 +244,48 @@ fn quote_choices(choices: &[String]) -> String {
 }
 
 /// The reason why a column is omitted from a proposed description.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum LeftOut {
+    #[display("It is empty, or contains only words for missing values.")]
     Empty,
     /// The column's header is empty or duplicates another header.
+    #[display("Its name in the header row is missing or is also used by another column.")]
     NoName,
     /// The column has too many distinct strings, as is typical of names and free text.
+    #[display("It has too many distinct values, as is typical of names or free text.")]
     TooManyTexts,
     /// The column's values are identifiers, which must not appear in a public description.
+    #[display("It contains IDs, and the description is public.")]
     Ids,
     /// The column's header indicates that it contains personal names or contact details.
+    #[display(
+        "Its name suggests that it contains personal names or contact details, and the description is \
+         public."
+    )]
     PersonalDetails,
     /// Most of the column's values are shared by too few people.
+    #[display("Most of its values are shared by fewer than {MIN_PEOPLE} people, and the description is public.")]
     RareWords,
     /// Too few people have a value in the column for a range to be proposed.
+    #[display(
+        "Too few people have a value in this column to suggest a range that hides the {MIN_PEOPLE} most \
+         extreme values. You can enter a range yourself."
+    )]
     FewPeople,
     /// People cannot be counted, because the person column has not been chosen yet.
+    #[display("Its values will be suggested after you choose the person column.")]
     NoPerson,
     /// The description already has the maximum number of columns.
+    #[display("A description can have at most {MAX_COLUMNS} columns.")]
     TooManyColumns,
     /// The column holds lists, maps or structures.
+    #[display("It contains lists, maps or structures. To use it, export it as flat columns.")]
     Nested,
     /// The column has a Parquet type without a text form.
+    #[display("Its Parquet type is not supported. To use it, export it as text, numbers or dates.")]
     UnsupportedType,
     /// Most of the column's cells are covered by merged cells.
+    #[display("Its cells are merged, so too few rows have a value of their own.")]
     MergedCells,
 }

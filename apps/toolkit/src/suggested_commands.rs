@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use crypto::shell_word;
+use itertools::Itertools;
 use process::environment::arguments;
 
 /// Commands that need no profile, or that a different person runs with their own profile.
@@ -59,8 +60,8 @@ impl FollowUp {
     /// Formats `arguments` as a command line, adding any global options that came from the environment.
     pub fn repeat(&self, arguments: &[String]) -> String {
         let is_given = |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
-        let words: Vec<String> = arguments.iter().map(|argument| shell_word(argument)).collect();
-        format!("cgs {}{}", self.options(|flag| !is_given(flag)), words.join(" "))
+        let words = arguments.iter().map(|argument| shell_word(argument)).join(" ");
+        format!("cgs {}{words}", self.options(|flag| !is_given(flag)))
     }
 
     /// Adds the caller's global options to each command in `text`, unless `text` already selects a profile. Do not use

@@ -11,6 +11,7 @@ use client::{
     },
     protection::Protection,
 };
+use itertools::Itertools;
 use text_diff::sentence;
 
 /// An assessment's verdict as a sentence whose second half is highlighted.
@@ -253,7 +254,7 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         Property::Protection => {
             let reasons = findings.iter().map(|finding| finding.text.as_str());
             let parts = [assessment.protection().label()].into_iter().chain(reasons);
-            parts.map(sentence).collect::<Vec<_>>().join(" ")
+            parts.map(sentence).join(" ")
         }
         Property::Software => describe_software(level, assessment),
         Property::Service if is_promised => "The service certificate matches your invitation.".into(),
@@ -293,9 +294,7 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         | Property::Caveats
         | Property::RecoveryAccess
         | Property::RecoveryDrills
-        | Property::ReadAccess => {
-            findings.iter().map(|finding| sentence(finding.subject())).collect::<Vec<_>>().join(" ")
-        }
+        | Property::ReadAccess => findings.iter().map(|finding| sentence(finding.subject())).join(" "),
     };
     vec![PropertyCheck::new(label, level, text)]
 }

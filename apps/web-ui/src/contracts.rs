@@ -26,6 +26,7 @@ use askama::{Template, filters::Safe};
 use axum::{Extension, extract::Query};
 use client::{Consent, ContractState, Service};
 use futures_util::future::join_all;
+use itertools::Itertools;
 use protocol::terms::TermsDocument;
 use serde::Deserialize;
 use workflows::TextKind;
@@ -181,9 +182,9 @@ async fn show(
         let Some(content) = contents.as_ref().and_then(|contents| contents.get(id)) else {
             return id.clone();
         };
-        let parties = content.parties.iter().map(|party| visit.names.of(party));
-        let parties: Vec<&str> = parties.collect();
-        format!("{id} {} {}", parties.join(" "), content.text)
+        let mut parties = content.parties.iter().map(|party| visit.names.of(party));
+        let parties = parties.join(" ");
+        format!("{id} {parties} {}", content.text)
     };
     let searched = all.iter().map(|(id, state)| (id, *state, words(id)));
     let mut search = Search { find: wanted.find.clone(), page: wanted.page };

@@ -25,8 +25,9 @@ use std::collections::HashMap;
 use agent::Failure;
 use askama::Template;
 use axum::extract::{Path, Query};
-use client::{ClientError, ContractState, EarlierDraft, LogEntry, Service};
+use client::{ContractState, EarlierDraft, LogEntry, Service};
 use http::StatusCode;
+use itertools::Itertools;
 use protocol::terms::key;
 use serde::Deserialize;
 use workflows::{CurrentText, Seal, TextKind, check::ProposalFinding, terms::comparison::Replacement};
@@ -116,14 +117,7 @@ fn routes_for_kind(kind: TextKind) -> Routes {
 
 /// Returns the id of a contract or document, followed by its title if it has one.
 pub(crate) fn headline(text: &CurrentText) -> RichText {
-    let id = RichText::from_name(&text.id);
-    match text.title() {
-        Some(title) => {
-            let title = RichText::from_text(title).enclose(r#"<span class="titled" dir="auto">"#, "</span>");
-            id.add_text(" ").append(&title)
-        }
-        None => id,
-    }
+    RichText::from_name(&text.id).add_title(text.title())
 }
 
 /// The actions offered for a draft: edit, propose and remove.
@@ -267,11 +261,10 @@ async fn removed_terms(now: &CurrentText, visit: &PageContext) -> client::Result
     };
     let removals = changes.into_iter().flatten().filter(|change| !change.removed.is_empty());
     let warnings = removals.map(|change| {
-        let removed: Vec<String> = change.removed.iter().map(workflows::Phrase::plain).collect();
+        let removed = change.removed.iter().map(workflows::Phrase::plain).join("; ");
         ProposalFinding::warning(format!(
             "this draft removes or changes a term of {replaced}. {}: {}",
-            change.label,
-            removed.join("; ")
+            change.label, removed
         ))
     });
     Ok(warnings.collect())
@@ -313,10 +306,9 @@ struct RemovalForm {
 
 /// Removes a draft that was never accepted.
 async fn remove(kind: TextKind, visit: PageContext, id: String, read: RemovalForm) -> Result {
-    let now = match kind.read(visit.service(), &id).await {
-        // The draft is already gone, so the form was submitted twice.
-        Err(ClientError::Refused { status: 404, .. }) => return Ok(redirect_to(kind.collection())),
-        now => now?,
+    // If the draft is already gone, the form was submitted twice.
+    let Some(now) = workflows::if_found(kind.read(visit.service(), &id).await)? else {
+        return Ok(redirect_to(kind.collection()));
     };
     if now.state != ContractState::Draft || now.version != read.version {
         let why = "The draft has changed since you opened it. Go back and review the latest version.";

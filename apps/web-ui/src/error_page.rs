@@ -5,6 +5,7 @@ use askama::Template;
 use axum::response::{IntoResponse, Response};
 use client::ClientError;
 use http::StatusCode;
+use itertools::Itertools;
 
 use crate::{
     page::{PageLayout, redirect_to},
@@ -153,8 +154,8 @@ fn translate_error(code: &str, message: &str) -> String {
         return text_diff::sentence(text);
     }
     // Drop the sentences that suggest a command, which are meant for command line users.
-    let sentences: Vec<&str> = text.split(". ").take_while(|part| !part.contains('`')).collect();
-    let status = text_diff::sentence(&sentences.join(". "));
+    let sentences = text.split(". ").take_while(|part| !part.contains('`')).join(". ");
+    let status = text_diff::sentence(&sentences);
     format!("{status} Members can confirm the restart from their inbox.")
 }
 
@@ -201,8 +202,8 @@ impl Refusal {
             return Self { cause: Some(message), ..Self::new(status, headline, detail) };
         }
         if let Some(findings) = why.blocking_findings() {
-            let reasons: Vec<String> = findings.iter().map(|text| text_diff::sentence(text)).collect();
-            return Self::new(status, "Nothing was sent.", reasons.join(" "));
+            let reasons = findings.iter().map(|text| text_diff::sentence(text)).join(" ");
+            return Self::new(status, "Nothing was sent.", reasons);
         }
         if why.code().as_deref() == Some("FrontendNotOpen") {
             return Self {

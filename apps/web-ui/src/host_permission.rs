@@ -2,6 +2,7 @@
 //! the service withholds every key from it unless the key's owner has allowed it.
 
 use askama::filters::Safe;
+use itertools::Itertools;
 
 use client::{ContractState, PolicyStatus, Service};
 use operations::data::trusted_hosts::TrustedHosts;
@@ -59,9 +60,8 @@ impl HostPermission {
 
     pub(crate) fn new(hosts: TrustedHosts) -> Self {
         let is_needed = hosts.is_permission_needed();
-        let mut operators: Vec<_> = hosts.operators.into_iter().map(|operator| (operator.name, operator.key)).collect();
-        operators.sort();
-        operators.dedup();
+        let operators: Vec<_> =
+            hosts.operators.into_iter().map(|operator| (operator.name, operator.key)).sorted().dedup().collect();
         Self { operators, is_needed, is_allowed: false, is_refused: false }
     }
 

@@ -9,6 +9,7 @@ use askama::{Template, filters::Safe};
 use axum::{Extension, extract::Query};
 use client::{ClientError, InboxItem, InboxKind, Member, Names, Proposal, Service, Switch};
 use futures_util::future::join_all;
+use itertools::Itertools;
 use jiff::civil::Date;
 use protocol::terms::key::REPLACES;
 use serde::Deserialize;
@@ -216,9 +217,11 @@ impl InboxLists {
         let loaded = join_all(loaded).await.into_iter().collect::<Result<Vec<ProposalDetails>, _>>()?;
         let (open, closed): (Vec<ProposalDetails>, Vec<ProposalDetails>) =
             loaded.into_iter().partition(|details| details.proposal.is_open());
-        let mut others: Vec<&InboxItem> =
-            items.iter().filter(|item| item.kind != InboxKind::Proposal || Some(item.id.as_str()) != shown).collect();
-        others.sort_by_key(|item| is_notice(item));
+        let others: Vec<&InboxItem> = items
+            .iter()
+            .filter(|item| item.kind != InboxKind::Proposal || Some(item.id.as_str()) != shown)
+            .sorted_by_key(|item| is_notice(item))
+            .collect();
         let more = others.len().saturating_sub(MAX_WAITING);
         let listed = others.into_iter().take(MAX_WAITING).collect::<Vec<_>>();
         let mut waiting: Vec<InboxRow> =
@@ -437,7 +440,7 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
     InboxRow {
         address: agent::item_page(item),
         text: text.collect(),
-        state: [by, since].into_iter().flatten().collect::<Vec<_>>().join(", "),
+        state: [by, since].into_iter().flatten().join(", "),
         answer_by: None,
     }
 }

@@ -2,6 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use attestation::{EvidenceKind, TrustedOperator, trusted_verifiers, uvm::AZURE_ISSUER};
+use itertools::Itertools;
 use serde_json::{Map, Value};
 use strict_input::json::unquoted;
 use workflows::policy_lint::{HOST_DATA, NO_HOST_DATA, allows_everything, check_claim, describe_trusted_hosts};
@@ -195,12 +196,12 @@ fn describe_endorsement(policy: &Map<String, Value>) -> Option<PolicyRequirement
         (Some(_), _) => format!("The underlying virtual machine{release} is signed by its publisher."),
         _ => format!("The underlying virtual machine{release} comes from the agreed product line."),
     };
-    let proofs = ENDORSEMENT_CLAIMS.iter().filter_map(|name| Some(proof(name, policy.get(*name)?).0));
+    let mut proofs = ENDORSEMENT_CLAIMS.iter().filter_map(|name| Some(proof(name, policy.get(*name)?).0));
     Some(PolicyRequirement {
         name: ENDORSEMENT_CLAIMS.into_iter().find(|name| policy.contains_key(*name)).unwrap_or_default().into(),
         sentence,
         is_bad: is_foreign,
-        proof: Safe(proofs.collect::<Vec<_>>().join("<br>")),
+        proof: Safe(proofs.join("<br>")),
     })
 }
 
@@ -209,11 +210,11 @@ fn describe_software(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
     let named = SOFTWARE_CLAIM_SUFFIXES.map(|end| policy.iter().find(|(name, _)| name.ends_with(end)));
     let said = |claim: Option<(&String, &Value)>| {
         let values = claim.map(|(_, values)| accepted_values(values)).unwrap_or_default();
-        values.into_iter().map(unquoted).collect::<Vec<_>>().join(" or ")
+        values.into_iter().map(unquoted).join(" or ")
     };
     let [issuer, feed, version, ledgers] = named;
     let (name, _) = issuer?;
-    let proofs = named.iter().flatten().map(|(name, values)| proof(name, values).0);
+    let mut proofs = named.iter().flatten().map(|(name, values)| proof(name, values).0);
     Some(PolicyRequirement {
         name: name.clone(),
         sentence: format!(
@@ -224,13 +225,13 @@ fn describe_software(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
             said(ledgers)
         ),
         is_bad: false,
-        proof: Safe(proofs.collect::<Vec<_>>().join("<br>")),
+        proof: Safe(proofs.join("<br>")),
     })
 }
 
 /// Describes a single claim that is not covered by a dedicated function.
 fn describe_claim(name: &str, values: &Value) -> String {
-    let value = accepted_values(values).into_iter().map(unquoted).collect::<Vec<_>>().join(" or ");
+    let value = accepted_values(values).into_iter().map(unquoted).join(" or ");
     match name {
         "x-ms-sevsnpvm-launchmeasurement" => "The underlying virtual machine starts exactly as agreed.".into(),
         "x-ms-sevsnpvm-migration-allowed" if value == "false" => {
@@ -277,11 +278,11 @@ fn proof(name: &str, values: &Value) -> Safe<String> {
     };
     let values = accepted_values(values);
     if values.iter().any(is_digest) {
-        let digests: Vec<String> = values.iter().map(|value| hash(&unquoted(value)).0).collect();
-        return Safe(format!("<code>{}</code> {}", escape(name), digests.join(" or ")));
+        let digests = values.iter().map(|value| hash(&unquoted(value)).0).join(" or ");
+        return Safe(format!("<code>{}</code> {digests}", escape(name)));
     }
-    let values: Vec<String> = values.into_iter().map(unquoted).collect();
-    Safe(format!("<code>{}: {}</code>", escape(name), escape(&values.join(" or "))))
+    let values = values.into_iter().map(unquoted).join(" or ");
+    Safe(format!("<code>{}: {}</code>", escape(name), escape(&values)))
 }
 
 /// Returns a claim's accepted values, which a policy may give as a list or a single value.

@@ -31,7 +31,7 @@ mod title;
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
-use client::{ClientError, Events, ListPage, Range, Service, Switch};
+use client::{Events, ListPage, Range, Service, Switch};
 use futures_util::future::try_join_all;
 use serde::Deserialize;
 use workflows::jobs::is_run;
@@ -99,10 +99,7 @@ fn questions_url(contract: &str) -> String {
 /// Returns the default value if the service responds with 404 or 405, as it does for contracts that are not accepted
 /// and on older service versions.
 fn default_if_missing<T: Default>(answer: client::Result<T>) -> client::Result<T> {
-    match answer {
-        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(T::default()),
-        answer => answer,
-    }
+    workflows::if_available(answer).map(Option::unwrap_or_default)
 }
 
 // The questions section of the Analyses tab.

@@ -9,7 +9,7 @@ use std::{borrow::Borrow, cmp::Reverse, collections::BTreeMap};
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
-use client::{Change, ChangeKind, CleanRoomResult, ClientError, ResultState, ResultTerms, TxId};
+use client::{Change, ChangeKind, CleanRoomResult, ResultState, ResultTerms, TxId};
 use protocol::{
     Principal, PrincipalKind,
     terms::{TermsDocument, key},
@@ -137,11 +137,10 @@ async fn poll_rows(
 
 /// Returns the part of the contract's terms that covers results, or `None` if there is no such part.
 async fn result_terms(view: ContractContext<'_>) -> Result<Option<ResultTerms>> {
-    let terms = match view.service().contract_terms(view.contract).await {
-        Ok(status) => status.terms.as_ref().map(TermsDocument::from).filter(|terms| terms.contains(key::RESULTS)),
-        Err(ClientError::Refused { status: 404, .. }) => None,
-        Err(why) => return Err(why.into()),
-    };
+    let status = workflows::if_found(view.service().contract_terms(view.contract).await)?;
+    let terms = status
+        .and_then(|status| status.terms.as_ref().map(TermsDocument::from))
+        .filter(|terms| terms.contains(key::RESULTS));
     Ok(terms.map(|terms| terms.known.results.unwrap_or_default()))
 }
 

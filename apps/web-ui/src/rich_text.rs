@@ -61,6 +61,14 @@ impl RichText {
         self
     }
 
+    /// Appends the title that a participant gave to the subject, if there is one.
+    pub(crate) fn add_title(self, title: Option<&str>) -> Self {
+        let Some(title) = title else {
+            return self;
+        };
+        self.add_text(" ").append(&Self::from_text(title).enclose(r#"<span class="titled" dir="auto">"#, "</span>"))
+    }
+
     /// Encloses the HTML in an element. The plain text is unchanged.
     pub(crate) fn enclose(self, start_tag: &'static str, end_tag: &'static str) -> Self {
         Self { html: format!("{start_tag}{}{end_tag}", self.html), ..self }

@@ -12,6 +12,7 @@ use client::{
     custody::{Acceptance, Concern, RiskFinding},
 };
 use http::StatusCode;
+use itertools::Itertools;
 use serde::Deserialize;
 
 use crate::{
@@ -118,10 +119,8 @@ impl ApprovalPage for RisksPage<'_> {
     }
 
     fn actions(&self) -> Vec<FormAction> {
-        let mut names: Vec<&str> = self.blocking.iter().filter_map(|finding| Some(finding.risk?.name())).collect();
-        names.sort_unstable();
-        names.dedup();
-        let wants = format!("accept these risks for the organisation's keys: {}", names.join(", "));
+        let names = self.blocking.iter().filter_map(|finding| Some(finding.risk?.name())).sorted().dedup().join(", ");
+        let wants = format!("accept these risks for the organisation's keys: {names}");
         let accept = FormAction::new(format!("{}/acceptance", self.address), &wants)
             .with_digest(&self.seen)
             .with_consequence(ACCEPTANCE_CONSEQUENCE);

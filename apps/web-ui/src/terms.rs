@@ -1,7 +1,8 @@
 //! Renders contract terms as readable sentences.
 
 use askama::{Template, filters::Safe};
-use client::{ClientError, Names, Service, TermsStatus};
+use client::{Names, Service, TermsStatus};
+use itertools::Itertools;
 use protocol::terms::{Budget, BudgetUnit, Terms, TermsDocument};
 use serde_json::Value;
 use workflows::{
@@ -23,10 +24,7 @@ const SECONDS_PER_DAY: i64 = 86_400;
 
 /// Returns a contract's terms, or `None` if it has not been accepted or the service is too old to report them.
 pub(crate) async fn status(service: &Service, contract: &str) -> client::Result<Option<TermsStatus>> {
-    match service.contract_terms(contract).await {
-        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
-        status => status.map(Some),
-    }
+    workflows::if_available(service.contract_terms(contract).await)
 }
 
 /// One contract term for display: a label, and a description of what the service enforces.
@@ -90,8 +88,8 @@ pub(crate) fn facts(
         (label, _) => match &term.value {
             Some(value) => fact(label, format!("<code>{}</code>", escape(value))),
             None => {
-                let sentences: Vec<String> = term.phrases.into_iter().map(sentence).collect();
-                fact(label, sentences.join("<br>"))
+                let sentences = term.phrases.into_iter().map(sentence).join("<br>");
+                fact(label, sentences)
             }
         },
     };

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 
 use attestation::TrustedOperator;
 use client::{Action, Names};
+use itertools::Itertools;
 use protocol::{
     JsonFields as _, ShippedAction, shipped_action,
     terms::{BudgetUnit, key},
@@ -117,9 +118,7 @@ fn describe_contract_parts(action: &Action, actions: &[&Action]) -> Option<Phras
     let part = |action: &Action| shipped(action)?.part.as_deref();
     let id = argument(action, "contractId").filter(|_| part(action).is_some())?;
     let same = actions.iter().filter(|other| argument(other, "contractId").as_ref() == Some(&id));
-    let mut parts: Vec<&str> = same.filter_map(|other| part(other)).collect();
-    parts.sort_unstable();
-    parts.dedup();
+    let parts: Vec<&str> = same.filter_map(|other| part(other)).sorted().dedup().collect();
     let (last, others) = parts.split_last().filter(|(_, others)| !others.is_empty())?;
     Some(Phrase::default().text(&format!("change the {} and {last} of ", others.join(", "))).name(&id))
 }

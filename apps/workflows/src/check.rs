@@ -182,7 +182,8 @@ pub fn check_deployable(contract: &str, data: &Value) -> Option<ProposalFinding>
     )))
 }
 
-fn arguments_of<'a>(actions: &'a [Action], name: &'a str) -> impl Iterator<Item = &'a Value> {
+/// Returns the arguments of each action that is called `name`.
+pub fn arguments_of<'a>(actions: &'a [Action], name: &'a str) -> impl Iterator<Item = &'a Value> {
     let named = actions.iter().filter(move |action| action.name == name);
     named.filter_map(|action| action.args.as_ref())
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{ChangeKind, ClientError, Service};
+use client::{ChangeKind, Service};
 use futures_util::future::try_join_all;
 use protocol::{
     SecretId,
@@ -69,10 +69,7 @@ impl DataSets {
     /// # Errors
     /// Fails if a request to the service fails, with code `NotParty` unless the caller is a party.
     pub async fn read(service: &Service, contract: &str) -> client::Result<Self> {
-        let inputs = match service.described_inputs(contract).await {
-            Err(ClientError::Refused { status: 404 | 405, .. }) => None,
-            inputs => Some(inputs?),
-        };
+        let inputs = crate::if_available(service.described_inputs(contract).await)?;
         let status = service.contract_terms(contract).await?;
         let terms = in_force(&status);
         let mut tables = Vec::new();

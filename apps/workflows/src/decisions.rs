@@ -5,8 +5,6 @@
 mod document;
 mod proposal;
 
-use std::fmt;
-
 use client::{InboxItem, InboxKind, UserDocument};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -33,11 +31,14 @@ pub enum Subject {
 }
 
 /// What can be carried over to a replacement, in the order in which one depends on the other.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
 #[serde(rename_all = "camelCase")]
 pub enum CarriedKind {
+    #[display("table")]
     Table,
+    #[display("analysis")]
     Analysis,
+    #[display("job")]
     Job,
 }
 
@@ -77,16 +78,6 @@ impl Subject {
                 Self::Result(id) => starts(id, '-'),
                 Self::CarryOver(..) => false,
             }
-    }
-}
-
-impl fmt::Display for CarriedKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Table => "table",
-            Self::Analysis => "analysis",
-            Self::Job => "job",
-        })
     }
 }
 

@@ -4,6 +4,7 @@ mod members;
 mod service;
 
 use client::{Action, Member, Names, NodeRecord, Service, UserIdentity};
+use protocol::JsonFields as _;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -151,7 +152,7 @@ impl ProposalDescription {
 
 /// Returns a string argument, or an empty string if it is missing.
 fn string_argument<'a>(arguments: &'a Value, name: &str) -> &'a str {
-    arguments.get(name).and_then(Value::as_str).unwrap_or_default()
+    arguments.text(name).unwrap_or_default()
 }
 
 #[cfg(test)]

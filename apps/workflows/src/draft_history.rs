@@ -1,6 +1,7 @@
 //! The versions of a draft and the votes on them, from the service's log.
 
 use client::{ClientError, DraftId, LogEntry, LogFilter, Names, Service, TxId};
+use itertools::Itertools;
 
 /// Maximum number of log pages read for a draft's history.
 const MAX_PAGES: usize = 10;
@@ -34,7 +35,7 @@ impl ClosedProposal {
         };
         match self.against.as_slice() {
             [] => "the constitution".to_owned(),
-            against => against.iter().map(describe).collect::<Vec<_>>().join(" and "),
+            against => against.iter().map(describe).join(" and "),
         }
     }
 }

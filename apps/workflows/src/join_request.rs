@@ -6,6 +6,7 @@
 use std::{fmt, str::FromStr};
 
 use crypto::{Certificate, PeerPublicKey, sha256, sha256_parts};
+use itertools::Itertools;
 
 const DOMAIN: &[u8] = b"cgs join request 1\0";
 const END_OF_CERTIFICATE: &str = "-----END CERTIFICATE-----";
@@ -42,8 +43,7 @@ impl RequestCode {
 
 impl fmt::Display for RequestCode {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let groups: Vec<_> = self.0.chunks(2).map(hex::encode).collect();
-        formatter.write_str(&groups.join("-"))
+        formatter.write_str(&self.0.chunks(2).map(hex::encode).join("-"))
     }
 }
 

@@ -45,6 +45,7 @@
 //!   transaction that it never commits (`execute::signed::dry_run`).
 //! - `cgs export` writes one `Consortium` value, and `cgs plan --check` compares the file with that same value.
 
+mod absent;
 mod actions;
 pub mod analyses;
 pub mod answers;
@@ -81,6 +82,7 @@ pub mod terms;
 mod text;
 pub mod withdrawals;
 
+pub use absent::{if_available, if_found};
 pub use actions::{
     contract_of, ends_with_rejection, needs_one_party, replace_same_value, replaced_value, request, request_with,
 };

@@ -1,7 +1,6 @@
 //! The storage to which a member uploads its encrypted files, and what the service needs before a grant can name it.
 
 use std::{
-    fmt,
     fs::{File, Permissions},
     io::{self, Read as _},
     os::unix::fs::PermissionsExt as _,
@@ -22,13 +21,14 @@ const STORE_FILE: &str = "store.json";
 const COPY_BYTES: u64 = 8 << 20;
 
 /// The storage that a profile uploads to. It contains addresses and IDs, but no credentials.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "camelCase")]
 #[allow(clippy::large_enum_variant, reason = "a program holds one store")]
 pub enum ProfileStore {
     /// Storage that clean rooms read in place, because the member's grants name it.
     Remote(Store),
     /// A folder on this machine. Grants do not name it, so the clean room's host must supply the files.
+    #[display("{}", _0.display())]
     Folder(PathBuf),
 }
 
@@ -135,15 +135,6 @@ impl ProfileStore {
     }
 }
 
-impl fmt::Display for ProfileStore {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Remote(store) => write!(f, "{store}"),
-            Self::Folder(folder) => write!(f, "{}", folder.display()),
-        }
-    }
-}
-
 /// Downloads the encrypted output `file` from the folder `location` in an owner's store, with the member's own
 /// credentials. `store` is the store in the member's profile. Returns the file's size.
 ///
@@ -216,7 +207,8 @@ async fn copy(file: &Path, target: &Path, progress: impl Fn(u64)) -> io::Result<
 }
 
 /// Something that the service needs before it issues tokens for an owner's key service or storage.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, derive_more::Display)]
+#[display("{problem}. To fix this: {fix}")]
 pub struct MissingStep {
     /// What the service lacks.
     pub problem: &'static str,
@@ -251,12 +243,6 @@ pub enum OwnerTokenError {
 fn list_steps(steps: &[MissingStep]) -> String {
     let lines: Vec<String> = steps.iter().map(|step| format!("\n  {step}")).collect();
     lines.concat()
-}
-
-impl fmt::Display for MissingStep {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}. To fix this: {}", self.problem, self.fix)
-    }
 }
 
 /// Returns the issuer and subjects of the tokens for the caller's services, and what the service still lacks. The

@@ -71,6 +71,15 @@ impl Phrase {
         Self(parts.cloned().collect()).to_string()
     }
 
+    /// Formats the whole phrase as text, passing each party-supplied name through `format_name`.
+    pub fn format_names(&self, format_name: impl Fn(&str) -> String) -> String {
+        let part = |part: &Part| match part {
+            Part::Text(text) | Part::Jargon(text) => text.clone(),
+            Part::Name(name) => format_name(name),
+        };
+        self.0.iter().map(part).collect()
+    }
+
     /// Appends a time from a proposal. A value that does not look like a time is treated as party-supplied text.
     pub(crate) fn day(self, text: &str) -> Self {
         let is_time = text.bytes().all(|byte| byte.is_ascii_digit() || b"-:TZ".contains(&byte));

@@ -9,6 +9,8 @@ use attestation::{
 };
 use client::Action;
 use deployment::{GeneratedDeployment, change_policy};
+use itertools::Itertools;
+use protocol::JsonFields as _;
 use serde_json::{Map, Value, json};
 
 use crate::policy_lint::{HOST_DATA, NO_HOST_DATA};
@@ -98,9 +100,8 @@ impl PolicyChange {
     /// Returns a message that says what the statement lacks. The caller must prefix it with a subject.
     pub fn from_statement(statement: &[u8]) -> Result<Self, String> {
         let parsed = Statement::from_bytes(statement).map_err(|why| format!("is not a signed statement: {why}"))?;
-        let mut ledgers: Vec<String> = parsed.receipts().flatten().map(|receipt| receipt.ledger().to_owned()).collect();
-        ledgers.sort();
-        ledgers.dedup();
+        let ledgers: Vec<String> =
+            parsed.receipts().flatten().map(|receipt| receipt.ledger().to_owned()).sorted().dedup().collect();
         let feed = parsed.feed().ok_or("does not specify a product line (CWT claim sub)")?;
         let svn = parsed.svn().ok_or("does not specify a version (CWT claim svn)")?;
         if ledgers.is_empty() {
@@ -127,7 +128,7 @@ impl PolicyChange {
     /// # Errors
     /// Returns a message that describes the problem. The caller must prefix it with the file's name.
     pub fn read(mut file: Map<String, Value>, kind: &str) -> Result<Self, String> {
-        let kind = file.get("policyType").and_then(Value::as_str).unwrap_or(kind).to_owned();
+        let kind = file.text("policyType").unwrap_or(kind).to_owned();
         let operation = match file.get("type") {
             None => Operation::Add,
             Some(given) => {

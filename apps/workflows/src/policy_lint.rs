@@ -13,6 +13,8 @@ use client::{
     Action,
     protection::{ALLOW_ALL_HOST_DATA, external_verifier_warnings},
 };
+use itertools::Itertools;
+use protocol::JsonFields as _;
 use serde_json::{Map, Value};
 use strict_input::json::{as_list, unquoted};
 use text_diff::one_line;
@@ -220,7 +222,7 @@ pub fn describe_trusted_parties(claims: &Map<String, Value>) -> Option<String> {
 fn describe_trusted_publisher(kind: &EvidenceKind, claims: &Map<String, Value>) -> Option<String> {
     let values = |part: &str| {
         let values = claims.get(&kind.release_claim(part)?)?;
-        Some(as_list(values).iter().map(unquoted).collect::<Vec<_>>().join(" or "))
+        Some(as_list(values).iter().map(unquoted).join(" or "))
     };
     Some(format!(
         "{0} can run version {2} or later of {1} without another vote, provided that {3} signed it. Any party can \
@@ -252,7 +254,7 @@ pub fn check_actions(actions: &[Action]) -> Vec<String> {
 /// Detects a node container policy that is not in the exact form that the node receives, so that its digest will not
 /// match the node's host data.
 fn check_node_policy(args: &Value) -> Option<String> {
-    let text = args.get("security_policy")?.as_str()?;
+    let text = args.text("security_policy")?;
     if let Some(policy) = decode_base64_policy(text) {
         let digest = crypto::sha256_hex(policy);
         return Some(format!(

@@ -5,8 +5,6 @@
 
 mod marker;
 
-use std::fmt;
-
 use client::{ClientError, Service, sealed_commitment};
 use protocol::terms::Terms;
 use serde::{Deserialize, Serialize};
@@ -15,8 +13,9 @@ use serde_json::Value;
 pub use marker::{join, split};
 
 /// A contract's purpose. A contract without one treats all data as raw files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
+#[display("{}", self.name())]
 pub enum Purpose {
     Jobs,
     Queries,
@@ -101,12 +100,6 @@ pub fn is_for_queries(purpose: Option<Purpose>, terms: &Terms) -> bool {
 /// Returns a purpose as a line of text, for showing it in a diff.
 pub fn as_line(purpose: Option<Purpose>) -> String {
     format!("{}\n", purpose.map_or("none", Purpose::name))
-}
-
-impl fmt::Display for Purpose {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
 }
 
 impl StatedPurpose {

@@ -3,6 +3,7 @@ mod pod_authority;
 use attestation::TrustedOperator;
 use client::{Action, Member, MemberContracts, PersonalValue, PersonalValueState, Write};
 use crypto::certificates_from_pem;
+use itertools::Itertools;
 use protocol::{JsonFields as _, tables};
 use serde_json::{Map, Value};
 use text_diff::one_line;
@@ -192,7 +193,7 @@ impl Departure<'_> {
 
 fn list(contracts: &[String]) -> String {
     let more = contracts.len().saturating_sub(MAX_NAMED);
-    let named = contracts.iter().take(MAX_NAMED).map(String::as_str).collect::<Vec<_>>().join(", ");
+    let named = contracts.iter().take(MAX_NAMED).join(", ");
     if more == 0 { named } else { format!("{named} and {more} more") }
 }
 

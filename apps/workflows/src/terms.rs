@@ -9,6 +9,7 @@ pub mod presets;
 
 pub use budgets::{budget, budget_option, charge, fetch_renewed_budgets};
 use client::{Names, TermsStatus};
+use itertools::Itertools;
 use protocol::{
     ResultTerms,
     terms::{Limit, LimitedKind, Terms, TermsDocument, key},
@@ -251,9 +252,7 @@ pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
 
 /// Returns the members' names in alphabetical order, since the order of their IDs is effectively random.
 fn sorted_names<'a>(ids: impl IntoIterator<Item = &'a String>, names: &'a Names) -> Vec<&'a str> {
-    let mut found: Vec<&str> = ids.into_iter().map(|id| names.of(id)).collect();
-    found.sort_unstable();
-    found
+    ids.into_iter().map(|id| names.of(id)).sorted().collect()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use axum::http::StatusCode;
 use client::{Answer, Body};
 use http::Method;
+use protocol::JsonFields as _;
 use serde_json::{Value, json};
 
 use super::relay::{id, parse};
@@ -84,7 +85,7 @@ pub(super) async fn load(call: &Call, path: &str, query: &str) -> Result<Answer,
 }
 
 fn is_empty(events: &Value) -> bool {
-    let has_events = events.get("value").and_then(Value::as_array).is_some_and(|events| !events.is_empty());
+    let has_events = !events.list("value").is_empty();
     !has_events && events.get("nextLink").is_none()
 }
 

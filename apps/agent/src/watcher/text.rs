@@ -4,7 +4,7 @@
 use client::{InboxItem, InboxKind, News, NewsKind};
 use serde_json::{Value, json};
 use time::OffsetDateTime;
-use workflows::{Part, Phrase};
+use workflows::Phrase;
 
 use super::pending::{PendingItem, Report};
 use crate::pages::{item_page, news_page};
@@ -359,11 +359,7 @@ fn kind_label(item: &InboxItem) -> &'static str {
 
 /// Renders a phrase as plain text with its names sanitised.
 fn sanitise_phrase(phrase: &Phrase) -> String {
-    let part = |part: &Part| match part {
-        Part::Text(text) | Part::Jargon(text) => text.clone(),
-        Part::Name(name) => without_markup(name),
-    };
-    phrase.parts().iter().map(part).collect()
+    phrase.format_names(without_markup)
 }
 
 /// Sanitises untrusted text so that no chat or mail client interprets it. Special characters are replaced by their

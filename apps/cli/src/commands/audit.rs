@@ -16,6 +16,7 @@ use ::audit::{
 use cgs_node::script_hosts;
 use client::protection::{Protection, ServiceProtection};
 use crypto::shell_path;
+use itertools::Itertools;
 use serde_json::json;
 use toolkit::{
     audit_report,
@@ -125,7 +126,7 @@ fn checklist(name: &str) -> Result<Checklist, String> {
     if let Some(list) = Checklist::named(name) {
         return Ok(list);
     }
-    let known = Checklist::names().collect::<Vec<_>>().join(", ");
+    let known = Checklist::names().join(", ");
     let read = File::open(name).and_then(|file| strict_input::text::read(file, MAX_CHECKLIST_BYTES));
     let text = read.map_err(|why| format!("expected a built-in checklist ({known}) or a readable file: {why}"))?;
     Checklist::parse(text.as_bytes()).map_err(|why| why.to_string())

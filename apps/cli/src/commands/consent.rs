@@ -1,6 +1,7 @@
 //! `cgs consent`, which manages consent to execute a contract.
 
 use client::{AccessWithdrawal, Status, Switch};
+use itertools::Itertools;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
@@ -174,11 +175,10 @@ async fn withdrawn_documents(contract: &str, session: &Session) -> Result<Vec<St
         let mut kinds = ["table", "analysis"].into_iter();
         let kind = kinds.find(|kind| document.data.get(kind).is_some()).unwrap_or("document");
         let kind = if workflows::jobs::is_job(&document.data) { "job" } else { kind };
-        let names: Vec<&str> = consent.disabled_by.iter().map(|id| people.name(id)).collect();
+        let names = consent.disabled_by.iter().map(|id| people.name(id)).join(", ");
         let line = format!(
             "clean rooms are not allowed to use the {kind} {}: consent was withdrawn by {}",
-            document.id,
-            names.join(", ")
+            document.id, names
         );
         lines.push(one_line(&line).into_owned());
     }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use cgs_node::script_hosts;
 use client::Action;
+use itertools::Itertools;
 use sandbox::{Budget, DEFAULT_CONSTITUTION_FILES, Pool, check_constitution};
 use serde_json::{Map, json};
 use toolkit::{
@@ -151,7 +152,7 @@ fn difference_between(current: &str, new: &str, name: &str) -> String {
 }
 
 fn names(paths: &[PathBuf]) -> String {
-    paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(" ")
+    paths.iter().map(|path| path.display()).join(" ")
 }
 
 async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Result {

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 
 use client::{Action, Deployment};
 use deployment::{Level, Plan, references_in};
+use itertools::Itertools;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Exit, Result, usage},
@@ -307,11 +308,10 @@ fn report(judged: &[CheckedDeployment], verbose: bool) -> String {
         _ => "problems found",
     };
     let is_shown = |level| verbose || level != Level::Fits;
-    let findings: Vec<String> = judged.iter().map(|judged| judged.format_findings(is_shown)).collect();
+    let findings = judged.iter().map(|judged| judged.format_findings(is_shown)).join("\n");
     let hint = if verbose || passed == 0 { "" } else { "\nUse --verbose to list the checks that passed" };
     format!(
         "{result}: {wrong} wrong, {unknown} could not be checked, {open} left to the operator, {passed} \
-         passed\n\n{}{hint}",
-        findings.join("\n")
+         passed\n\n{findings}{hint}"
     )
 }

@@ -1,6 +1,7 @@
 //! `cgs user invitation`: invitations for users who sign in with tokens.
 
 use client::{Action, ChangeKind, UserInvitation};
+use itertools::Itertools;
 use serde_json::{Value, json};
 use toolkit::{error::Result, files::without_nulls, output::Table};
 
@@ -156,7 +157,7 @@ async fn show(id: &str, session: &Session, context: &Context) -> Result {
 fn format_required_claims(invitation: &UserInvitation) -> String {
     let claim = |(name, values): (&String, &Vec<Value>)| match values.as_slice() {
         [] => format!("{name} (deleted)"),
-        values => format!("{name} {}", values.iter().map(Value::to_string).collect::<Vec<_>>().join(" or ")),
+        values => format!("{name} {}", values.iter().join(" or ")),
     };
-    invitation.claims.iter().map(claim).collect::<Vec<_>>().join(", ")
+    invitation.claims.iter().map(claim).join(", ")
 }

@@ -18,6 +18,7 @@ use ::ledger::{
     verify::{Options, Progress, Report, ServiceSeen, Voucher, verify_and_read_with},
 };
 use crypto::Certificate;
+use itertools::Itertools;
 use operations::recovery::service_identity::check_service;
 use regex::Regex;
 use serde_json::{Value, json};
@@ -231,7 +232,7 @@ pub(crate) fn note_strays(directory: &Path, context: &Context) {
     if others.is_empty() {
         return;
     }
-    let names = others.iter().take(MAX_LISTED_FILES).map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ");
+    let names = others.iter().take(MAX_LISTED_FILES).map(|name| format!("{name:?}")).join(", ");
     let more = match others.len().saturating_sub(MAX_LISTED_FILES) {
         0 => String::new(),
         more => format!(" and {more} more"),

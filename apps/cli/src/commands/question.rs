@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use client::{ClientError, Question, QuestionState, ResultState, Switch, UserDocument};
 use crypto::shell_word;
-use protocol::{jobs::parse_document_id, terms::BudgetUnit};
+use protocol::{JsonFields as _, jobs::parse_document_id, terms::BudgetUnit};
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 use toolkit::{
@@ -288,7 +288,7 @@ fn parse_parameters(document: &UserDocument, given: &[String]) -> Result<Map<Str
         let (name, text) = typed
             .split_once('=')
             .ok_or_else(|| argument!("invalid parameter {typed:?}: expected NAME=VALUE, for example youngest=60"))?;
-        let kind = places.and_then(|places| places.get(name)?.get("type")?.as_str());
+        let kind = places.and_then(|places| places.get(name)?.text("type"));
         let value = match kind {
             Some("integer") => {
                 let number: Result<i64, _> = text.parse();
@@ -376,8 +376,8 @@ fn format_submission(question: &Question, analysis: &UserDocument, is_new: bool,
         )
     };
     for charge in charge.iter().filter(|_| is_new) {
-        let part = |name: &str| charge.get(name).and_then(Value::as_str).unwrap_or_default();
-        let unit = charge.get("unit").and_then(Value::as_str).map(BudgetUnit::from_name);
+        let part = |name: &str| charge.text(name).unwrap_or_default();
+        let unit = charge.text("unit").map(BudgetUnit::from_name);
         let describe =
             |name| workflows::privacy::describe(Amount::parse(part(name)).unwrap_or_default(), unit.as_ref());
         let budget = part("budget");

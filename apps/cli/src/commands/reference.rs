@@ -5,6 +5,7 @@ mod firmware;
 use std::{fmt::Write as _, path::PathBuf};
 
 use clap::{Arg, Command};
+use itertools::Itertools;
 use node::api::{
     actor::Actor,
     authn::AuthnPolicy,
@@ -102,9 +103,11 @@ fn routes_page() -> String {
     let table = RouteTable::new(all().collect::<Vec<_>>().into_iter());
     let mut text = ROUTES_HEAD.to_owned();
     for actor in Actor::ALL {
-        let mut routes: Vec<(&str, &ApiRoute)> =
-            table.resources(actor).flat_map(|resource| resource.routes().map(|route| (resource.path, route))).collect();
-        routes.sort_by_key(|(path, route)| (*path, route.verb));
+        let routes: Vec<(&str, &ApiRoute)> = table
+            .resources(actor)
+            .flat_map(|resource| resource.routes().map(|route| (resource.path, route)))
+            .sorted_by_key(|(path, route)| (*path, route.verb))
+            .collect();
         // Writing to a String cannot fail.
         let _ = writeln!(text, "\n## /{0}\n\n| Route | Caller | Description |\n|---|---|---|", actor.name());
         for (path, route) in routes {
@@ -129,7 +132,7 @@ fn callers(route: &ApiRoute) -> String {
         (RouteHandler::Attested(_), []) if route.verb != RouteMethod::Get => "clean room".into(),
         (_, []) if route.is_closed_by_members_only() => "anyone, unless members-only".into(),
         (_, []) => "anyone".into(),
-        (_, policies) => policies.iter().map(name).collect::<Vec<_>>().join(", "),
+        (_, policies) => policies.iter().map(name).join(", "),
     }
 }
 

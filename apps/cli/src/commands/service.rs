@@ -11,6 +11,7 @@ pub(crate) mod verify;
 
 use client::{Action, Body, ClientError, assessment::expiry};
 use crypto::Certificate;
+use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
@@ -173,7 +174,7 @@ async fn pod_authority(session: &Session, context: &Context) -> Result {
         found => found?,
     };
     let authority: Value = found.json("the certificate authority for pods")?;
-    let certificate = authority.get("certificate").and_then(Value::as_str);
+    let certificate = authority.text("certificate");
     let missing = || "the service did not return a certificate".to_owned();
     show_file(context.output, &authority, certificate.ok_or_else(missing))
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use ::attestation::{EvidenceKind, did, statement::LedgerKey};
 use client::{Action, SoftwareRelease, SoftwareStatus, Withdrawal};
+use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, bail, usage},
@@ -403,7 +404,7 @@ async fn ledgers(session: &Session, context: &Context) -> Result {
     context.show(&ledgers, || {
         let keys = ledgers.iter().flat_map(|ledger| ledger.keys.iter().map(move |key| (&ledger.name, key)));
         let rows = keys.map(|(name, key)| {
-            let id = key.get("kid").and_then(Value::as_str).unwrap_or_default();
+            let id = key.text("kid").unwrap_or_default();
             [name.clone(), id.to_owned()]
         });
         let none = "no ledgers are trusted\nnext: cgs software trust NAME --keys FILE";
@@ -419,10 +420,10 @@ async fn check_name(name: &str, keys: &[Value], session: &Session) -> Result {
     let own = read("/app/jwks").await.unwrap_or_default();
     let configuration = read("/app/.well-known/transparency-configuration").await.unwrap_or_default();
     let number = |key: &Value| key.get("x").or(key.get("n")).cloned();
-    let own = own.get("keys").and_then(Value::as_array).into_iter().flatten();
+    let own = own.list("keys").iter();
     let own: Vec<Value> = own.filter_map(number).collect();
     let is_own = keys.iter().filter_map(number).any(|key| own.contains(&key));
-    match configuration.get("issuer").and_then(Value::as_str) {
+    match configuration.text("issuer") {
         Some(issuer) if is_own && issuer != name => Err(usage!(
             "these keys belong to this service, whose receipts use the issuer {issuer:?}. Use that as the ledger name"
         )),

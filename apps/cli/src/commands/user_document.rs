@@ -7,6 +7,7 @@ use std::{
 
 use client::{Approver, ApproverKind, ChangeKind, ClientError, ContractState, UserBallot, UserDocument, UserProposal};
 use futures_util::future::join_all;
+use itertools::Itertools;
 use serde_json::{Value, json};
 use strict_input::json::unquoted;
 use toolkit::{
@@ -433,7 +434,7 @@ async fn list(labels: &[String], limit: Option<NonZeroUsize>, session: &Session,
             table.row([
                 id.clone(),
                 dates.format_time(id),
-                labels.iter().map(text).collect::<Vec<_>>().join(" "),
+                labels.iter().map(text).join(" "),
                 titles.get(id).cloned().unwrap_or_default(),
             ]);
         }

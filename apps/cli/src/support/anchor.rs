@@ -1,6 +1,7 @@
 //! Creates the anchor that a clean room's configuration contains.
 
 use client::{Names, recovery::Anchor};
+use itertools::Itertools;
 use toolkit::{
     error::{Result, usage},
     output::one_line,
@@ -18,11 +19,9 @@ pub(crate) async fn create(contract: Option<&str>, session: &Session, context: &
     let anchor = session.anchor(parties.as_deref()).await?;
     let anchor = anchor.map_err(|why| usage!("cannot create an anchor, because {}", one_line(&why)))?;
     let names = Names::new(&session.members().await?);
-    let signers: Vec<&str> = anchor.signers().keys().map(|id| names.of(id)).collect();
+    let signers = anchor.signers().keys().map(|id| names.of(id)).join(", ");
     context.note(one_line(&format!(
-        "the anchor's signers are {}. Its clean rooms follow each service key that all of them approve, and receive \
-         only their data",
-        signers.join(", ")
-    )));
+        "the anchor's signers are {signers}. Its clean rooms follow each service key that all of them approve, and receive \
+         only their data")));
     Ok(anchor)
 }

@@ -2,6 +2,7 @@
 
 use client::{Action, ClientError};
 use deployment::{DeploymentFinding, Level, MeasuredGuest, Plan};
+use itertools::Itertools;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
@@ -94,8 +95,8 @@ impl CheckedDeployment {
             several => {
                 let more = several.len().saturating_sub(MAX_LISTED_PROPOSALS);
                 let ids = several.iter().take(MAX_LISTED_PROPOSALS).map(|id| short(id).to_owned());
-                let ids: Vec<String> = ids.chain((more > 0).then(|| format!("{more} more"))).collect();
-                format!("Deployment of {contract}, if proposals {} are accepted\n", ids.join(" and "))
+                let ids = ids.chain((more > 0).then(|| format!("{more} more"))).join(" and ");
+                format!("Deployment of {contract}, if proposals {ids} are accepted\n")
             }
         }
     }

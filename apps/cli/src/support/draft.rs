@@ -11,7 +11,7 @@ mod versions;
 
 use client::{Action, ClientError, ContractState, TxId};
 use operations::terms::purpose::PurposeChoice;
-use protocol::terms::key;
+use protocol::{JsonFields as _, terms::key};
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, bail, usage},
@@ -262,7 +262,7 @@ impl<'a> TextTarget<'a> {
         let now = self.votable(wanted).await?;
         let actions = self.session.proposal_actions(&now.proposal).await?;
         let is_own_policy = |action: &Action| {
-            let contract = action.args.as_ref().and_then(|args| args.get("contractId")?.as_str());
+            let contract = action.args.as_ref().and_then(|args| args.text("contractId"));
             self.kind == TextKind::Contract && action.name == "set_clean_room_policy" && contract == Some(id)
         };
         let mut others = actions.clone();

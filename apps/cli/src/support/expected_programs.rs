@@ -8,6 +8,7 @@ use client::{
     protection::{TrustedImage, TrustedPrograms},
 };
 use deployment::MeasuredGuest;
+use itertools::Itertools;
 use measurement::machines::{GuestImage, GuestRole};
 use toolkit::{
     error::{CliError, Result, argument},
@@ -82,13 +83,13 @@ impl ExpectedPrograms {
         }
         let Some(image) = self.images.iter().find(|image| node_build(image) == reported.build) else {
             let describe = |image: &GuestImage| format!("cgs {}, build {}", image.version(), node_build(image));
-            let images: Vec<String> = self.images.iter().map(describe).collect();
+            let images = self.images.iter().map(describe).join(", or ");
             return Some(format!(
                 "the node reports cgs {}, build {}, but the image contains {}. If the members agreed on the node's \
                  version, pass the manifest of that version",
                 one_line(&reported.version),
                 one_line(&reported.build),
-                images.join(", or ")
+                images
             ));
         };
         let matches = |count: &u32| image.measurement(*count).is_ok_and(|computed| computed == measurement);

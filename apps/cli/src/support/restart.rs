@@ -1,13 +1,14 @@
 //! Formats the status of the members' confirmation of a service restart.
 
 use client::resume::Status;
+use itertools::Itertools;
 use toolkit::members::MemberDirectory;
 
 /// Describes which members have yet to confirm a restart and what is blocked until they do. Returns `None` if no
 /// confirmation is pending.
 pub(crate) fn describe_pending_confirmations(status: &Status, people: &MemberDirectory) -> Option<String> {
     let awaited: Vec<String> = status.waits_for().cloned().collect();
-    let names = |ids: &[String]| ids.iter().map(|id| people.name(id)).collect::<Vec<_>>().join(", ");
+    let names = |ids: &[String]| ids.iter().map(|id| people.name(id)).join(", ");
     let mut parts = Vec::new();
     if !awaited.is_empty() {
         let signed = status.signed.len();

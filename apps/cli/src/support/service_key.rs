@@ -2,6 +2,7 @@
 //! then ask the service to generate it.
 
 use client::Action;
+use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, bail, usage},
@@ -149,7 +150,7 @@ pub(crate) async fn propose_and_generate(
 /// this, so that no member has to run a separate command afterwards.
 pub(crate) async fn generate_accepted_keys(actions: &[Action], session: &Session, context: &Context) {
     for action in actions {
-        let contract = action.args.as_ref().and_then(|args| args.get("contractId")?.as_str()).unwrap_or_default();
+        let contract = action.args.as_ref().and_then(|args| args.text("contractId")).unwrap_or_default();
         let (made, next) = match action.name.as_str() {
             "enable_oidc_issuer"
             | "oidc_issuer_enable_rotate_signing_key"

@@ -1,6 +1,6 @@
 //! Displays contract terms for the command line.
 
-use client::{ClientError, TermsStatus};
+use client::TermsStatus;
 use protocol::terms::{Terms, TermsDocument, key};
 use serde_json::Value;
 use toolkit::{error::Result, members::MemberDirectory, output::Table};
@@ -101,11 +101,7 @@ pub(crate) fn describe_next_policy(table: &mut Table, contract: &str, status: &T
 
 /// Fetches the terms in force for an accepted contract. Returns `None` if the service's version does not support this.
 pub(crate) async fn status(contract: &str, session: &Session) -> Result<Option<TermsStatus>> {
-    match session.contract_terms(contract).await {
-        Ok(status) => Ok(Some(status)),
-        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
-        Err(other) => Err(other.into()),
-    }
+    Ok(workflows::if_available(session.contract_terms(contract).await)?)
 }
 
 pub(crate) fn parties(terms: &Value) -> Option<Vec<String>> {

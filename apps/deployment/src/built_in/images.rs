@@ -4,6 +4,7 @@
 use std::sync::LazyLock;
 
 use client::protection::InstalledImages;
+use protocol::JsonFields as _;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -159,7 +160,7 @@ impl ReleaseImages {
 /// Parses the contents of `images.json`, and returns the cgs version together with the document.
 pub(crate) fn parse_images_file(text: &str) -> Result<(String, Value), String> {
     let document: Value = strict_input::json::from_unique_json(text.as_bytes()).map_err(|why| why.to_string())?;
-    let version = document.get("version").and_then(Value::as_str);
+    let version = document.text("version");
     Ok((version.ok_or("the version is missing")?.to_owned(), document))
 }
 
@@ -178,12 +179,12 @@ pub(crate) fn evidence(release: &Release) -> Result<Image, String> {
 /// Builds an image description from a container policy entry.
 pub(crate) fn image_from_policy_entry(entry: &Value, reference: String) -> Image {
     let texts = |name: &str| -> Vec<String> {
-        let values = entry.get(name).and_then(Value::as_array).into_iter().flatten();
+        let values = entry.list(name).iter();
         values.filter_map(Value::as_str).map(str::to_owned).collect()
     };
-    let rules = entry.get("env_rules").and_then(Value::as_array).into_iter().flatten();
+    let rules = entry.list("env_rules").iter();
     let fixed = rules.filter(|rule| rule.get("strategy").is_some_and(|strategy| strategy == "string"));
-    let variables = fixed.filter_map(|rule| rule.get("pattern")?.as_str());
+    let variables = fixed.filter_map(|rule| rule.text("pattern"));
     let text = |path: &str| entry.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned();
     Image {
         reference,

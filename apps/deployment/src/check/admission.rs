@@ -10,6 +10,7 @@ use attestation::{
     uvm,
 };
 use crypto::sha256_hex;
+use itertools::Itertools;
 use serde_json::{Map, Value};
 
 use crate::{
@@ -133,8 +134,7 @@ fn check_endorser(claims: &Map<String, Value>, findings: &mut Findings) {
 }
 
 pub(super) fn list(values: &[&Value]) -> String {
-    let shown: Vec<String> = values.iter().map(|value| show(Some(value))).collect();
-    shown.join(", ")
+    values.iter().map(|value| show(Some(value))).join(", ")
 }
 
 /// Returns digests that are commonly mistaken for a container policy's host data: the hash of its base64 encoding, and
@@ -166,11 +166,11 @@ pub(super) fn check_other_evidence_kinds(
             continue;
         }
         let is_new = before.is_some_and(|before| kind.part(before) != part);
-        let names: Vec<&str> = part.keys().map(String::as_str).collect();
+        let names = part.keys().join(", ");
         findings.add(
             if is_new { Level::Wrong } else { Level::Open },
             PLACE,
-            format!("the policy also admits {}, regardless of the template ({})", kind.holders, names.join(", ")),
+            format!("the policy also admits {}, regardless of the template ({names})", kind.holders),
         );
     }
 }

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use itertools::Itertools;
+
 use super::policy;
 use crate::{
     container_policy::{ContainerEntry, ContainerPolicy, Mount, RegexCache, Rule},
@@ -78,7 +80,7 @@ pub(super) fn check_entries(
             .check(&mut images, findings);
     }
     for entry in entries {
-        let command = entry.command.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(" ");
+        let command = entry.command.iter().flatten().join(" ");
         findings.wrong(
             "container policy",
             format!(
@@ -106,7 +108,7 @@ pub(super) fn check_entries(
             format!(
                 "the policy allows variables, commands and directories that either come from the images or were \
                  modified: {}",
-                images.iter().map(|image| quote(image)).collect::<Vec<_>>().join(", ")
+                images.iter().map(|image| quote(image)).join(", ")
             ),
         );
     }
@@ -163,11 +165,7 @@ impl ContainerWithEntry<'_> {
             images.push(format!("in {directory}"));
         }
         if command.is_empty() {
-            images.push(format!(
-                "{}: {}",
-                container.name,
-                entry.command.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(" ")
-            ));
+            images.push(format!("{}: {}", container.name, entry.command.iter().flatten().join(" ")));
         }
         self.check_variables(findings);
         self.check_env_rules(images, findings);

@@ -1,6 +1,7 @@
 //! Checks that an attestation policy admits the caller's guest images, bound to its service and contract, and no others.
 
 use attestation::policy::Kind;
+use itertools::Itertools;
 use serde_json::{Map, Value};
 
 use super::admission::{
@@ -112,14 +113,12 @@ fn check_measurements(
     let is_admitted = |image: &&MeasuredGuest| accepts(policy, LAUNCH_MEASUREMENT, &image.measurement);
     let admitted: Vec<&MeasuredGuest> = images.iter().filter(is_admitted).collect();
     if admitted.is_empty() {
-        let given: Vec<&str> = images.iter().map(|image| image.description.as_str()).collect();
+        let given = images.iter().map(|image| image.description.as_str()).join(", or ");
         return findings.wrong(
             PLACE,
             format!(
-                "the policy does not require the launch measurement of {}. If the clean room has another number of \
-                 vCPUs, pass --processors",
-                given.join(", or ")
-            ),
+                "the policy does not require the launch measurement of {given}. If the clean room has another number of \
+                 vCPUs, pass --processors"),
         );
     }
     for image in admitted {

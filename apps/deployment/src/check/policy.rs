@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use itertools::Itertools;
 use serde_json::Value;
 
 use crate::{
@@ -120,9 +121,7 @@ pub(super) fn check_policy(text: &str, findings: &mut Findings) -> Option<Contai
     let containers: Vec<&str> = with_shell.clone().map(|entry| entry.name.as_str()).collect();
     if !containers.is_empty() {
         let programs = with_shell.flat_map(|entry| &entry.exec_processes).filter_map(|process| process.command.first());
-        let mut programs: Vec<&str> = programs.map(String::as_str).collect();
-        programs.sort_unstable();
-        programs.dedup();
+        let programs: Vec<&str> = programs.map(String::as_str).sorted().dedup().collect();
         findings.wrong(
             PLACE,
             format!(

@@ -12,6 +12,7 @@
 
 use std::sync::LazyLock;
 
+use protocol::JsonFields as _;
 use serde_json::{Map, Number, Value};
 
 use crate::finding::show;
@@ -22,7 +23,7 @@ static SHAPES: LazyLock<Map<String, Value>> =
 /// Validates `value` against the named shape and applies defaults. `at` is the value's path, which is empty for the
 /// document root.
 pub(super) fn read(shape: &str, at: &str, value: &Value) -> Result<Value, String> {
-    let text = |name: &str| value.get(name).and_then(Value::as_str);
+    let text = |name: &str| value.text(name);
     let shape = match shape {
         "PolicyDocument" if value.get("policyDocument").is_none() => "Document",
         "TokenIssuer" => {

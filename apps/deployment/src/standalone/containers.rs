@@ -1,5 +1,6 @@
 //! Derives a small clean room's containers from a contract.
 
+use protocol::JsonFields as _;
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -177,7 +178,7 @@ fn program(application: &Value) -> Result<Container, String> {
     if [SIDECAR, EVIDENCE].contains(&name) {
         return refused("has the same name as another container");
     }
-    if application.get("startType").and_then(Value::as_str) != Some("Auto") {
+    if application.text("startType") != Some("Auto") {
         return refused("must set startType to Auto, because this kind of clean room starts workloads immediately");
     }
     if application.pointer("/image/protection").is_some_and(|protection| !protection.is_null()) {

@@ -1,7 +1,6 @@
 //! Copies data in chunks and reports progress. Errors include the file name, and a signal interrupts the copy.
 
 use std::{
-    fmt,
     io::{self, Read, Write},
     path::{Path, PathBuf},
 };
@@ -16,9 +15,10 @@ use toolkit::{
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// The source or destination of a copy: a file or a standard stream.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
 pub enum IoLocation {
     Stream(&'static str),
+    #[display("{}", _0.display())]
     File(PathBuf),
 }
 
@@ -38,15 +38,6 @@ impl IoLocation {
                 Some(fault) => CliError::NotAsExpected(format!("{self} cannot be decrypted: {fault}")),
                 None => CliError::file(self.to_string())(why),
             },
-        }
-    }
-}
-
-impl fmt::Display for IoLocation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stream(name) => f.write_str(name),
-            Self::File(path) => write!(f, "{}", path.display()),
         }
     }
 }

@@ -14,6 +14,7 @@ use crypto::{
     dataset::{GrantedFiles, InputVersion, TableGrant},
     shell_path,
 };
+use itertools::Itertools;
 use tabular::Table;
 use toolkit::error::{Result, usage};
 use workflows::tables::{PublishedTable, data_name, inherited_table, replaced_contracts};
@@ -269,7 +270,7 @@ fn unknown_name_warning(name: &str, record: &KeyRecord) -> String {
     if names.is_empty() {
         return warning;
     }
-    let listed: Vec<String> = names.iter().take(MAX_LISTED).map(|name| format!("{name:?}")).collect();
+    let listed = names.iter().take(MAX_LISTED).map(|name| format!("{name:?}")).join(", ");
     let more = if names.len() > MAX_LISTED { ", …" } else { "" };
-    format!("{warning}. Files encrypted on this machine: {}{more}", listed.join(", "))
+    format!("{warning}. Files encrypted on this machine: {listed}{more}")
 }

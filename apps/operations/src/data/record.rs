@@ -17,6 +17,7 @@ use crypto::{
     age::Identity,
     dataset::{DataLabel, GrantedFiles, InputVersion, TableGrant},
 };
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
@@ -162,9 +163,11 @@ impl KeyRecord {
 
     /// Returns the names of the encrypted files, newest first.
     pub fn names(&self) -> Vec<&str> {
-        let mut files: Vec<_> = self.encrypted.iter().collect();
-        files.sort_by_key(|(_, number)| std::cmp::Reverse(**number));
-        files.into_iter().map(|(name, _)| name.as_str()).collect()
+        self.encrypted
+            .iter()
+            .sorted_by_key(|(_, number)| std::cmp::Reverse(**number))
+            .map(|(name, _)| name.as_str())
+            .collect()
     }
 
     /// Returns the label of the newest file encrypted for the data called `name`.

@@ -40,9 +40,6 @@ pub(super) async fn last_change(contract: &str, secret_id: &str, service: &Servi
 
 /// Returns the contract that has replaced `contract`, and has inherited its secrets.
 pub(super) async fn successor(contract: &str, service: &Service) -> Result<Option<String>> {
-    match service.contract_terms(contract).await {
-        // A contract has no terms until it is accepted.
-        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
-        terms => Ok(terms?.replaced_by),
-    }
+    // A contract has no terms until it is accepted.
+    Ok(workflows::if_available(service.contract_terms(contract).await)?.and_then(|terms| terms.replaced_by))
 }

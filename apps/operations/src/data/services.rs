@@ -9,7 +9,7 @@ mod stored_file;
 mod storing;
 mod uploads;
 
-use client::{ClientError, ContractState, SecretOptions, Service};
+use client::{ContractState, SecretOptions, Service};
 use crypto::{Zeroizing, dataset::GrantedFiles};
 use owner_services::{Grant, Kek, KeyService, Network};
 use protocol::{
@@ -230,12 +230,8 @@ async fn current_grants(contract: &str, service: &Service) -> Result<Vec<OwnGran
             identity = service.owner_identity(&replaced).await;
         }
     }
-    match identity {
-        Ok(identity) => Ok(identity.grants),
-        // The contract is not accepted yet, or the service is too old for such grants.
-        Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
-        Err(why) => Err(why.into()),
-    }
+    // The contract is not accepted yet, or the service is too old for such grants.
+    Ok(workflows::if_found(identity)?.map(|identity| identity.grants).unwrap_or_default())
 }
 
 /// Reports a conflict before the key is wrapped, because wrapping can write to the owner's key service.

@@ -2,7 +2,7 @@
 
 mod outage;
 
-use std::{collections::BTreeSet, fmt, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use client::{Acknowledgement, Consensus, NodeRecord, NodeRole, Service};
 use toolkit::{
@@ -142,42 +142,35 @@ impl ClusterStatus {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum NodeHealth {
     /// The node is the primary, or a responsive backup that lacks fewer than `LAG_THRESHOLD` entries.
+    #[display("ok")]
     UpToDate,
     /// The node responds, but lacks at least `LAG_THRESHOLD` entries.
+    #[display("{entries} entries behind")]
     Behind { entries: u64 },
     /// The node responds, but the primary does not know its lag yet.
+    #[display("receiving the ledger")]
     ReceivingLedger,
     /// The node responds to the primary, but cannot open a connection to it in order to forward requests.
+    #[display("cannot reach the primary")]
     CannotReachPrimary,
     /// The node is the primary, but cannot reach a majority.
+    #[display("no quorum")]
     NoQuorum,
     /// The node last responded to the primary this long ago.
+    #[display("no response for {} s", _0.as_secs())]
     Silent(Duration),
     /// The node has not responded to the current primary or, if there is no primary, to this client.
+    #[display("no response")]
     NoResponse,
     /// There is no primary, but the node responds to this client.
+    #[display("responding")]
     Responding,
     /// The primary reports nothing about the node.
+    #[display("-")]
     Unknown,
-}
-
-impl fmt::Display for NodeHealth {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UpToDate => f.write_str("ok"),
-            Self::Behind { entries } => write!(f, "{entries} entries behind"),
-            Self::ReceivingLedger => f.write_str("receiving the ledger"),
-            Self::CannotReachPrimary => f.write_str("cannot reach the primary"),
-            Self::NoQuorum => f.write_str("no quorum"),
-            Self::Silent(duration) => write!(f, "no response for {} s", duration.as_secs()),
-            Self::NoResponse => f.write_str("no response"),
-            Self::Responding => f.write_str("responding"),
-            Self::Unknown => f.write_str("-"),
-        }
-    }
 }
 
 /// Describes a node's replication health, as reported by the primary.

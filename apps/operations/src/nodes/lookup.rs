@@ -2,6 +2,7 @@
 
 use client::NodeRecord;
 use process::environment;
+use protocol::JsonFields as _;
 use toolkit::{
     error::{CliError, Result, usage},
     members,
@@ -13,7 +14,7 @@ pub const LIST_COMMAND: &str = "cgs node list";
 
 pub fn addresses(node: &NodeRecord) -> Vec<&str> {
     let interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
-    interfaces.filter_map(|(_, interface)| interface.get("publishedAddress")?.as_str()).collect()
+    interfaces.filter_map(|(_, interface)| interface.text("publishedAddress")).collect()
 }
 
 /// Finds a node by its ID, an ID prefix, or the address or host name at which clients reach it.

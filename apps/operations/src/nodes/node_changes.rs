@@ -3,9 +3,10 @@
 //! A vote changes only the node's record. The primary then adds the node, moves votes or hands over, and until it has
 //! finished, stopping a node can cost the service its quorum.
 
-use std::{fmt, mem::discriminant, time::Duration};
+use std::{mem::discriminant, time::Duration};
 
 use client::{Action, ClientError, Consensus, NodeRole, Proposal, Service};
+use protocol::JsonFields as _;
 use tokio::time::{Instant, sleep, timeout_at};
 use toolkit::{
     error::{CliError, Exit, Result},
@@ -31,21 +32,28 @@ pub enum NodeChange<'a> {
 }
 
 /// The step that an incomplete change is waiting for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 enum PendingStep {
     /// No primary with a quorum responds.
+    #[display("a primary with a quorum")]
     Primary,
     /// The new node does not respond to the primary.
+    #[display("the node to respond to the primary")]
     Response,
     /// The new node is running, but does not serve clients yet.
+    #[display("the node to fetch the ledger and start serving")]
     Startup,
     /// The new node lacks this many log entries.
+    #[display("the node to replicate {_0} more entries")]
     Replication(u64),
     /// The new node cannot connect to the primary.
+    #[display("the node to connect to the primary")]
     Connection,
     /// The removed node is still the primary.
+    #[display("another node to take over as primary")]
     Handover,
     /// The primary has not finished changing the members and voters.
+    #[display("the primary to update the cluster's voters")]
     Membership,
 }
 
@@ -76,7 +84,7 @@ fn changes(actions: &[Action]) -> Vec<NodeChange<'_>> {
 
 impl<'a> NodeChange<'a> {
     fn from_action(action: &'a Action) -> Option<Self> {
-        let id = action.args.as_ref()?.get("node_id")?.as_str()?;
+        let id = action.args.as_ref()?.text("node_id")?;
         match action.name.as_str() {
             "transition_node_to_trusted" => Some(Self::Join(id)),
             "remove_node" => Some(Self::Leave(id)),
@@ -206,20 +214,6 @@ impl PendingStep {
         match (previous, self) {
             (Some(Self::Replication(before)), Self::Replication(now)) => now < before,
             (_, step) => step == Self::Startup,
-        }
-    }
-}
-
-impl fmt::Display for PendingStep {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Primary => f.write_str("a primary with a quorum"),
-            Self::Response => f.write_str("the node to respond to the primary"),
-            Self::Startup => f.write_str("the node to fetch the ledger and start serving"),
-            Self::Replication(entries) => write!(f, "the node to replicate {entries} more entries"),
-            Self::Connection => f.write_str("the node to connect to the primary"),
-            Self::Handover => f.write_str("another node to take over as primary"),
-            Self::Membership => f.write_str("the primary to update the cluster's voters"),
         }
     }
 }

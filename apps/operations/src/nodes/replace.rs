@@ -11,7 +11,8 @@ use client::{
     API_VERSION, Action, Ballot, ClientError, Connection, Identity, NODES_INTERVAL, NodeRecord, Proposal, Service,
     Witnesses,
 };
-use protocol::{handover::WaitingSuccessor, nodes::NodeStatus};
+use itertools::Itertools;
+use protocol::{JsonFields as _, handover::WaitingSuccessor, nodes::NodeStatus};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use toolkit::{
@@ -141,11 +142,8 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         // Update the join policy before deleting the old node's record. The record holds the evidence that identifies
         // the node's software, which is needed if this step must be retried.
         self.remove_software_from_join_policy(old).await?;
-        match self.service.remove_node_record(&old.id).await {
-            // Ignore a 404, which means that another member has already deleted the node's record.
-            Err(ClientError::Refused { status: 404, .. }) => {}
-            done => done?,
-        }
+        // Ignore a 404, which means that another member has already deleted the node's record.
+        workflows::if_found(self.service.remove_node_record(&old.id).await)?;
         Ok(())
     }
 
@@ -326,7 +324,7 @@ fn waiting_message(nodes: &[NodeRecord]) -> String {
 
 /// Joins the actions' names with "and".
 fn names(actions: &[Action]) -> String {
-    actions.iter().map(|action| &*action.name).collect::<Vec<_>>().join(" and ")
+    actions.iter().map(|action| &*action.name).join(" and ")
 }
 
 // The software that SEV-SNP nodes run, and the software that the join policy still admits.
@@ -342,7 +340,7 @@ impl NodeSoftware {
     /// Extracts the digests from a node's evidence, which the service has already verified. Returns `None` on platforms
     /// other than SEV-SNP.
     fn from_node(node: &NodeRecord) -> Option<Self> {
-        let text = |name: &str| node.quote_info.get(name).and_then(Value::as_str);
+        let text = |name: &str| node.quote_info.text(name);
         let report = text("quote").filter(|_| text("format") == Some("AMD_SEV_SNP_v1"))?;
         let report = Report::parse(&STANDARD.decode(report).ok()?, &mut Trail::new()).ok()?;
         Some(Self { measurement: hex::encode(report.measurement()), host_data: hex::encode(report.host_data()) })

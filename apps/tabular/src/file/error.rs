@@ -1,29 +1,22 @@
 //! The reasons why a file cannot be read as a table.
 
-use std::{fmt, io};
+use std::io;
 
 use strict_input::text::NotText;
 
 use crate::{InvalidTable, Misfits, Omitted, UnknownEncoding, wording::format_names};
 
 /// A binary file format from which tables can be read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum FileFormat {
+    #[display("gzip file")]
     Gzip,
     /// An `.xlsx` workbook.
+    #[display("Excel workbook or ZIP archive")]
     Workbook,
+    #[display("Parquet file")]
     Parquet,
-}
-
-impl fmt::Display for FileFormat {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Gzip => "gzip file",
-            Self::Workbook => "Excel workbook or ZIP archive",
-            Self::Parquet => "Parquet file",
-        })
-    }
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -56,16 +56,26 @@ pub enum FileNote {
 }
 
 /// How a type without an equivalent in table descriptions is read.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, derive_more::Display)]
 #[non_exhaustive]
 pub enum TypeReading {
     /// Durations are numbers of this unit.
+    #[display("the values are durations, and are read as numbers of {_0}.")]
     Duration(&'static str),
     /// A period, such as a month, is read as its start.
+    #[display("the values are periods, such as months. Each is read as its start.")]
     PeriodStart,
     /// This recorded time zone has no known IANA name, or the description has no time zone.
+    #[display(
+        "the file records the time zone {_0:?}, which is not applied. Check that the column's time zone \
+         (\"timeZone\") is the matching IANA name, because dates can otherwise be off by a day."
+    )]
     UnusedZone(String),
     /// The description reads the internal representation of the values.
+    #[display(
+        "the file records a type that differs from the description, so the values are read in their internal \
+         representation. Export the column as text, numbers or dates."
+    )]
     Stored,
 }
 
@@ -217,24 +227,6 @@ fn explain_text_after_quote(values: u64, line: u64) -> String {
          a quotation mark, write it twice (\"\") and enclose the whole field in quotation marks.",
         pluralise(values, "value continues", "values continue")
     )
-}
-
-impl fmt::Display for TypeReading {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Duration(unit) => write!(f, "the values are durations, and are read as numbers of {unit}."),
-            Self::PeriodStart => f.write_str("the values are periods, such as months. Each is read as its start."),
-            Self::UnusedZone(zone) => write!(
-                f,
-                "the file records the time zone {zone:?}, which is not applied. Check that the column's time zone \
-                 (\"timeZone\") is the matching IANA name, because dates can otherwise be off by a day."
-            ),
-            Self::Stored => f.write_str(
-                "the file records a type that differs from the description, so the values are read in their internal \
-                 representation. Export the column as text, numbers or dates.",
-            ),
-        }
-    }
 }
 
 impl CellChange {

@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use itertools::Itertools;
+
 use super::{
     Options,
     choice::{ColumnChoice, Flag},
@@ -10,7 +12,7 @@ use super::{
     survey::{Doubt, Survey},
     value_type::ValueType,
 };
-use crate::file::positions;
+use crate::{FileError, FolderProblem, file::positions};
 
 /// The columns of one part: its own, followed by those that only its directory names supply.
 #[derive(Debug)]
@@ -63,13 +65,18 @@ impl<'a> PartColumns<'a> {
         sources.map(locate).collect()
     }
 
+    /// Locates the table's columns, and fails if the part lacks one of them or has others.
+    pub(super) fn exact_slots(&self, table: &[Column]) -> Result<Vec<Slot<'a>>, FileError> {
+        let slots = self.slots(table.iter().map(|column| &column.source));
+        let slots = slots.filter(|slots| slots.len() == self.names.len());
+        slots.ok_or_else(|| FolderProblem::OtherColumns(self.differences(table)).into())
+    }
+
     /// Returns the names that only this part or only the table has.
-    pub(super) fn differences(&self, table: &[Column]) -> Vec<String> {
+    fn differences(&self, table: &[Column]) -> Vec<String> {
         let own: HashSet<&String> = self.names.iter().collect();
         let expected: HashSet<&String> = table.iter().map(|column| &column.source).collect();
-        let mut names: Vec<String> = own.symmetric_difference(&expected).map(|name| (*name).clone()).collect();
-        names.sort_unstable();
-        names
+        own.symmetric_difference(&expected).map(|name| (*name).clone()).sorted().collect()
     }
 }
 
@@ -116,8 +123,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
             None => return Err(ImportError::MissingColumn(column.name.clone())),
         }
     }
-    let mut added: Vec<usize> = unmatched.into_values().collect();
-    added.sort_unstable();
+    let added: Vec<usize> = unmatched.into_values().sorted().collect();
     order.extend(added.into_iter().map(|at| (at, None)));
     let columns = order.into_iter().filter_map(|(at, agreed)| {
         let (source, header) = (part.names.get(at)?, part.headers.get(at)?);
@@ -151,8 +157,8 @@ pub(super) fn unique_names(headers: &[String]) -> Vec<String> {
     let is_gap =
         |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}');
     let tidy = |header: &String| {
-        let words = header.split(is_gap).map(str::trim).filter(|word| !word.is_empty());
-        words.collect::<Vec<_>>().join(" ")
+        let mut words = header.split(is_gap).map(str::trim).filter(|word| !word.is_empty());
+        words.join(" ")
     };
     let mut names: Vec<String> = headers.iter().map(tidy).collect();
     // The first use of each header keeps its name, so that a generated name never displaces a real one.

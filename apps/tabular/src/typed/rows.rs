@@ -117,10 +117,7 @@ fn read_parts(
             if is_first {
                 findings.columns = resolve(&own, options)?;
             }
-            let slots = own.slots(findings.columns.iter().map(|column| &column.source));
-            let Some(slots) = slots.filter(|slots| slots.len() == own.names.len()) else {
-                return Err(FileError::from(FolderProblem::OtherColumns(own.differences(&findings.columns))).into());
-            };
+            let slots = own.exact_slots(&findings.columns)?;
             let (count, has_header_value) = survey(&mut rows, &slots, &mut findings.columns, &watched, part)?;
             if has_header_value {
                 // A single column cannot tell a value from a repeated header row.

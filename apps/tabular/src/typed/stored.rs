@@ -23,7 +23,7 @@ use super::{
     value_type::{MAX_PRECISION, SHORT_PRECISION, ValueType},
 };
 use crate::{
-    FileError, FileNote, FolderProblem,
+    FileError, FileNote,
     file::{CellKind, StoredColumn, StoredFile, StoredKind},
 };
 
@@ -103,10 +103,7 @@ fn read_types(
     if !file.has_readable_types && findings.normalisations.0.is_empty() {
         findings.normalisations.state(Code::UnreadableTypes, 1, FileNote::UnreadableTypes.to_string());
     }
-    let slots = own.slots(findings.columns.iter().map(|column| &column.source));
-    let Some(slots) = slots.filter(|slots| slots.len() == own.names.len()) else {
-        return Err(FileError::from(FolderProblem::OtherColumns(own.differences(&findings.columns))).into());
-    };
+    let slots = own.exact_slots(&findings.columns)?;
     for ((slot, column), types) in slots.iter().zip(&mut findings.columns).zip(types) {
         let Some(stored) = stored_column(&file, *slot) else {
             continue;

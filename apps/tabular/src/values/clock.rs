@@ -1,7 +1,5 @@
 //! Times of day in the form that clean rooms read, and a test of whether a column's times carry any information.
 
-use std::fmt;
-
 use jiff::{Timestamp, tz::TimeZone};
 
 pub(super) const MICROS_PER_SECOND: i64 = 1_000_000;
@@ -20,7 +18,8 @@ const FIXED_PERCENT: u64 = 99;
 
 /// A time of day. When clocks go back, the current hour continues beyond 60 minutes, so that a day's times stay in
 /// chronological order and later hours remain comparable with times that have no time zone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("{}", hour * HOUR_STEP + micros)]
 pub(crate) struct Clock {
     hour: i64,
     /// Microseconds since the hour began.
@@ -76,12 +75,6 @@ impl Clock {
 }
 
 /// Formats the time as a field of the converted rows.
-impl fmt::Display for Clock {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        (self.hour * HOUR_STEP + self.micros).fmt(f)
-    }
-}
-
 /// Detects plain dates that a program has exported with a constant time, such as 00:00:00 or 23:59:59.
 #[derive(Debug, Default)]
 pub(crate) struct ClockCensus {

@@ -1,29 +1,20 @@
 //! The reasons why the query engine or the SQL translator gives no response.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 /// The reason why a program produced no response. Displays as a complete sentence.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AnalysisDryRunError {
     /// The program cannot run on this machine. The message says what to install.
+    #[error("{0}")]
     Unavailable(String),
     /// The SQL translator's libraries have not been installed yet.
+    #[error("The SQL translator is not installed.")]
     TranslatorMissing,
     /// The program was stopped after running for this long.
+    #[error("The calculation timed out after {} seconds.", .0.as_secs())]
     TimedOut(Duration),
     /// The program exited without a response. Holds the last line of its error output.
+    #[error("The calculation failed: {}.", .0.trim_end_matches('.'))]
     Failed(String),
 }
-
-impl fmt::Display for AnalysisDryRunError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unavailable(why) => f.write_str(why),
-            Self::TranslatorMissing => f.write_str("The SQL translator is not installed."),
-            Self::TimedOut(time) => write!(f, "The calculation timed out after {} seconds.", time.as_secs()),
-            Self::Failed(why) => write!(f, "The calculation failed: {}.", why.trim_end_matches('.')),
-        }
-    }
-}
-
-impl std::error::Error for AnalysisDryRunError {}

@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, fmt, io};
 
+use itertools::Itertools;
 use text_diff::{indent_continuation_lines, one_line, visible};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
@@ -67,10 +68,10 @@ impl fmt::Display for Table {
         let widths: Vec<usize> = (0..columns).map(|column| width(column).unwrap_or(0)).collect();
         let before_last: usize = widths.iter().rev().skip(1).map(|width| width + 2).sum();
         for row in &self.rows {
-            let cells = row.iter().zip(&widths).map(|(cell, width)| pad(cell, *width));
-            let text = indent_continuation_lines(cells.collect::<Vec<_>>().join("  ").trim_end(), before_last);
-            let lines = text.lines().map(|line| self.width.map_or(line.into(), |width| cut(line, width)));
-            writeln!(f, "{}", lines.collect::<Vec<_>>().join("\n"))?;
+            let mut cells = row.iter().zip(&widths).map(|(cell, width)| pad(cell, *width));
+            let text = indent_continuation_lines(cells.join("  ").trim_end(), before_last);
+            let mut lines = text.lines().map(|line| self.width.map_or(line.into(), |width| cut(line, width)));
+            writeln!(f, "{}", lines.join("\n"))?;
         }
         Ok(())
     }
@@ -104,8 +105,8 @@ impl Columns {
     /// Formats a row as one line.
     pub fn line<const N: usize>(&mut self, cells: [String; N]) -> String {
         self.fit(&cells);
-        let cells = cells.iter().zip(&self.0).map(|(cell, width)| pad(&visible(&one_line(cell)), *width));
-        let line = cells.collect::<Vec<_>>().join("  ");
+        let mut cells = cells.iter().zip(&self.0).map(|(cell, width)| pad(&visible(&one_line(cell)), *width));
+        let line = cells.join("  ");
         let line = line.trim_end();
         terminal_width().map_or(line.into(), |width| cut(line, width)).into_owned()
     }

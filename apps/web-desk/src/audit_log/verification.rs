@@ -14,17 +14,12 @@ use crate::{DeskError, Result};
 const NOT_SIGNED: &str = "is not signed by the portal";
 
 /// The first audit log line that fails verification.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} {why}")]
 pub struct AuditLogFault {
     /// One-based line number.
     pub line: u64,
     pub why: String,
-}
-
-impl fmt::Display for AuditLogFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {} {}", self.line, self.why)
-    }
 }
 
 /// A summary of an audit log whose signatures are all valid.

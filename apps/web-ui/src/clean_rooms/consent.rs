@@ -3,7 +3,7 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{AccessWithdrawal, ClientError, Consent, Policy, Precondition, Switch, TermsStatus, with_precondition};
+use client::{AccessWithdrawal, Consent, Policy, Precondition, Switch, TermsStatus, with_precondition};
 use protocol::terms::TermsDocument;
 use serde::Deserialize;
 
@@ -248,12 +248,8 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
 
 /// Returns the terms in force, or `None` if the contract has none.
 fn terms_of(answer: client::Result<TermsStatus>) -> client::Result<Option<TermsDocument>> {
-    match answer {
-        Ok(status) => Ok(status.terms.as_ref().map(TermsDocument::from)),
-        // Older service versions do not have this endpoint.
-        Err(ClientError::Refused { status: 404, .. }) => Ok(None),
-        Err(why) => Err(why),
-    }
+    // Older service versions do not have this endpoint.
+    Ok(workflows::if_found(answer)?.and_then(|status| status.terms.as_ref().map(TermsDocument::from)))
 }
 
 /// Returns the terms and policy to which a member consents.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
 use client::{CleanRoomResult, Event, Events, LogEntry, LogFilter, Names, Range, ReleaseDetails, ResultState};
+use itertools::Itertools;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -200,9 +201,7 @@ async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) 
 /// Fetches the events whose text is sealed and therefore missing from the log.
 async fn events(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -> Result<Vec<Event>> {
     let sealed = entries.iter().filter(|entry| entry.kind == "event" && entry.text.is_none());
-    let mut ids: Vec<&str> = sealed.filter_map(|entry| entry.subject.as_deref()).collect();
-    ids.sort_unstable();
-    ids.dedup();
+    let ids: Vec<&str> = sealed.filter_map(|entry| entry.subject.as_deref()).sorted().dedup().collect();
     let mut events = Vec::new();
     for id in ids.into_iter().take(MAX_EVENT_IDS) {
         let which = Events { id: Some(id), scope: None };

@@ -5,6 +5,7 @@ use client::{
     ContractState, EarlierDraft, InboxItem, InboxKind, LogEntry, Names, PolicyStatus, TermsStatus, TxId, Vote,
 };
 use http::StatusCode;
+use itertools::Itertools;
 use operations::data::trusted_hosts::TrustedHosts;
 use protocol::JsonFields as _;
 use serde::Deserialize;
@@ -284,9 +285,12 @@ pub(crate) fn signatures(
             is_needed: signers.is_none_or(|signers| signers.contains(&vote.member_id)),
         }
     };
-    let mut signatures: Vec<Signature> = now.votes.iter().flatten().map(signature).collect();
-    signatures.sort_by(|first, other| (!first.is_needed, &first.name).cmp(&(!other.is_needed, &other.name)));
-    signatures
+    now.votes
+        .iter()
+        .flatten()
+        .map(signature)
+        .sorted_by(|first, other| (!first.is_needed, &first.name).cmp(&(!other.is_needed, &other.name)))
+        .collect()
 }
 
 /// Extracts the purpose that the parties wrote in a JSON contract, if it is short enough to quote.
@@ -300,8 +304,7 @@ fn purpose(data: &Value) -> Option<String> {
 fn signers_phrase(now: &CurrentText, signers: Option<&[String]>, names: &Names) -> Safe<String> {
     let has_signed = |vote: &&Vote| vote.vote && signers.is_none_or(|signers| signers.contains(&vote.member_id));
     let votes = now.votes.iter().flatten().filter(has_signed);
-    let mut signers: Vec<String> = votes.map(|vote| name(names.of(&vote.member_id))).collect();
-    signers.sort();
+    let signers: Vec<String> = votes.map(|vote| name(names.of(&vote.member_id))).sorted().collect();
     let have = if signers.len() == 1 { "has" } else { "have" };
     Safe(format!("{} {have}", list(&signers)))
 }

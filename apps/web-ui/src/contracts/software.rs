@@ -1,7 +1,7 @@
 //! Shows the signed software versions that a contract's clean rooms run, and how a party can stop them.
 
 use askama::{Template, filters::Safe};
-use client::{ClientError, Service, SoftwareStatus};
+use client::{Service, SoftwareStatus};
 
 use crate::{error_page::Result, page::render};
 
@@ -21,10 +21,9 @@ pub(super) async fn html(service: &Service, id: &str, is_agreed: bool) -> Result
     if !is_agreed {
         return Ok(none());
     }
-    let mut status = match service.software(id).await {
-        // Older service versions do not have this endpoint.
-        Err(ClientError::Refused { status: 404 | 405, .. }) => return Ok(none()),
-        status => status?,
+    // Older service versions do not have this endpoint.
+    let Some(mut status) = workflows::if_available(service.software(id).await)? else {
+        return Ok(none());
     };
     if status.releases.is_empty() && status.held_by.is_none() {
         return Ok(none());

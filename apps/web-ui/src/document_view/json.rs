@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use askama::filters::Safe;
+use itertools::Itertools;
 use serde_json::Value;
 use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
 use strict_input::visible::shorten;
@@ -29,8 +30,8 @@ pub(super) fn sheet(data: &Value) -> String {
 /// Like [`sheet`], but `frame` selects whether the document itself or an enclosing element is styled as a sheet of
 /// paper.
 pub(super) fn sheet_with_frame(data: &Value, frame: SheetFrame) -> String {
-    let lines: Vec<_> = lines(Some(data)).iter().map(|line| highlight_line(line)).collect();
-    wrap_in_sheet(&lines.join("\n"), frame)
+    let lines = lines(Some(data)).iter().map(|line| highlight_line(line)).join("\n");
+    wrap_in_sheet(&lines, frame)
 }
 
 fn wrap_in_sheet(html: &str, frame: SheetFrame) -> String {

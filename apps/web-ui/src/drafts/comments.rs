@@ -319,11 +319,8 @@ async fn remove_one(visit: &PageContext, contract: &str, comment: &str) -> Resul
         .session
         .signed(|service| async move {
             let draft = DraftId::MemberDocument { contract: &contract, id: &comment };
-            match service.delete_draft(draft, None).await {
-                // The comment is already gone, so the form was submitted twice.
-                Err(ClientError::Refused { status: 404, .. }) => Ok(()),
-                removed => removed,
-            }
+            // If the comment is already gone, the form was submitted twice.
+            workflows::if_found(service.delete_draft(draft, None).await).map(drop)
         })
         .await?;
     Ok(())

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use itertools::Itertools;
 use jiff::civil::Date;
 use protocol::{
     JsonFields as _, Principal, PrincipalKind, ResultTerms,
@@ -107,7 +108,7 @@ impl TermFields {
                 "needs" => fields.needs = value,
                 "until" => fields.until = value,
                 // Convert spaces to hyphens, as for contract names.
-                "replaces" => fields.replaces = value.split_whitespace().collect::<Vec<_>>().join("-"),
+                "replaces" => fields.replaces = value.split_whitespace().join("-"),
                 "sealed" => fields.sealed = value == "yes",
                 "private-outputs" => fields.private_outputs = value == "yes",
                 "spark" => fields.spark = value == "yes",
@@ -289,7 +290,7 @@ impl TermFields {
     }
 
     fn all_limits(&self, old: &Map<String, Value>) -> Result<Option<Value>, String> {
-        let mut limits: Vec<Value> = old.get(key::LIMITS).and_then(Value::as_array).cloned().unwrap_or_default();
+        let mut limits: Vec<Value> = old.list(key::LIMITS).to_vec();
         for (limit, (kind, _, words)) in self.limits.iter().zip(LIMIT_KINDS) {
             // Limits on a single key, and additional limits of the same kind, have no form fields and are left
             // unchanged.

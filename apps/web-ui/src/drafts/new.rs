@@ -3,6 +3,7 @@
 use askama::Template;
 use axum::{extract::Query, response::Response};
 use client::{ContractState, Service, TxId, sealed_commitment};
+use itertools::Itertools;
 use serde::{Deserialize, de::value::MapDeserializer};
 use serde_json::Value;
 use workflows::{DraftDetails, TextKind, purpose::Purpose, terms::is_sealed, title};
@@ -100,7 +101,7 @@ impl NewDraftForm {
 
     /// Returns the name with spaces replaced by hyphens, as the service requires.
     fn name(&self) -> String {
-        self.id.split_whitespace().collect::<Vec<_>>().join("-")
+        self.id.split_whitespace().join("-")
     }
 
     /// Replaces an invalid name with a name derived from it or from the text's title. Returns a message for the user.

@@ -43,13 +43,9 @@ pub(super) type Voters<'a> = Vec<(&'a String, &'a str)>;
 /// Reads an accepted contract with the terms currently in force, which the parties may have extended since acceptance.
 pub(super) async fn read_with_current_terms(service: &Service, id: &str) -> client::Result<CurrentText> {
     let mut contract = TextKind::Contract.read(service, id).await?;
-    let terms = match service.contract_terms(id).await {
-        Ok(status) => status.terms,
-        // No extended terms are available, because the contract is still a draft or the service does not support
-        // extending contracts. Keep the terms that were read with the contract.
-        Err(ClientError::Refused { status: 404 | 405, .. }) => None,
-        Err(other) => return Err(other),
-    };
+    // No extended terms are available if the contract is still a draft or the service does not support extending
+    // contracts. In that case, keep the terms that were read with the contract.
+    let terms = crate::terms::status(service, id).await?.and_then(|status| status.terms);
     if let Some(terms) = terms.and_then(|terms| serde_json::to_value(terms).ok()) {
         contract.terms = Some(terms);
     }

@@ -4,6 +4,7 @@ use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
 use client::{Names, Service, UserBallot, UserDocument};
 use http::StatusCode;
+use itertools::Itertools;
 use workflows::{
     CurrentText,
     jobs::{ApprovalFacts, Catalogue, JobVersion, VersionState},
@@ -150,9 +151,14 @@ fn owner_signatures(context: &PartContext, version: &JobVersion) -> Vec<Signatur
         vote: version.is_signed_by(owner).then_some(true),
         ..Signature::default()
     };
-    let mut signatures: Vec<Signature> = version.definition.job.owners().into_iter().map(signature).collect();
-    signatures.sort_by(|first, other| first.name.cmp(&other.name));
-    signatures
+    version
+        .definition
+        .job
+        .owners()
+        .into_iter()
+        .map(signature)
+        .sorted_by(|first, other| first.name.cmp(&other.name))
+        .collect()
 }
 
 fn status_url(version: &JobVersion) -> String {

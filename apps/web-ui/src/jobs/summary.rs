@@ -1,6 +1,7 @@
 //! Describes a job for its headline, for a list row and in full.
 
 use askama::{Template, filters::Safe};
+use itertools::Itertools;
 use workflows::jobs::{ApprovalFacts, Fact, FactKind, JobDefinition, JobVersion, VersionState, Warning};
 
 use super::{listing, urls};
@@ -35,13 +36,7 @@ pub(crate) fn label(name: &str, number: u32) -> RichText {
 
 /// Appends a job's title to a headline. The proposer chooses the title freely, so it never replaces the name.
 pub(super) fn with_title(headline: RichText, definition: &JobDefinition) -> RichText {
-    match &definition.title {
-        Some(title) => {
-            let title = RichText::from_text(title).enclose(r#"<span class="titled" dir="auto">"#, "</span>");
-            headline.add_text(" ").append(&title)
-        }
-        None => headline,
-    }
+    headline.add_title(definition.title.as_deref())
 }
 
 /// Lists members by name, as HTML.
@@ -107,9 +102,9 @@ pub(super) struct JobDetails<'a> {
 impl JobDetails<'_> {
     fn warnings(&self, is_general: bool) -> Vec<&Warning> {
         let all = self.facts.warnings.iter();
-        let mut warnings: Vec<_> = all.filter(|warning| warning.kind.is_general() == is_general).collect();
-        warnings.sort_by_key(|warning| !warning.kind.is_prominent());
-        warnings
+        all.filter(|warning| warning.kind.is_general() == is_general)
+            .sorted_by_key(|warning| !warning.kind.is_prominent())
+            .collect()
     }
 
     /// The placement is listed separately, because a signature on the job does not cover it.

@@ -3,8 +3,6 @@
 //! The browser gets only the picture. It therefore never sees an animation, a compressed colour profile or a second
 //! set of dimensions. Decoding here would expose the process that holds the member's key to hostile images.
 
-use std::fmt;
-
 pub(crate) const MAX_BYTES: usize = 8 << 20;
 pub(crate) const MAX_PIXELS: usize = 16_000_000;
 const MAX_SIDE: usize = 8192;
@@ -30,13 +28,20 @@ pub(crate) struct Image {
     pub(crate) trailing_bytes: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum ImageError {
     /// The file has neither signature.
+    #[display("this file is neither text nor a PNG or JPEG image")]
     OtherFormat,
     /// The file is cut off, or its structure is invalid or unusual.
+    #[display("this image is damaged or has an unusual structure")]
     Malformed,
     /// The file or its dimensions exceed a limit.
+    #[display(
+        "this image exceeds {} MB, {} megapixels or {MAX_SIDE} pixels on one side",
+        MAX_BYTES >> 20,
+        MAX_PIXELS / 1_000_000
+    )]
     TooLarge,
 }
 
@@ -66,21 +71,6 @@ impl Image {
     /// Returns the size of the metadata that [`Self::metadata`] omits.
     pub(crate) fn omitted_metadata_bytes(&self) -> u64 {
         self.metadata_bytes - self.metadata.len() as u64
-    }
-}
-
-impl fmt::Display for ImageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherFormat => f.write_str("this file is neither text nor a PNG or JPEG image"),
-            Self::Malformed => f.write_str("this image is damaged or has an unusual structure"),
-            Self::TooLarge => write!(
-                f,
-                "this image exceeds {} MB, {} megapixels or {MAX_SIDE} pixels on one side",
-                MAX_BYTES >> 20,
-                MAX_PIXELS / 1_000_000
-            ),
-        }
     }
 }
 

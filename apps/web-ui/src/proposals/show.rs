@@ -4,6 +4,7 @@ use askama::{Template, filters::Safe};
 use axum::{extract::Path, response::Response};
 use client::{Ballot, PersonalValue, PersonalValueState};
 use http::StatusCode;
+use protocol::JsonFields as _;
 use serde_json::Value;
 
 use super::{
@@ -201,7 +202,7 @@ fn decided_meanwhile(details: &ProposalDetails) -> Refusal {
 fn contract_of(details: &ProposalDetails) -> Option<&str> {
     details.actions.iter().find_map(|action| {
         let args = action.args.as_ref()?;
-        args.get("contractId").and_then(Value::as_str)
+        args.text("contractId")
     })
 }
 

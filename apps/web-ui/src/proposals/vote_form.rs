@@ -1,6 +1,7 @@
 //! The form for voting on a proposal, and the checks made before a vote is signed.
 
 use client::{MAX_REASON_CHARS, Member, sealed_commitment};
+use protocol::JsonFields as _;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -93,7 +94,7 @@ fn subject(details: &ProposalDetails) -> String {
             "set_member_document" => "documentId",
             _ => return None,
         };
-        action.args.as_ref()?.get(name)?.as_str()
+        action.args.as_ref()?.text(name)
     });
     let first = texts.next().filter(|_| texts.next().is_none());
     first.unwrap_or("this proposal").to_owned()

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use askama::{Template, filters::Safe};
 use axum::{Extension, extract::Path};
 use http::StatusCode;
+use itertools::Itertools;
 use operations::data::{
     import::{describe_question, merge_choices, parse_choice},
     provide::{Content, CurrentData, Handling, NAME_TAKEN},
@@ -50,9 +51,9 @@ impl ImportFields {
     fn new(form: &[(String, String)], file: &PendingUpload, current: &CurrentData) -> Self {
         let text = |name: &str| value_of(form, name).unwrap_or_default().trim().to_owned();
         let choices = form.iter().filter(|(name, _)| name == "columns" || name == "answer");
-        let lines: Vec<&str> = choices.flat_map(|(_, text)| text.lines()).filter(|line| !line.is_empty()).collect();
+        let lines = choices.flat_map(|(_, text)| text.lines()).filter(|line| !line.is_empty()).join("\n");
         Self {
-            columns: lines.join("\n"),
+            columns: lines,
             header: text("header"),
             sheet: text("sheet"),
             encoding: text("encoding"),

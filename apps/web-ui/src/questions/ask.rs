@@ -7,6 +7,7 @@ use axum::extract::{Path, Query, State};
 use client::{Consent, Switch};
 use crypto::random_bytes;
 use http::StatusCode;
+use protocol::JsonFields as _;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use strict_input::json::unquoted;
@@ -200,7 +201,7 @@ impl<'a> AskPage<'a> {
 /// Returns those of the `given` values that are within their parameters' ranges.
 fn valid_values(analysis: &Analysis, given: &Map<String, Value>) -> Map<String, Value> {
     let valid = analysis.choices().into_iter().filter_map(|(name, range)| {
-        let value = range.parse(given.get(name)?.as_str()?).ok()?;
+        let value = range.parse(given.text(name)?).ok()?;
         Some((name.to_owned(), value))
     });
     valid.collect()

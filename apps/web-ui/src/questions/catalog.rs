@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use client::{ChangeKind, ClientError, ContractState, QuestionState, Service, UserBallot, UserDocument};
+use client::{ChangeKind, ContractState, QuestionState, Service, UserBallot, UserDocument};
 use futures_util::future::join_all;
 use locks::Mutex;
 use serde_json::Value;
@@ -162,10 +162,9 @@ pub(crate) async fn open_analyses(service: &Service, contract: &str) -> client::
     let read = written.iter().take(MAX_OPEN).map(|change| service.user_document(&change.id));
     let mut found = Vec::new();
     for document in join_all(read.collect::<Vec<_>>()).await {
-        let document = match document {
-            // The document was removed after being listed.
-            Err(ClientError::Refused { status: 404, .. }) => continue,
-            document => document?,
+        // A document can be removed after it was listed.
+        let Some(document) = workflows::if_found(document)? else {
+            continue;
         };
         let analysis = Analysis::from_document(&document.data).filter(|_| document.contract_id == contract);
         found.extend(analysis.map(|analysis| PendingAnalysis {

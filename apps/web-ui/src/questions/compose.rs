@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use itertools::Itertools;
 use serde_json::{Map, Value, json};
 use workflows::{
     analyses::{AvailableTables, Draft},
@@ -175,8 +176,7 @@ fn condition(
             let choices = some.cloned().collect();
             return Ok(draft.add_parameter(name, &ValueRange::Text { choices }));
         }
-        let quoted: Vec<String> = some.map(|choice| quote_if_needed(choice, selection.language)).collect();
-        return Ok(quoted.join(" or "));
+        return Ok(some.map(|choice| quote_if_needed(choice, selection.language)).join(" or "));
     }
     let (least, most) = all.bounds();
     let from = choices.value_or(&format!("from{index}"), least);

@@ -9,6 +9,7 @@ use axum::{
 };
 use client::{CleanRoomResult, Question, QuestionState, ResultState, ResultTerms, Service};
 use http::{HeaderName, HeaderValue, StatusCode};
+use itertools::Itertools;
 use strict_input::json::unquoted;
 use workflows::{TextKind, answers::explain_start_failure, jobs::Run};
 
@@ -195,9 +196,8 @@ impl QuestionProgress {
 
 fn ask_again_url(contract: &str, question: &Question) -> String {
     let values = question.parameters.iter();
-    let values: Vec<String> =
-        values.map(|(name, value)| format!("{}={}", segment(name), segment(&unquoted(value)))).collect();
-    format!("{}?{}", ask_url(contract, &question.analysis), values.join("&"))
+    let values = values.map(|(name, value)| format!("{}={}", segment(name), segment(&unquoted(value)))).join("&");
+    format!("{}?{values}", ask_url(contract, &question.analysis))
 }
 
 /// Returns whether consent has been withdrawn for the question's contract, its analysis or any table that it uses.

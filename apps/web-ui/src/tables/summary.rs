@@ -1,6 +1,7 @@
 //! Presents a table description as other parties see it: as readable text, with a synthetic example of each column.
 
 use askama::filters::Safe;
+use itertools::Itertools;
 use jiff::{ToSpan as _, civil::Date};
 use tabular::{Column, FixedPoint, PersonKind, Rows, Table, decimal_scale};
 
@@ -29,7 +30,7 @@ pub(super) fn describe_table(table: &Table) -> Safe<String> {
     };
     let people = format!("people identified by {}{rows}", table.person.key());
     let columns = table.columns.iter().map(|(name, column)| format!("{}: {}", escape(name), values(column)));
-    Safe(std::iter::once(people).chain(columns).collect::<Vec<_>>().join("; "))
+    Safe(std::iter::once(people).chain(columns).join("; "))
 }
 
 /// Describes how a table identifies people, for example `people identified by email address, with one row each`.

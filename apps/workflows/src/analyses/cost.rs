@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::BudgetStatus;
+use itertools::Itertools;
 use protocol::terms::BudgetUnit;
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -68,7 +69,7 @@ pub fn amounts_of(data: &Value) -> Option<BTreeMap<String, Amount>> {
 /// Describes what one answer charges, such as `epsilon 0.5 of the privacy budget “people”, whose total is epsilon
 /// 8`.
 pub fn describe_charge(amounts: &BTreeMap<String, Amount>, budgets: &[BudgetTotal]) -> String {
-    let amounts = amounts.iter().map(|(name, amount)| {
+    let mut amounts = amounts.iter().map(|(name, amount)| {
         let Some(budget) = budgets.iter().find(|budget| budget.name == *name) else {
             return format!("{} of the budget “{name}”", format_amount(*amount));
         };
@@ -76,7 +77,7 @@ pub fn describe_charge(amounts: &BTreeMap<String, Amount>, budgets: &[BudgetTota
         let total = budget.describe(budget.most);
         format!("{} of the {noun} “{name}”, whose total is {total}", budget.with_unit(*amount))
     });
-    amounts.collect::<Vec<_>>().join(", and ")
+    amounts.join(", and ")
 }
 
 /// Formats a charge in the unit that a language uses, such as `rho 0.02` or `epsilon 0.5`.

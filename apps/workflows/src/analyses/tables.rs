@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{ClientError, Service};
+use client::Service;
 use protocol::terms::BudgetUnit;
 use serde::Deserialize;
 use tabular::Table;
@@ -93,10 +93,7 @@ impl AvailableTables {
     /// Like [`Self::read`], for a caller that has already fetched the descriptions.
     pub async fn new(service: &Service, contract: &str, all: Vec<DescribedTable>) -> client::Result<Self> {
         let (budgets, engine) = tokio::join!(service.budgets(contract), read_engine(service, contract));
-        let mut budgets = match budgets {
-            Err(ClientError::Refused { status: 404 | 405, .. }) => Vec::new(),
-            budgets => budgets?,
-        };
+        let mut budgets = crate::if_available(budgets)?.unwrap_or_default();
         budgets.retain(|budget| privacy::unit_of(budget) == Some(BudgetUnit::Rho));
         let (rho_language, lacks_show_lines) = engine?;
         Ok(Self {

@@ -1,14 +1,12 @@
 //! The numbers in an answer, and how they are written.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 /// Most decimal places that are printed, whatever an answer asks for.
 pub(super) const MAX_DECIMALS: u8 = 9;
 
 /// A number from an answer, in the unit of its column. Whole numbers keep all of their digits.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, derive_more::Display)]
 #[serde(untagged)]
 pub enum Figure {
     Whole(i64),
@@ -72,15 +70,6 @@ impl Figure {
 impl From<i64> for Figure {
     fn from(number: i64) -> Self {
         Self::Whole(number)
-    }
-}
-
-impl fmt::Display for Figure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Whole(number) => number.fmt(f),
-            Self::Fraction(number) => number.fmt(f),
-        }
     }
 }
 

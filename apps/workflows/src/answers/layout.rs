@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use itertools::Itertools;
+
 use super::{
     figure::Figure,
     report::{Column, Grouping, GroupingKind, MAX_GROUPS, Report, Row},
@@ -108,8 +110,8 @@ impl Report {
             ([], _) => format!("Too few to show: {hidden} of {all} groups."),
             ([(_, labels)], 1) => format!("Too few to show: {labels}."),
             _ => {
-                let parts: Vec<_> = labels.iter().map(|(title, labels)| format!("{title}: {labels}")).collect();
-                format!("Too few to show: {hidden} of {all} groups, including all under {}.", parts.join("; "))
+                let parts = labels.iter().map(|(title, labels)| format!("{title}: {labels}")).join("; ");
+                format!("Too few to show: {hidden} of {all} groups, including all under {parts}.")
             }
         })
     }
@@ -128,11 +130,11 @@ fn hidden_labels(grouping: &Grouping, shown: &BTreeSet<usize>) -> Option<String>
         label => label.to_owned(),
     };
     let mut runs = hidden.chunk_by(|previous, next| previous + 1 == *next && *next < grouping.axis().len());
-    let listed = runs.by_ref().take(MAX_HIDDEN_LABELS).flat_map(|run| match run {
+    let mut listed = runs.by_ref().take(MAX_HIDDEN_LABELS).flat_map(|run| match run {
         [first, _, .., last] => vec![format!("{} … {}", name(first), name(last))],
         _ => run.iter().map(name).collect(),
     });
-    let mut text = listed.collect::<Vec<_>>().join(", ");
+    let mut text = listed.join(", ");
     let others: usize = runs.map(<[usize]>::len).sum();
     if others > 0 {
         text += &format!(" and {} more", count(others));

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use itertools::Itertools;
 use serde::Deserialize;
 
 /// Introduces the footnotes.
@@ -40,7 +41,7 @@ impl Caveat {
         let numbers: Vec<String> = self.footnotes.iter().map(usize::to_string).collect();
         let qualifier = self.qualifier.as_ref().map(|words| format!("({words})"));
         let numbers = (!numbers.is_empty()).then(|| format!("[{}]", numbers.join(", ")));
-        qualifier.into_iter().chain(numbers).collect::<Vec<_>>().join(" ")
+        qualifier.into_iter().chain(numbers).join(" ")
     }
 
     /// Returns a title followed by the [`Self::suffix`].

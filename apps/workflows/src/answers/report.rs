@@ -1,6 +1,7 @@
 //! The display model of an answer. The terminal, the web UI and the exports all render this model, so reviewers and
 //! recipients see the same figures and caveats in every query language.
 
+use itertools::Itertools;
 use serde::Deserialize;
 use strict_input::visible::shorten;
 
@@ -165,9 +166,11 @@ impl Report {
     /// Returns the columns with their indexes, in the order for readers: the requested measures, the other measures,
     /// and then the shares.
     pub fn ordered_columns(&self) -> impl Iterator<Item = (usize, &Column)> {
-        let mut columns: Vec<_> = self.columns.iter().enumerate().filter(|(_, column)| !column.is_folded).collect();
-        columns.sort_by_key(|(_, column)| (column.share_of.is_some(), column.rank.is_none(), column.rank));
-        columns.into_iter()
+        self.columns
+            .iter()
+            .enumerate()
+            .filter(|(_, column)| !column.is_folded)
+            .sorted_by_key(|(_, column)| (column.share_of.is_some(), column.rank.is_none(), column.rank))
     }
 
     /// Returns the index of the first of the [`Self::ordered_columns`] that has any figure.

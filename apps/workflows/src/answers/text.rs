@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use protocol::JsonFields as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tabular::Table;
@@ -57,7 +58,7 @@ impl<'a> AnalysisText<'a> {
     /// engine.
     pub fn from_document(data: &'a Value) -> Option<Self> {
         let analysis = data.get("analysis")?;
-        let text = analysis.get("text")?.as_str()?;
+        let text = analysis.text("text")?;
         let parameters = analysis.get("parameters").and_then(Value::as_object);
         let language = Language::deserialize(analysis.get("language")?).ok()?;
         Some(Self { language, text, parameters })

@@ -3,6 +3,8 @@
 
 use std::collections::HashSet;
 
+use itertools::Itertools;
+
 use super::{
     report::{GroupingKind, Report, shorten_label},
     rounding::Detail,
@@ -104,11 +106,11 @@ fn from_heading(heading: &str) -> String {
     let mut phrases = PHRASES.iter();
     let phrase = phrases.find_map(|(code, words)| Some((*words, heading.strip_prefix(code)?)));
     let (start, rest) = phrase.unwrap_or(("", heading));
-    let words = rest.split(' ').map(|word| match word.split_once('.') {
+    let mut words = rest.split(' ').map(|word| match word.split_once('.') {
         Some((table, column)) if table.starts_with(char::is_alphabetic) => column.replace('_', " "),
         _ => word.to_owned(),
     });
-    let title = format!("{start}{}", words.collect::<Vec<_>>().join(" "));
+    let title = format!("{start}{}", words.join(" "));
     let mut letters = title.chars();
     letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).collect()
 }

@@ -63,7 +63,7 @@ fn unrestricted_audiences(actions: &[Action], state: &ServiceState) -> Vec<Propo
     let is_unrestricted = |issuer: &&str| {
         let proposed = arguments_of(actions, SET_AUDIENCES).filter(|args| args.text("issuer") == Some(issuer));
         match proposed.last() {
-            Some(args) => args.get("audiences").and_then(Value::as_array).is_none_or(Vec::is_empty),
+            Some(args) => args.list("audiences").is_empty(),
             None => state.audiences.get(*issuer).is_none_or(Vec::is_empty),
         }
     };

@@ -11,7 +11,7 @@ pub(super) const SET_THRESHOLD: [&str; 2] = ["set_recovery_threshold", "set_serv
 
 pub(crate) fn proposed_threshold(action: &Action) -> Option<u64> {
     let args = action.args.as_ref().filter(|_| SET_THRESHOLD.contains(&action.name.as_str()))?;
-    args.get("recovery_threshold")?.as_u64()
+    args.number("recovery_threshold")
 }
 
 pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFinding> {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use client::{Action, CleanRoomResult, Question, QuestionState, ResultState, Service};
-use protocol::{jobs::parse_document_id, terms::Terms};
+use protocol::{JsonFields as _, jobs::parse_document_id, terms::Terms};
 use serde_json::Value;
 
 use super::{ProposalFinding, arguments_of, unless_refused};
@@ -23,8 +23,7 @@ pub(crate) async fn check_replacements(actions: &[Action], service: &Service) ->
         findings.extend(check_replacement(&Terms::from_json_lossy(terms), service).await?);
     }
     for extension in arguments_of(actions, "extend_contract") {
-        let (Some(contract), Some(Value::Array(changes))) =
-            (extension.get("contractId").and_then(Value::as_str), extension.get("parties"))
+        let (Some(contract), Some(Value::Array(changes))) = (extension.text("contractId"), extension.get("parties"))
         else {
             continue;
         };

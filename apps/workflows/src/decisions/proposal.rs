@@ -2,7 +2,10 @@
 
 use attestation::TrustedOperator;
 use client::{Action, Member, Names, Service, custody::is_released_constitution, sealed_commitment};
-use protocol::terms::{TermsDocument, key};
+use protocol::{
+    JsonFields as _,
+    terms::{TermsDocument, key},
+};
 use serde_json::{Value, json};
 
 use crate::{
@@ -132,7 +135,7 @@ impl ProposedContract {
 
 fn proposed_contract(action: &Action) -> Option<(&str, &Value)> {
     let args = action.args.as_ref().filter(|_| action.name == "set_contract")?;
-    Some((args.get("contractId")?.as_str()?, args.get("contract")?))
+    Some((args.text("contractId")?, args.get("contract")?))
 }
 
 fn field<'a>(object: &'a Value, name: &str) -> &'a Value {

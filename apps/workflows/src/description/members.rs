@@ -2,6 +2,8 @@
 
 use client::{Action, Member, assessment::expiry};
 use crypto::Certificate;
+use itertools::Itertools;
+use protocol::JsonFields as _;
 use serde_json::{Map, Value, json};
 use strict_input::json::unquoted;
 
@@ -17,7 +19,7 @@ pub fn duties(member: &Member) -> String {
         (member.has_role("cgsOperator"), "Rules maintainer"),
         (member.has_role("contractOperator"), "Contract operator"),
     ];
-    named.into_iter().filter(|(is_so, _)| *is_so).map(|(_, name)| name).collect::<Vec<_>>().join(", ")
+    named.into_iter().filter(|(is_so, _)| *is_so).map(|(_, name)| name).join(", ")
 }
 
 /// Describes the recovery share of each member that `actions` admit.
@@ -141,8 +143,7 @@ impl ProposalDescription {
 
     /// Lists the members that receive recovery shares as part of a removal.
     fn new_holders(&mut self, arguments: &Value, records: &CurrentRecords<'_>) {
-        let keys = arguments.get("recovery_keys").and_then(Value::as_array);
-        let holders = keys.into_iter().flatten().map(|key| string_argument(key, "member_id"));
+        let holders = arguments.list("recovery_keys").iter().map(|key| string_argument(key, "member_id"));
         for holder in holders {
             self.text("Receives a recovery share", records.names.of(holder));
         }
@@ -220,7 +221,7 @@ fn recovery_share(arguments: &Value) -> String {
     let name = arguments.get("member_data").and_then(protocol::given_name);
     let name = text_diff::one_line(name.unwrap_or("the new member"));
     let has_key = arguments.get("encryption_pub_key").is_some_and(Value::is_string);
-    match arguments.get("recovery_role").and_then(Value::as_str) {
+    match arguments.text("recovery_role") {
         Some("Owner") if has_key => format!(
             "{name} receives the whole recovery secret when it becomes active, and can then decrypt all stored \
                  secrets alone"

@@ -75,8 +75,7 @@ impl ProposalDescription {
         if !self.facts.contains(&issuer) {
             self.facts.push(issuer);
         }
-        let audiences = arguments.get("audiences").and_then(Value::as_array);
-        let audiences: Vec<&str> = audiences.into_iter().flatten().filter_map(Value::as_str).collect();
+        let audiences: Vec<&str> = arguments.list("audiences").iter().filter_map(Value::as_str).collect();
         if audiences.is_empty() {
             self.text("Token audience", "any audience");
             return;

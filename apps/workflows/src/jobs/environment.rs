@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fs::File, io::Read as _, path::Path, sync::LazyLock};
 
+use itertools::Itertools;
 use protocol::jobs::JobEnvironment;
 
 /// The environment of a job or a runner for which nobody has chosen another.
@@ -177,8 +178,8 @@ fn parse_entry(words: &[&str]) -> Option<(String, String)> {
         None => name,
     };
     let is_valid = is_word(name, "-_.") && is_word(version, ".+!") && !hashes.is_empty() && hashes.iter().all(is_hash);
-    let parts: Vec<&str> = name.split(['-', '_', '.']).filter(|part| !part.is_empty()).collect();
-    is_valid.then(|| (parts.join("-").to_ascii_lowercase(), version.to_ascii_lowercase()))
+    let parts = name.split(['-', '_', '.']).filter(|part| !part.is_empty()).join("-");
+    is_valid.then(|| (parts.to_ascii_lowercase(), version.to_ascii_lowercase()))
 }
 
 #[cfg(test)]

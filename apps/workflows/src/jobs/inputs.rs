@@ -1,6 +1,6 @@
 //! Resolves the names that an author gives to a job's inputs.
 
-use std::{fmt, str::FromStr};
+use std::str::FromStr;
 
 use client::Member;
 use protocol::jobs::GrantedInput;
@@ -11,7 +11,8 @@ use super::refusal::refusal;
 const COMPRESSIONS: [&str; 4] = ["gz", "zst", "bz2", "xz"];
 
 /// A data set as an author writes it: `OWNER/NAME`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{owner}/{data}")]
 pub struct InputName {
     /// The owner's member name or ID.
     pub owner: String,
@@ -39,12 +40,6 @@ impl FromStr for InputName {
             }
             _ => Err(format!("expected OWNER/NAME, such as ada/patients, but found {text:?}")),
         }
-    }
-}
-
-impl fmt::Display for InputName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.owner, self.data)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use itertools::Itertools;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use time::{Date, macros::format_description};
@@ -120,8 +121,8 @@ impl fmt::Display for Parameter {
             Self::Integer { least, most } => write!(f, "a whole number from {least} to {most}"),
             Self::Date { least, most } => write!(f, "a date from {least} to {most}"),
             Self::Text { choices } => {
-                let choices: Vec<String> = choices.iter().map(|choice| format!("{choice:?}")).collect();
-                write!(f, "one of {}", choices.join(", "))
+                let choices = choices.iter().map(|choice| format!("{choice:?}")).join(", ");
+                write!(f, "one of {choices}")
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use attestation::{EvidenceKind, TrustedOperator};
 use client::{ClientError, Names, NextPolicy, Service};
+use itertools::Itertools;
 use protocol::jobs::Job;
 use serde_json::{Map, Value};
 use strict_input::json::as_list;
@@ -111,8 +112,8 @@ impl Placement {
         let weaknesses = weaknesses(part, accepts_simulated);
         let software = part.iter().filter(|(claim, _)| policy_lint::identifies_software(kind, claim));
         let software = software.map(|(claim, values)| {
-            let values: Vec<String> = as_list(values).iter().map(Value::to_string).collect();
-            format!("{claim} {}", values.join(" or "))
+            let values = as_list(values).iter().join(" or ");
+            format!("{claim} {values}")
         });
         let software = match software.collect::<Vec<_>>() {
             claims if claims.is_empty() => "any software".to_owned(),

@@ -6,6 +6,7 @@
 //! | Any other string | The string ends with a line such as `# cgs-purpose: jobs`, which YAML reads as a comment |
 //! | Any other JSON value | An object with the fields `cgs-purpose` and `cgs-text` |
 
+use protocol::JsonFields as _;
 use serde_json::{Map, Value, json};
 
 use super::Purpose;
@@ -45,7 +46,7 @@ pub fn split(data: &Value) -> (Value, Option<Purpose>) {
 }
 
 fn split_object(fields: &Map<String, Value>) -> Option<(Value, Purpose)> {
-    let purpose = Purpose::from_name(fields.get(PURPOSE_FIELD)?.as_str()?)?;
+    let purpose = Purpose::from_name(fields.text(PURPOSE_FIELD)?)?;
     let mut fields = fields.clone();
     fields.shift_remove(PURPOSE_FIELD);
     let wrapped = wrapped_text(&fields).cloned();

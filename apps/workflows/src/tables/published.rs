@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{ApproverKind, ClientError, ContractState, Service, Switch, UserBallot, UserDocument};
+use client::{ApproverKind, ContractState, Service, Switch, UserBallot, UserDocument};
 use futures_util::future::try_join_all;
 use protocol::{
     table_documents::{MAX_VERSIONS, document_id},
@@ -205,17 +205,12 @@ pub async fn replaced_contracts(service: &Service, contract: &str) -> client::Re
 
 /// Returns a contract's terms in force, which are empty unless the contract is accepted.
 pub async fn read_terms(service: &Service, contract: &str) -> client::Result<Terms> {
-    match service.contract_terms(contract).await {
-        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(Terms::default()),
-        status => Ok(crate::terms::in_force(&status?)),
-    }
+    let status = crate::if_available(service.contract_terms(contract).await)?;
+    Ok(status.as_ref().map(crate::terms::in_force).unwrap_or_default())
 }
 
 pub(crate) async fn find_document(service: &Service, id: &str) -> client::Result<Option<UserDocument>> {
-    match service.user_document(id).await {
-        Err(ClientError::Refused { status: 404, .. }) => Ok(None),
-        document => document.map(Some),
-    }
+    crate::if_found(service.user_document(id).await)
 }
 
 /// Returns the IDs of the members that accepted a document.

@@ -2,6 +2,7 @@
 
 use client::{Inbox, InboxItem, InboxKind, Member, Names, Service, with_shared_reads};
 use futures_util::future::join_all;
+use itertools::Itertools;
 
 use super::{
     Checklist, caller,
@@ -142,15 +143,16 @@ impl Agenda {
         let listed = listed.filter_map(|item| Some((item.contract.clone(), Subject::of_item(item)?)));
         let further = self.reminders(inbox);
         let further = further.filter_map(|listed| Some((listed.contract.clone(), listed.task.action.subject()?)));
-        let mut decisions: Vec<_> = listed.chain(further).collect();
-        decisions.sort_by_key(|(_, subject)| match subject {
-            Subject::Result(_) => 0,
-            Subject::CarryOver(CarriedKind::Table, _) => 1,
-            // A handover ends the connection.
-            Subject::Upgrade(_) => 3,
-            _ => 2,
-        });
-        decisions
+        listed
+            .chain(further)
+            .sorted_by_key(|(_, subject)| match subject {
+                Subject::Result(_) => 0,
+                Subject::CarryOver(CarriedKind::Table, _) => 1,
+                // A handover ends the connection.
+                Subject::Upgrade(_) => 3,
+                _ => 2,
+            })
+            .collect()
     }
 
     /// Returns the caller's tasks that the inbox does not list, and the members that have not joined.

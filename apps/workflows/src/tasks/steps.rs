@@ -2,6 +2,7 @@
 
 use attestation::TrustedOperator;
 use client::{ContractState, Names};
+use itertools::Itertools;
 use serde::Serialize;
 
 use super::{
@@ -364,11 +365,7 @@ fn review(progress: &Progress, names: &Names) -> Step {
 }
 
 fn operators(progress: &Progress) -> Vec<String> {
-    let mut names: Vec<String> =
-        TrustedOperator::listed_in(&progress.policy).into_iter().map(|operator| operator.name).collect();
-    names.sort();
-    names.dedup();
-    names
+    TrustedOperator::listed_in(&progress.policy).into_iter().map(|operator| operator.name).sorted().dedup().collect()
 }
 
 fn without(ids: &[String], excluded: &[String]) -> Vec<String> {

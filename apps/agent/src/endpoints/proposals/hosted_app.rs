@@ -44,8 +44,7 @@ struct Deployment {
 /// request.
 pub(crate) async fn propose(call: &Call) -> Result<Answer, Failure> {
     let service = call.upstream.service().await?.connection().service().id();
-    let actions = call.body.get("actions").and_then(Value::as_array);
-    let names: Vec<&str> = actions.into_iter().flatten().filter_map(|action| action.text("name")).collect();
+    let names: Vec<&str> = call.body.list("actions").iter().filter_map(|action| action.text("name")).collect();
     // Only a service with a built-in application responds to the `version` endpoint.
     if names.iter().any(|name| JS_APP_ACTIONS.contains(name))
         && call.upstream.app(Method::GET, "version", Body::Empty).await.is_ok()

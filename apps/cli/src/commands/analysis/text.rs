@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use client::BudgetStatus;
 use crypto::shell_word;
+use itertools::Itertools;
 use strict_input::amount::Amount;
 use toolkit::output::{Table, one_line, point_at};
 use workflows::{
@@ -73,7 +74,7 @@ pub(super) fn mistakes_in_sql(origin: &str, sql: &str, mistake: &AnalysisMistake
         let line = sql.lines().nth(one.line.saturating_sub(1));
         mistake_in_line(origin, line.unwrap_or_default(), one)
     };
-    mistake.all().map(describe).collect::<Vec<_>>().join("\n\n")
+    mistake.all().map(describe).join("\n\n")
 }
 
 /// Formats an error as compilers do, so that editors can jump to it.

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use ::attestation::{EvidenceKind, ParsedEvidence, Rejection, policy::delegated, tdx::Collateral};
 use evidence::{IntelService, extended_report};
+use protocol::JsonFields as _;
 use serde_json::{Map, Value};
 use toolkit::{
     error::{Result, bail, usage},
@@ -114,7 +115,7 @@ pub(super) fn policies(file: &Path) -> Result<Vec<NamedPolicy>> {
         object = inner;
     }
     let name_of = |delegate: &Value| {
-        let part = |name: &str| delegate.get(name).and_then(Value::as_str).unwrap_or_default();
+        let part = |name: &str| delegate.text(name).unwrap_or_default();
         format!("{}/{}", part("delegateType"), part("delegateId"))
     };
     // Collect only the delegates that are inactive for every kind of evidence. If a delegate is inactive for just one

@@ -7,6 +7,7 @@ use ::attestation::{
     policy::{Alternative, Explained, Explanation},
     snp,
 };
+use itertools::Itertools;
 use serde_json::Value;
 use toolkit::output::{Table, indent_continuation_lines, short};
 
@@ -133,7 +134,7 @@ fn alternative_suffix(alternative: &Alternative, is_closest: bool) -> &'static s
 /// Formats the comparison of one claim with the values that a policy accepts.
 pub(crate) fn format_claim(claim: &Explained) -> String {
     let found = claim.found.as_ref().map_or_else(|| "nothing".to_owned(), Value::to_string);
-    let wanted = claim.wanted.iter().map(Value::to_string).collect::<Vec<_>>().join(" or ");
+    let wanted = claim.wanted.iter().join(" or ");
     let wanted = if wanted.is_empty() { "no value is accepted".to_owned() } else { format!("expected {wanted}") };
     if claim.met { format!("{}: {found}", claim.claim) } else { format!("{}: {wanted}; found {found}", claim.claim) }
 }

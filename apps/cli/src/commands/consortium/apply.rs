@@ -1,6 +1,7 @@
 //! `cgs apply`, which proposes the differences between `consortium.yaml` and the service, and votes for them.
 
 use client::{Action, Proposal};
+use itertools::Itertools;
 use operations::consortium::apply::{AppliedEntry, Applier, CheckedPlan, Proposer, Refusal, WantedDraft};
 use operations::terms::purpose::PurposeChoice;
 use process::signals::stop_requested;
@@ -199,10 +200,10 @@ fn show(applied: &[Attempt<'_>], planned: &ConsortiumPlan, me: &str, context: &C
     Err(CliError::usage(match left.count() {
         0 => {
             let failed = applied.iter().filter(|attempt| has_failed(attempt));
-            let names: Vec<_> = failed.map(|attempt| one_line(&attempt.entry.name)).collect();
+            let names = failed.map(|attempt| one_line(&attempt.entry.name)).join(", ");
             format!(
                 "could not apply {}, for the reason shown above. To see what remains, run: {}",
-                names.join(", "),
+                names,
                 context.command(&format!("plan {}", planned.arguments()))
             )
         }

@@ -3,6 +3,7 @@
 use std::{ops::Deref, path::PathBuf};
 
 use client::Action;
+use itertools::Itertools;
 use operations::consortium::comparison::Comparison;
 use serde_json::{Value, json};
 use toolkit::{
@@ -314,16 +315,16 @@ impl ConsortiumPlan {
             Step::Nothing => "nothing to do".into(),
             Step::Propose => request(&entry.actions),
             Step::InVote(proposals) => {
-                let shown = proposals.iter().map(|id| command(&format!("proposal show {}", short(id))));
-                let shown: Vec<String> = shown.collect();
-                format!("open for voting: {}. To review it, run: {}", request(&entry.actions), shown.join(", "))
+                let mut shown = proposals.iter().map(|id| command(&format!("proposal show {}", short(id))));
+                let shown = shown.join(", ");
+                format!("open for voting: {}. To review it, run: {shown}", request(&entry.actions))
             }
             Step::Later(missing) => {
-                let missing = missing.iter().map(|missing| match missing {
+                let mut missing = missing.iter().map(|missing| match missing {
                     Prerequisite::Member(name) => format!("{} must become an active member first", one_line(name)),
                     Prerequisite::Contract(id) => format!("the contract {} must be accepted first", one_line(id)),
                 });
-                format!("waiting: {}", missing.collect::<Vec<_>>().join(", and "))
+                format!("waiting: {}", missing.join(", and "))
             }
             Step::Ended(ended) => {
                 let again = command(&format!("apply {} --again {}", self.arguments(), crypto::shell_word(&entry.name)));

@@ -15,6 +15,7 @@ use operations::{
     local_api::SidecarResponse,
     local_service::{Sidecar, SidecarSetup, write},
 };
+use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use toolkit::{
     address::free_port,
@@ -127,9 +128,8 @@ fn check_token(token: &str, keys: &Value) -> Result {
     let (signed, signature) = token.rsplit_once('.').ok_or_else(|| malformed("the signature is missing"))?;
     let head = signed.split('.').next().unwrap_or_default();
     let head: Value = serde_json::from_slice(&decode(head)?).map_err(|_| malformed("the header is not valid JSON"))?;
-    let keys = keys.get("keys").and_then(Value::as_array);
-    let key = keys.into_iter().flatten().find(|key| key.get("kid") == head.get("kid"));
-    let number = |name: &str| decode(key.and_then(|key| key.get(name)?.as_str()).unwrap_or_default());
+    let key = keys.list("keys").iter().find(|key| key.get("kid") == head.get("kid"));
+    let number = |name: &str| decode(key.and_then(|key| key.text(name)).unwrap_or_default());
     let key = PeerPublicKey::from_rsa(&number("n")?, &number("e")?)?;
     Ok(key.verify(Scheme::RS256, signed.as_bytes(), &decode(signature)?)?)
 }
@@ -274,7 +274,7 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
     // All transactions have the same view, since the node did not restart.
     let view = birch.commit().await?.view;
     for event in birch.events(CONTRACT, Events::default(), Range::default())?.all().await? {
-        let message = event.data.get("message").and_then(Value::as_str);
+        let message = event.data.text("message");
         let malformed = || CliError::Demo(format!("malformed record: {}", event.data));
         activities.push(Activity {
             transaction: TxId::new(view, event.seqno),
@@ -303,7 +303,7 @@ fn release_activity(record: &Value) -> Option<Activity> {
     let mut record = record.as_object()?.clone();
     record.shift_remove("seqno");
     let transaction = record.shift_remove("transactionId")?.as_str()?.parse().ok()?;
-    let text = |name: &str| record.get(name).and_then(Value::as_str);
+    let text = |name: &str| record.text(name);
     let what = match (text("kind")?, text("item")?, text("subject")) {
         ("consent", item, _) => format!("consent confirmed for {item}"),
         ("secret", item, _) => {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use client::{Action, ClientError, NodeRole};
+use itertools::Itertools;
 use operations::nodes::{lookup::addresses, validity::ValidityArgs};
 use toolkit::{
     error::{CliError, Result},
@@ -38,8 +39,8 @@ pub(super) async fn grow(scenario: &mut Scenario<'_>) -> Result {
         Ok((group.acks.len() == EXTRA_NODES && ids.iter().all(votes)).then_some(()))
     })
     .await?;
-    let names: Vec<&str> = ids.iter().map(|id| short(id)).collect();
-    let text = format!("{} are admitted by vote and receive the service keys and the ledger", names.join(" and "));
+    let names = ids.iter().map(|id| short(id)).join(" and ");
+    let text = format!("{names} are admitted by vote and receive the service keys and the ledger");
     scenario.timeline.print_step("nodes", text).await?;
     scenario.timeline.summarise("Two more nodes join the service.").await?;
     for party in [&mut scenario.helio, &mut scenario.ada, &mut scenario.birch] {

@@ -9,7 +9,7 @@ use client::{
     protection::TrustedPrograms,
 };
 use operations::local_service::{Founder, MemberFiles, run_cgs, vote_for, wait_until_open};
-use protocol::terms::key;
+use protocol::{JsonFields as _, terms::key};
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result},
@@ -236,7 +236,7 @@ impl<'a> Scenario<'a> {
         self.ada.print_step(format!("fetches and verifies the receipt for transaction {transaction}")).await?;
         let node = self.environment.node()?;
         let service = node.certificate();
-        let text = |report: &Value, name: &str| report.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let text = |report: &Value, name: &str| report.text(name).unwrap_or_default().to_owned();
 
         let report = run_cgs(&["receipt", "verify", "--service-cert"], &[&service, &file])?;
         expect(&text(&report, "transactionId"), &accepted.version, "the receipt's transaction ID")?;
@@ -256,7 +256,7 @@ impl<'a> Scenario<'a> {
         let said = format!(
             "runs `cgs ledger verify`: all {} transactions and {} signatures are valid",
             verified.seqno,
-            report.get("signatures").and_then(Value::as_u64).unwrap_or_default()
+            report.number("signatures").unwrap_or_default()
         );
         self.timeline.print_step("anybody, offline", said).await?;
         let count = verified.seqno;

@@ -2,6 +2,7 @@ use std::path::{Path, PathBuf};
 
 use client::{Action, ContractState, recovery::Anchor};
 use deployment::{CheckInput, GenerateInput, GeneratedDeployment, Level, Release, Service, generate};
+use itertools::Itertools;
 use serde_json::{Value, json};
 use toolkit::{
     error::{Result, argument, usage},
@@ -170,8 +171,8 @@ async fn finish(
             args.images.is_given().then(|| "--images DIR".to_owned()),
             args.anchor.then(|| "--anchor".to_owned()),
         ];
-        let options: Vec<String> = options.into_iter().flatten().collect();
-        let next = format!("deployment generate {} {} --propose", args.contract, options.join(" "));
+        let options = options.into_iter().flatten().join(" ");
+        let next = format!("deployment generate {} {options} --propose", args.contract);
         let next = context.command(&next);
         let files: Vec<String> = files.iter().map(|file| format!("written: {}\n", file.display())).collect();
         format!("{}{remark}\nnext: {next}", files.concat())

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use deployment::node::{NodeDeployment, NodeImage};
+use itertools::Itertools;
 use serde_json::json;
 use toolkit::{
     error::{Result, usage},
@@ -71,8 +72,8 @@ pub(super) fn run(args: &NodeDeploymentArgs, context: &Context) -> Result {
         table.pair("image", generated.image.clone());
         table.pair("host data", generated.host_data.clone());
         if !written.is_empty() {
-            let names: Vec<String> = written.iter().map(|file| file.display().to_string()).collect();
-            table.pair("files", names.join("\n"));
+            let names = written.iter().map(|file| file.display()).join("\n");
+            table.pair("files", names);
         }
         format!(
             "{}\n\nMembers pass this option to `cgs login --strict` or `cgs service verify`:\n  --expect-host-data {}",

@@ -2,6 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::Release;
 use deployment::Level;
+use itertools::Itertools;
 use serde_json::{Map, Value, json};
 use toolkit::{
     error::Result,
@@ -65,9 +66,7 @@ impl RecentRooms {
 
     /// Returns the clean rooms, most recently active first.
     fn sorted(&self) -> Vec<(&String, &RoomActivity)> {
-        let mut rooms: Vec<_> = self.rooms.iter().collect();
-        rooms.sort_by_key(|(_, room)| std::cmp::Reverse(room.seqno));
-        rooms
+        self.rooms.iter().sorted_by_key(|(_, room)| std::cmp::Reverse(room.seqno)).collect()
     }
 
     fn value(&self) -> Value {
@@ -88,9 +87,9 @@ impl RecentRooms {
         }
         let mut table = Table::new(["EVIDENCE", "RELEASES", "LAST", "RECEIVED"]);
         for (digest, room) in self.sorted() {
-            let kinds: Vec<&str> = room.kinds.iter().map(String::as_str).collect();
+            let kinds = room.kinds.iter().join(", ");
             let digest = short(digest).to_owned();
-            table.row([digest, room.releases.to_string(), room.transaction.clone(), kinds.join(", ")]);
+            table.row([digest, room.releases.to_string(), room.transaction.clone(), kinds]);
         }
         let others = if self.others > 0 { format!("and {} older entries\n", self.others) } else { String::new() };
         format!("{table}{others}")

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crypto::shell_path;
+use itertools::Itertools;
 use serde_json::{Value, json};
 
 use super::options::OwnedArgument;
@@ -28,9 +29,7 @@ pub(super) fn first_steps(contract: &str, data: &[OwnedArgument<PathBuf>], profi
     let Some(author) = data.first().map(|input| &input.owner) else {
         return "The job runner has no data to read. Restart with --data OWNER/NAME=FILE.\n".to_owned();
     };
-    let mut owners: Vec<&String> = data.iter().map(|input| &input.owner).collect();
-    owners.sort();
-    owners.dedup();
+    let owners: Vec<&String> = data.iter().map(|input| &input.owner).sorted().dedup().collect();
     let inputs = data.iter().map(|input| format!(" --input {}/{}", input.owner, input.name));
     let mut steps = vec![
         format!("export CGS_PROFILE_DIR={}", shell_path(profiles)),

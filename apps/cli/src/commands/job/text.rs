@@ -5,6 +5,7 @@
 
 use client::ResultState;
 use crypto::shell_word;
+use itertools::Itertools;
 use toolkit::{
     members::MemberDirectory,
     output::{Table, one_line},
@@ -49,8 +50,7 @@ pub(super) fn code(label: &str, definition: &JobDefinition) -> String {
         };
         format!("{heading}:\n{}", numbered(&file.text))
     };
-    let files: Vec<String> = definition.source_files().into_iter().map(format).collect();
-    files.join("\n")
+    definition.source_files().into_iter().map(format).join("\n")
 }
 
 /// Formats a log or the content of an output file.

@@ -8,6 +8,7 @@ use std::{
     process::Stdio,
 };
 
+use itertools::Itertools;
 use process::signals::stop_requested;
 use protocol::jobs::PrivateOutput;
 use serde_json::{Map, Value, json};
@@ -174,8 +175,8 @@ async fn warn_of_binding_faults(
 fn notes(script: &Script, samples: &Samples, keeps_archives: bool) -> Vec<String> {
     let mut notes = samples.notes.clone();
     if let Some(main) = &script.main {
-        let others: Vec<&str> = script.files.keys().map(String::as_str).collect();
-        notes.push(format!("A proposal would publish {main}, {}.", others.join(", ")));
+        let others = script.files.keys().join(", ");
+        notes.push(format!("A proposal would publish {main}, {others}."));
     }
     notes.extend(script.left_out_note());
     if keeps_archives {

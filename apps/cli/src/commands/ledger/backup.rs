@@ -2,6 +2,7 @@ use std::path::{Path, PathBuf};
 
 use client::backup::{Backup, Damage, Update};
 use crypto::{shell_path, shell_word};
+use itertools::Itertools;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Exit, Result},
@@ -122,8 +123,8 @@ fn text(update: &Update, directory: &str) -> String {
 
 /// Returns a warning about backup files that were lost or corrupted on disk and have been downloaded again.
 fn repair_warning(restored: &[Damage]) -> String {
-    let named = restored.iter().take(MAX_LISTED_FILES).map(|damage| format!("{}: {}", damage.file, damage.fault));
-    let named = named.collect::<Vec<_>>().join("; ");
+    let mut named = restored.iter().take(MAX_LISTED_FILES).map(|damage| format!("{}: {}", damage.file, damage.fault));
+    let named = named.join("; ");
     let others = match restored.len().saturating_sub(MAX_LISTED_FILES) {
         0 => String::new(),
         others => format!("; and {others} more"),

@@ -9,6 +9,7 @@ use ledger::{
     tables,
     verify::{EntrySeen, Options, Report, verify_and_read},
 };
+use protocol::JsonFields as _;
 use serde_json::Value;
 use toolkit::error::{CliError, Result, usage};
 
@@ -100,8 +101,7 @@ fn pinned_receipts(content: &[u8]) -> Vec<Vec<u8>> {
     let Ok(file) = serde_json::from_slice::<Value>(content) else {
         return Vec::new();
     };
-    let earlier = file.get("earlier").and_then(Value::as_array);
-    let pins = std::iter::once(&file).chain(earlier.into_iter().flatten());
+    let pins = std::iter::once(&file).chain(file.list("earlier").iter());
     let receipts = pins.filter_map(|pin| pin.get("receipt"));
     receipts.map(|receipt| receipt.to_string().into_bytes()).collect()
 }

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use client::{Action, Member, REMOVAL_DAYS};
+use itertools::Itertools;
+use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use toolkit::{
     error::{Result, usage},
@@ -163,12 +165,9 @@ pub(crate) async fn consequences(
 /// Describes who will hold the recovery shares after the removal of the last or second-to-last share holder.
 fn describe_successors(actions: &[Action], people: &MemberDirectory) -> Option<String> {
     let keys = actions.iter().find_map(|action| action.args.as_ref()?.get("recovery_keys")?.as_array())?;
-    let ids = keys.iter().filter_map(|key| key.get("member_id")?.as_str());
-    let names: Vec<&str> = ids.map(|id| people.name(id)).collect();
-    Some(format!(
-        "recovery shares: {} will each receive one, and recovery will require the shares of all holders",
-        names.join(", ")
-    ))
+    let ids = keys.iter().filter_map(|key| key.text("member_id"));
+    let names = ids.map(|id| people.name(id)).join(", ");
+    Some(format!("recovery shares: {names} will each receive one, and recovery will require the shares of all holders"))
 }
 
 /// Rejects a removal that would leave no recovery share holder, and explains what else is needed if only one holder
@@ -237,7 +236,7 @@ async fn explain_removal(
                  constitution diff --help`"
             )
         };
-        text = [text, ways].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n");
+        text = [text, ways].into_iter().filter(|part| !part.is_empty()).join("\n");
     }
     if !text.is_empty() {
         // Print with `note`, which does not add the caller's profile options to suggested commands, because the

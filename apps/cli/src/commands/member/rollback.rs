@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use client::recovery::{Permission, PermissionKind};
 use crypto::shell_word;
+use itertools::Itertools;
 use operations::recovery::rollback_notice::REVIEWED_FILE;
 use serde_json::json;
 use toolkit::{
@@ -86,10 +87,9 @@ async fn sign_review(session: &Session, context: &Context) -> Result {
         CliError::usage("you have not reviewed your consents yet. Run `cgs member review` and check its output")
     })?;
     let confirmed = session.confirm_permissions(&reviewed).await?.map_err(|unseen| {
-        let unseen: Vec<String> = unseen.iter().map(describe).collect();
+        let unseen = unseen.iter().map(describe).join("; ");
         CliError::NotAsExpected(format!(
-            "nothing was confirmed, because your review did not include: {}. Run `cgs member review` again",
-            unseen.join("; ")
+            "nothing was confirmed, because your review did not include: {unseen}. Run `cgs member review` again"
         ))
     })?;
     profiles.forget(&session.profile, REVIEWED_FILE)?;

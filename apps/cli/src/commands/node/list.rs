@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use client::{NodeRecord, NodeRole};
 use operations::nodes::{handover, health::ClusterStatus, lookup::addresses};
+use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
@@ -72,7 +73,7 @@ fn describe(node: &NodeRecord, group: &ClusterStatus) -> Value {
 fn table(group: &ClusterStatus) -> Table {
     let mut table = Table::new(["NODE", "STATUS", "ROLE", "HEALTH", "EVIDENCE", "ADDRESS", "DATA"]);
     for node in &group.nodes {
-        let evidence = node.quote_info.get("format").and_then(Value::as_str).unwrap_or("-");
+        let evidence = node.quote_info.text("format").unwrap_or("-");
         let data = if node.node_data.is_null() { "-".into() } else { node.node_data.to_string() };
         let role = match group.role(&node.id) {
             Some(NodeRole::Primary) => "primary",

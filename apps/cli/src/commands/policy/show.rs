@@ -5,6 +5,7 @@ use attestation::{
     policy::{delegated, with_defaults},
 };
 use client::{Delegate, NextPolicy, Policy};
+use itertools::Itertools;
 use serde_json::{Map, Value, json};
 use text_diff::one_line;
 use toolkit::{
@@ -110,18 +111,14 @@ fn describe_next_policy(contract: &str, next: &NextPolicy) -> String {
 /// Formats the claims for each kind of evidence as alternatives (D10), including the default endorser (D54).
 fn claims(claims: &Map<String, Value>) -> String {
     let parts = EvidenceKind::of_policies().map(|kind| (kind.name, with_defaults(kind.part(claims))));
-    parts
-        .filter(|(_, part)| !part.is_empty())
-        .map(|(kind, part)| format!(", as {kind}\n{}", table(&part)))
-        .collect::<Vec<_>>()
-        .join("\nor")
+    parts.filter(|(_, part)| !part.is_empty()).map(|(kind, part)| format!(", as {kind}\n{}", table(&part))).join("\nor")
 }
 
 fn table(claims: &Map<String, Value>) -> String {
     let mut table = Table::pairs();
     for (name, values) in claims {
-        let values: Vec<String> = values.as_array().into_iter().flatten().map(Value::to_string).collect();
-        table.pair(name, values.join(" or "));
+        let values = values.as_array().into_iter().flatten().join(" or ");
+        table.pair(name, values);
     }
     table.to_string()
 }

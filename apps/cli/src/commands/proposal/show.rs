@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use client::{Action, Ballot, ClientError, Effect, LogEntry, Proposal, Write};
 use deployment::MeasuredGuest;
 use operations::proposals::{self, failure_reason};
+use protocol::JsonFields as _;
 use serde::Serialize;
 use serde_json::Value;
 use toolkit::{
@@ -334,8 +335,8 @@ fn format_effect(
 fn repeats_proposed_key(write: &Write, actions: &[Action]) -> bool {
     let added = write.after.as_ref().filter(|_| write.before.is_none()).and_then(Value::as_str);
     let admissions = actions.iter().filter(|action| action.name == "set_member");
-    let keys = admissions
-        .flat_map(|action| ["cert", "encryption_pub_key"].map(|name| action.args.as_ref()?.get(name)?.as_str()));
+    let keys =
+        admissions.flat_map(|action| ["cert", "encryption_pub_key"].map(|name| action.args.as_ref()?.text(name)));
     keys.flatten().any(|key| Some(key.trim()) == added.map(str::trim))
 }
 

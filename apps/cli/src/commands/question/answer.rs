@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use client::{CleanRoomResult, Question, ResultState};
 use crypto::Zeroizing;
+use itertools::Itertools;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result},
@@ -81,7 +82,7 @@ pub(crate) async fn export(
     refuse_existing(&file.path)?;
     let (verified, content) = read(contract, result, session, context).await?;
     let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
-    let query = asked.text.lines().collect::<Vec<_>>().join("; ");
+    let query = asked.text.lines().join("; ");
     let provenance = Provenance {
         title: asked.title.as_deref().unwrap_or(&asked.question.analysis),
         question: &format!("{query}. {}", format_question(&asked.question)),

@@ -2,6 +2,7 @@
 
 use client::Question;
 use crypto::shell_word;
+use itertools::Itertools;
 use serde_json::Value;
 use toolkit::output::one_line;
 
@@ -13,9 +14,9 @@ pub(super) fn format_question(question: &Question) -> String {
 
 /// Formats a question's parameter values as `NAME=VALUE` arguments.
 pub(crate) fn format_values(question: &Question) -> String {
-    let values = question.parameters.iter().map(|(name, value)| match value {
+    let mut values = question.parameters.iter().map(|(name, value)| match value {
         Value::String(text) => shell_word(&format!("{name}={text}")),
         other => format!("{name}={other}"),
     });
-    one_line(&values.collect::<Vec<_>>().join(" ")).into_owned()
+    one_line(&values.join(" ")).into_owned()
 }

@@ -1,5 +1,6 @@
 //! The manual's page about the firmware baseline: `firmware.md.in`, filled in from the baseline's data file.
 
+use itertools::Itertools;
 use key_origin::{
     BASELINE,
     baseline::{Flaw, Model, Need, Rule, UnprovenFix},
@@ -20,8 +21,8 @@ pub(super) fn page() -> String {
     parts.iter().fold(template, |text, (name, part)| text.replace(name, part))
 }
 
-fn lines(rows: impl Iterator<Item = String>) -> String {
-    rows.collect::<Vec<_>>().join("\n")
+fn lines(mut rows: impl Iterator<Item = String>) -> String {
+    rows.join("\n")
 }
 
 fn model_row(model: &Model) -> Option<String> {

@@ -9,6 +9,7 @@ use client::{
     custody::{Concern, CustodyReport, Risk},
     protection::{Protection, ServiceProtection},
 };
+use itertools::Itertools;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Exit, Result},
@@ -342,7 +343,7 @@ fn describe_powers(powers: &[Power]) -> String {
         let each = if who.contains(", ") { "each of " } else { "" };
         format!("  {each}{who}:\n    {what}")
     };
-    parties.iter().map(describe).collect::<Vec<_>>().join("\n")
+    parties.iter().map(describe).join("\n")
 }
 
 fn mark(level: Level) -> &'static str {

@@ -6,7 +6,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::ClientError;
 use serde_json::Value;
 use toolkit::{
     error::{CliError, Exit, Result, bail},
@@ -87,11 +86,8 @@ impl TextTarget<'_> {
             return Ok(false);
         }
         let draft = || current.as_ref().map_or(self.kind.draft(None, self.id), CurrentText::draft);
-        let versions = match self.session.draft_versions(draft())?.all().await {
-            // Older services cannot list a draft's versions, so treat the history as empty.
-            Err(ClientError::Refused { status: 404 | 405, .. }) => Vec::new(),
-            versions => versions?,
-        };
+        // Older services cannot list a draft's versions, so treat the history as empty.
+        let versions = workflows::if_available(self.session.draft_versions(draft())?.all().await)?.unwrap_or_default();
         for version in versions.iter().rev() {
             match fetch_version(draft(), &version.version, self.session).await {
                 Ok(previous) if is_same(&self.text_of(previous.data.clone())) => return Ok(false),

@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, fmt::Write as _};
 
+use itertools::Itertools;
 use serde_json::Value;
 
 /// Words that YAML 1.1 or 1.2 parses as something other than a string.
@@ -27,8 +28,8 @@ fn write_members(out: &mut String, value: &Value, indent: usize) {
             }
             Value::Object(_) => out.push_str(" {}\n"),
             Value::Array(items) => {
-                let items: Vec<_> = items.iter().map(text).collect();
-                let _ = writeln!(out, " [{}]", items.join(", "));
+                let items = items.iter().map(text).join(", ");
+                let _ = writeln!(out, " [{items}]");
             }
             other => {
                 let _ = writeln!(out, " {}", text(other));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crypto::dataset::{GrantedFiles, InputVersion};
+use protocol::JsonFields as _;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -18,7 +19,7 @@ pub(super) struct RecordedInput {
 
 impl RecordedInput {
     pub(super) fn root(&self) -> Option<&str> {
-        self.version.get("root")?.as_str()
+        self.version.text("root")
     }
 
     pub(super) fn parse(&self) -> Option<InputVersion> {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use client::{Connection, Consensus, NodeRecord, NodeRole, Service};
+use itertools::Itertools;
 use protocol::nodes::NodeStatus;
 use tokio::{task::JoinSet, time::timeout};
 use toolkit::{error::Result, output::short};
@@ -125,11 +126,11 @@ impl Outage {
 
 /// Lists nodes by ID and address.
 fn list_nodes(nodes: &[&NodeRecord]) -> String {
-    let named = nodes.iter().map(|node| match addresses(node).first() {
+    let mut named = nodes.iter().map(|node| match addresses(node).first() {
         Some(address) => format!("{} at {address}", short(&node.id)),
         None => short(&node.id).to_owned(),
     });
-    named.collect::<Vec<_>>().join(", ")
+    named.join(", ")
 }
 
 /// Returns the voting nodes, including the primary.

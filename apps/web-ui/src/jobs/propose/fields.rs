@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, str::FromStr};
 
 use askama::{Template, filters::Safe};
 use client::Member;
+use itertools::Itertools;
 use protocol::{
     imported_tables::is_imported,
     jobs::{
@@ -74,11 +75,11 @@ impl JobFields {
         if let Some(environment) = &job.environment {
             fields.set_environment(environment);
         }
-        let private = job.private_outputs.iter().map(|(file, output)| {
+        let mut private = job.private_outputs.iter().map(|(file, output)| {
             let recipient = typed_name(members, &output.recipient);
             format!("{file}={recipient}:{}KiB:{}", output.size_kib, output.key)
         });
-        fields.set("private", &private.collect::<Vec<_>>().join("\n"));
+        fields.set("private", &private.join("\n"));
         fields.set("runs", &job.runs.to_string());
         if job.errors == Some(ErrorOutput::Details) {
             fields.set(ERROR_DETAILS, "on");
@@ -95,8 +96,8 @@ impl JobFields {
             JobLimits { output_kib: job.limits.output_kib.saturating_sub(private_kib), ..job.limits },
         );
         let parameters = definition.parameters.iter();
-        let lines = parameters.map(|(name, range)| format!("{name}={}", range.to_text()));
-        fields.set("parameters", &lines.collect::<Vec<_>>().join("\n"));
+        let mut lines = parameters.map(|(name, range)| format!("{name}={}", range.to_text()));
+        fields.set("parameters", &lines.join("\n"));
         if matches!(job.store, OutputStore::Host {}) {
             fields.set("store", "host");
         }
@@ -341,8 +342,8 @@ impl JobForm<'_> {
             is_versioned: input.version.is_some(),
             store: input.store,
         });
-        let mut inputs: Vec<InputRow> = rows.collect();
-        inputs.sort_by(|first, other| (&first.owner, &first.data).cmp(&(&other.owner, &other.data)));
+        let inputs: Vec<InputRow> =
+            rows.sorted_by(|first, other| (&first.owner, &first.data).cmp(&(&other.owner, &other.data))).collect();
         let terms = workflows::terms::in_force(&context.service().contract_terms(contract).await?);
         Ok(Safe(render(&JobForm {
             allows_spark: terms.spark,

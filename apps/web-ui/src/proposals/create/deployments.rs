@@ -10,6 +10,7 @@ use deployment::{
     built_in::{self, ReleaseImages, Workload},
     change_policy,
 };
+use itertools::Itertools;
 use protocol::{JsonFields as _, consent::PolicyEdit};
 use serde_json::{Map, Value, json};
 use workflows::{
@@ -119,11 +120,8 @@ fn generate_built_in<'a>(
     let release = release.transpose().map_err(|why| {
         ProposeError::input(match why {
             ReleaseError::Missing(artifacts) => {
-                let copies: Vec<String> = artifacts.iter().map(|artifact| artifact.copy_command("release")).collect();
-                format!(
-                    "The selected folder is missing a file from Microsoft's release. To download it, run: {}",
-                    copies.join(" && ")
-                )
+                let copies = artifacts.iter().map(|artifact| artifact.copy_command("release")).join(" && ");
+                format!("The selected folder is missing a file from Microsoft's release. To download it, run: {copies}")
             }
             ReleaseError::Invalid(why) => {
                 format!("The selected folder does not contain a valid Microsoft release: {why}.")
@@ -238,10 +236,7 @@ fn require_known_claims(change: PolicyChange) -> Result<PolicyChange, String> {
 /// Renders whether a proposed deployment matches its contract, and what its clean rooms must attest to. Returns `None`
 /// for other proposals.
 pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageContext) -> Result<Option<Safe<String>>> {
-    let arguments = |name: &'static str| {
-        let named = actions.iter().filter(move |action| action.name == name);
-        named.filter_map(|action| action.args.as_ref())
-    };
+    let arguments = |name| workflows::check::arguments_of(actions, name);
     let spec = arguments("set_deployment_spec").next();
     // A trusted host runs no deployment that could be checked.
     let is_deployed =

@@ -79,9 +79,9 @@ pub(super) fn plan_issuer(wanted: &WantedIssuer, present: &CurrentState) -> Plan
 
 /// Returns the keys in a JSON Web Key Set.
 fn public_keys(set: &Value) -> BTreeSet<IssuerKey> {
-    let keys = set.get("keys").and_then(Value::as_array).into_iter().flatten();
+    let keys = set.list("keys").iter();
     let named = keys.map(|key| {
-        let id = key.get("kid").and_then(Value::as_str).unwrap_or_default();
+        let id = key.text("kid").unwrap_or_default();
         let constraint = key.text("issuer").map(str::to_owned);
         (id.to_owned(), same::public_key(key).unwrap_or_default(), constraint)
     });

@@ -1,6 +1,8 @@
 //! The statement file, and the errors in reading and verifying it.
 
 use client::{ClientError, MemberMessage, RecordWithReceipt, RunRecords, receipts::VerifyError};
+use itertools::Itertools;
+use protocol::JsonFields as _;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use strict_input::json::from_unique_json;
@@ -94,7 +96,7 @@ impl StatementFile {
     pub(super) fn parse(file: &[u8]) -> Result<Self, StatementError> {
         let text = strict_input::text::decode(file.to_vec()).map_err(|why| malformed("the statement", why))?;
         let json: Value = parse_part("the statement", &text)?;
-        let format = json.get("format").and_then(Value::as_str).unwrap_or_default();
+        let format = json.text("format").unwrap_or_default();
         if format != FORMAT {
             return Err(StatementError::UnknownFormat(format.to_owned()));
         }
@@ -133,6 +135,6 @@ fn list_files(names: &[String]) -> String {
     if names.is_empty() {
         return "It wrote no files, and a statement cannot cover a log".to_owned();
     }
-    let names: Vec<String> = names.iter().map(|name| format!("{name:?}")).collect();
-    format!("Choose one of {}", names.join(", "))
+    let names = names.iter().map(|name| format!("{name:?}")).join(", ");
+    format!("Choose one of {names}")
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::MemberMessage;
 use crypto::{Certificate, cose::Sign1};
+use protocol::JsonFields as _;
 use serde::Serialize;
-use serde_json::Value;
 use strict_input::json::from_unique_json;
 
 use super::format::StatementError;
@@ -62,7 +62,7 @@ impl ExpectedMessage {
             return Err("is a message of another type");
         }
         let payload = from_unique_json(message.payload().unwrap_or_default()).map_err(|_| "is not JSON")?;
-        let has_field = |(name, value): &(&str, String)| payload.get(name).and_then(Value::as_str) == Some(value);
+        let has_field = |(name, value): &(&str, String)| payload.text(name) == Some(value);
         if !self.fields.iter().all(has_field) {
             return Err("is a rejection, or belongs to another job or run");
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::TxId;
+use itertools::Itertools;
 use protocol::jobs::{JobEnvironment, RunnerGroup, ScriptKind};
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
@@ -129,7 +130,7 @@ impl VerifiedStatement {
         facts.extend(self.runner.group.iter().map(|group| ("group", describe_group(group))));
         facts.push(("relies on", RELIANCE.lines().map(str::to_owned).collect()));
         let escape = |line: &String| visible(&one_line(line)).into_owned();
-        let join = |lines: Vec<String>| lines.iter().map(escape).collect::<Vec<_>>().join("\n");
+        let join = |lines: Vec<String>| lines.iter().map(escape).join("\n");
         facts.into_iter().map(|(label, lines)| (label, join(lines))).collect()
     }
 }

@@ -1,6 +1,7 @@
 //! Builds the shell script that `cgs data setup` prints.
 
 use crypto::shell_word;
+use itertools::Itertools;
 use serde_json::{Map, Value};
 
 use super::accepted_tokens::AcceptedTokens;
@@ -107,8 +108,7 @@ pub(super) fn query(expression: &str) -> String {
 
 /// Quotes each word, and joins them with spaces.
 pub(super) fn words(words: &[&str]) -> String {
-    let quoted: Vec<String> = words.iter().map(|word| shell_word(word)).collect();
-    quoted.join(" ")
+    words.iter().map(|word| shell_word(word)).join(" ")
 }
 
 /// Gives a command a JSON document as its standard input. The shell expands nothing in it, and no line of JSON can

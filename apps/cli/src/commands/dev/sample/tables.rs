@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use itertools::Itertools;
 use serde_json::{Value, json};
 use time::{Date, Duration, macros::date};
 
@@ -54,14 +55,8 @@ pub(super) struct SampleTable {
 
 impl SampleTable {
     fn new(name: &'static str, owner: Owner, rows: Value, columns: &[(&str, Value)]) -> Self {
-        let names: Vec<&str> = columns.iter().map(|(name, _)| *name).collect();
-        Self {
-            name,
-            owner,
-            rows,
-            columns: columns.iter().cloned().collect(),
-            csv: format!("email,{}\n", names.join(",")),
-        }
+        let names = columns.iter().map(|(name, _)| *name).join(",");
+        Self { name, owner, rows, columns: columns.iter().cloned().collect(), csv: format!("email,{names}\n") }
     }
 
     fn add(&mut self, person: u32, values: std::fmt::Arguments<'_>) {
