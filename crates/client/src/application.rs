@@ -34,8 +34,9 @@ mod user_ballots;
 mod users;
 
 use kv::TxId;
+use protocol::JsonFields;
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::{AppVersion, Body, ClientError, Contract, ContractState, Deployment, HistoricalState, Result, Service};
 pub use budgets::{Budget, BudgetStatus, Charge};
@@ -74,7 +75,7 @@ struct NamedItem {
 
 /// Checks that the response describes the requested item, so that the caller cannot mistake another item's data for it.
 fn check_id(id: &str, answer: Value) -> Result<Value> {
-    match answer.get("id").and_then(Value::as_str) {
+    match answer.text("id") {
         Some(found) if found == id => Ok(answer),
         other => Err(ClientError::malformed("the response", format!("expected {id:?}, but received {other:?}"))),
     }
@@ -126,9 +127,7 @@ impl Service {
     /// # Errors
     /// 409 if the draft already exists, 412 if it is at a different version.
     pub async fn put_contract(&self, id: &str, data: &Value, version: Option<&str>) -> Result<TxId> {
-        let mut draft = Map::from_iter([("data".to_owned(), data.clone())]);
-        draft.extend(version.map(|version| ("version".to_owned(), version.into())));
-        self.put_draft(&path::contract(id)?, draft).await
+        self.put_contract_with_terms(id, data, None, version).await
     }
 
     /// Returns a contract's accepted deployment specification.

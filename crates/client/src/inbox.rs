@@ -4,6 +4,7 @@ mod custody;
 mod items;
 
 use crypto::shell_word;
+use protocol::JsonFields;
 use serde::{Deserialize, Serialize};
 use strict_input::visible::shorten;
 
@@ -252,8 +253,8 @@ pub(crate) fn action_contract_id(action: &Action) -> Option<&str> {
 
 fn subject(action: &Action) -> Option<&str> {
     let args = action.args.as_ref()?;
-    let named = SUBJECT_ARGUMENTS.into_iter().find_map(|name| args.get(name)?.as_str());
-    named.or_else(|| args.get("member_data")?.get("identifier")?.as_str())
+    let named = SUBJECT_ARGUMENTS.into_iter().find_map(|name| args.text(name));
+    named.or_else(|| args.get("member_data")?.text("identifier"))
 }
 
 fn abbreviate_subject(subject: &str) -> String {

@@ -11,7 +11,6 @@
 mod nodes;
 
 use std::{
-    fmt,
     pin::Pin,
     sync::{
         Arc,
@@ -417,7 +416,8 @@ impl ServiceSource for ProfileSource {
 // Sharing one attempt between concurrent callers.
 
 /// Lets concurrent callers share one attempt to obtain the same value.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("SingleFlight")]
 struct SingleFlight(tokio::sync::Mutex<Option<FailedAttempt>>);
 
 /// The most recent attempt of a [`SingleFlight`], if it failed with an error that is slow to occur, such as a timeout,
@@ -425,12 +425,6 @@ struct SingleFlight(tokio::sync::Mutex<Option<FailedAttempt>>);
 struct FailedAttempt {
     at: Instant,
     error: ClientError,
-}
-
-impl fmt::Debug for SingleFlight {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SingleFlight")
-    }
 }
 
 impl SingleFlight {

@@ -1,7 +1,5 @@
 //! HTTP request bodies and service responses.
 
-use std::fmt;
-
 use bytes::Bytes;
 use kv::TxId;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -17,24 +15,17 @@ const NODE_BEHIND: &str = "NodeBehind";
 const PRIMARY_NOT_FOUND: &str = "PrimaryNotFound";
 
 /// An HTTP request body. It may contain secrets, so `Debug` prints only the variant name.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
 pub enum Body {
     /// No body.
+    #[debug("Empty")]
     Empty,
     /// A JSON document.
+    #[debug("Json")]
     Json(Value),
     /// A COSE message, such as a signed governance API request.
+    #[debug("Cose")]
     Cose(Vec<u8>),
-}
-
-impl fmt::Debug for Body {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Empty => "Empty",
-            Self::Json(_) => "Json",
-            Self::Cose(_) => "Cose",
-        })
-    }
 }
 
 /// An HTTP response from the service.

@@ -6,8 +6,8 @@ use std::{
     future::Future,
 };
 
+use protocol::JsonFields;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tokio::sync::Mutex;
 
 use crate::{
@@ -431,7 +431,7 @@ impl NewsCaller<'_> {
         let terms = contract.get("terms").cloned().unwrap_or_default();
         let terms: Option<Terms> = serde_json::from_value(terms).ok();
         Ok(DraftSummary {
-            is_open: contract.get("state").and_then(Value::as_str) == Some("Draft"),
+            is_open: contract.text("state") == Some("Draft"),
             concerns_me: self.is_party(terms.and_then(|terms| terms.parties).as_ref()),
         })
     }

@@ -4,7 +4,7 @@
 //! transaction at which the sender last read the service. The service rejects the request if the sender withdrew that
 //! consent, or changed that secret, in a later transaction.
 
-use std::{fmt, str::FromStr};
+use std::str::FromStr;
 
 use http::Method;
 use kv::{ParseTxIdError, TxId};
@@ -17,7 +17,7 @@ tokio::task_local! {
 }
 
 /// The transaction at which a caller read the service before deciding to widen access. Formats as a transaction ID.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display, derive_more::From)]
 pub struct Precondition(TxId);
 
 /// Runs `requests` with a precondition that was read previously, for example when a form was rendered. With `None`,
@@ -57,18 +57,6 @@ impl Service {
         // older transaction only makes the precondition stricter.
         let read = answer.success().ok().and_then(|answer| answer.tx_id);
         Ok(Precondition(read.or(connection.highest_seen()).unwrap_or_default()))
-    }
-}
-
-impl From<TxId> for Precondition {
-    fn from(read: TxId) -> Self {
-        Self(read)
-    }
-}
-
-impl fmt::Display for Precondition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crypto::KeyParts;
-use protocol::custody::CustodyHead;
+use protocol::{JsonFields, custody::CustodyHead};
 use serde_json::Value;
 
 use crate::{
@@ -50,7 +50,7 @@ impl TokenKeys {
         let mut ids = Vec::new();
         let mut public_keys = Vec::new();
         for key in keys.ok_or_else(|| malformed("the key set is empty".into()))? {
-            let id = key.get("kid").and_then(Value::as_str);
+            let id = key.text("kid");
             ids.push(id.ok_or_else(|| malformed("a key has no ID".into()))?.to_owned());
             let pem = KeyParts::from_jwk(key).and_then(|parts| parts.to_pem());
             public_keys.push(pem.map_err(|why| malformed(why.to_string()))?);

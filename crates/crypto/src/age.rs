@@ -71,14 +71,16 @@ impl From<AgeError> for io::Error {
 }
 
 /// An age private key, used for decryption: `AGE-SECRET-KEY-1…`.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Identity(… of {recipient})")]
 pub struct Identity {
     secret: Zeroizing<[u8; 32]>,
     recipient: Recipient,
 }
 
 /// An age public key, used for encryption: `age1…`.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, derive_more::Debug)]
+#[debug("{self}")]
 pub struct Recipient([u8; 32]);
 
 impl Identity {
@@ -150,12 +152,6 @@ impl FromStr for Identity {
     }
 }
 
-impl fmt::Debug for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Identity(… of {})", self.recipient)
-    }
-}
-
 impl Recipient {
     fn as_bytes(&self) -> &[u8; 32] {
         &self.0
@@ -186,12 +182,6 @@ impl fmt::Display for Recipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let hrp = Hrp::parse(RECIPIENT_HRP).map_err(|_| fmt::Error)?;
         bech32::encode_to_fmt::<Bech32, _>(f, hrp, &self.0).map_err(|_| fmt::Error)
-    }
-}
-
-impl fmt::Debug for Recipient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

@@ -30,6 +30,11 @@ pub fn is_sha256(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|digit| digit.is_ascii_hexdigit())
 }
 
+/// Returns whether `text` consists of exactly `digits` lower-case hexadecimal digits.
+pub fn is_lower_hex(text: &str, digits: usize) -> bool {
+    text.len() == digits && text.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+}
+
 /// Returns the SHA-256 digest of the concatenated parts.
 pub fn sha256_parts(parts: &[&[u8]]) -> Digest {
     let mut context = Context::new(&SHA256);

@@ -1,7 +1,5 @@
 //! ECDSA signing keys.
 
-use std::fmt;
-
 use aws_lc_rs::{
     encoding::{AsBigEndian, EcPrivateKeyRfc5915Der},
     rand::SystemRandom,
@@ -12,17 +10,13 @@ use zeroize::Zeroizing;
 use crate::{CryptoError, Curve, Digest, PublicKey, Result, pem_file};
 
 /// An ECDSA signing key for the service, a node or a member.
+#[derive(derive_more::Debug)]
+#[debug("SigningKey({}, …)", self.public.id())]
 pub struct SigningKey {
     curve: Curve,
     fixed: EcdsaKeyPair,
     der: EcdsaKeyPair,
     public: PublicKey,
-}
-
-impl fmt::Debug for SigningKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SigningKey({}, …)", self.public.id())
-    }
 }
 
 impl SigningKey {
@@ -87,6 +81,14 @@ impl SigningKey {
     pub fn to_pkcs8_der(&self) -> Result<Zeroizing<Vec<u8>>> {
         let document = self.fixed.to_pkcs8v1().map_err(|_| CryptoError::key("private key", "encoding"))?;
         Ok(Zeroizing::new(document.as_ref().to_vec()))
+    }
+
+    /// Returns a copy of the key.
+    ///
+    /// # Errors
+    /// Fails if the crypto provider cannot encode the key.
+    pub fn try_clone(&self) -> Result<Self> {
+        Self::from_pkcs8_der(&self.to_pkcs8_der()?)
     }
 
     /// Returns the key as PEM (`PRIVATE KEY`).

@@ -70,7 +70,8 @@ pub use aes::{AesKey, GcmOpened, GcmStream};
 pub use certificate::{Certificate, MAX_CERTIFICATE_BYTES, MAX_CERTIFICATES, MAX_PEM_BYTES, certificates_from_pem};
 pub use curve::Curve;
 pub use digest::{
-    Digest, Hash, Hasher, hkdf_sha256, hmac_sha256, is_sha256, sha256, sha256_hex, sha256_of, sha256_parts,
+    Digest, Hash, Hasher, hkdf_sha256, hmac_sha256, is_lower_hex, is_sha256, sha256, sha256_hex, sha256_of,
+    sha256_parts,
 };
 pub use ecdsa::SigningKey;
 pub use jwe::JweRecipient;

@@ -245,14 +245,10 @@ impl Drop for FileAhead {
 }
 
 /// A lock acquired with [`Disk::lock`].
+#[derive(derive_more::Debug)]
+#[debug("Lock")]
 pub struct Lock {
     _held: Box<dyn Send + Sync>,
-}
-
-impl std::fmt::Debug for Lock {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Lock")
-    }
 }
 
 /// Creates or replaces a file atomically, using a temporary file with the suffix `.tmp`. After a crash, the file has

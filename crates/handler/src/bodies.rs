@@ -4,16 +4,18 @@
 //! the same types, so it always matches the JSON that is parsed and sent. Optional fields use `Option`, and the doc
 //! comments on types and fields become their OpenAPI descriptions.
 
-use std::{borrow::Cow, fmt, marker::PhantomData, ops::Deref};
+use std::{borrow::Cow, marker::PhantomData, ops::Deref};
 
 use protocol::codes;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
+use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value, value::RawValue};
 
 use crate::{ApiError, Input, Output, Result, is_truthy, to_js_text};
 
 /// A request with a JSON body of type `B`.
+#[derive(derive_more::Debug)]
+#[debug("{input:?}")]
 pub struct Request<'a, B> {
     input: &'a Input,
     body: PhantomData<fn() -> B>,
@@ -60,12 +62,6 @@ impl<B> Clone for Request<'_, B> {
 }
 
 impl<B> Copy for Request<'_, B> {}
-
-impl<B> fmt::Debug for Request<'_, B> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.input.fmt(f)
-    }
-}
 
 impl<B> Deref for Request<'_, B> {
     type Target = Input;
@@ -128,6 +124,9 @@ impl<'de, T> Deserialize<'de> for UncheckedField<T> {
 
 /// Stored JSON that is copied verbatim into a response, documented as a `T` in OpenAPI. Responses must use this type
 /// for free-form JSON values, so that [`to_js_text`] puts their object keys in the same order as JavaScript would.
+#[derive(Serialize, derive_more::Debug)]
+#[debug("{json:?}")]
+#[serde(transparent)]
 pub struct StoredJson<T = Value> {
     json: Box<RawValue>,
     described_as: PhantomData<fn() -> T>,
@@ -150,18 +149,6 @@ impl<T> From<&Value> for StoredJson<T> {
 impl<T> From<StoredJson<T>> for Box<RawValue> {
     fn from(stored: StoredJson<T>) -> Self {
         stored.json
-    }
-}
-
-impl<T> fmt::Debug for StoredJson<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.json.fmt(f)
-    }
-}
-
-impl<T> Serialize for StoredJson<T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.json.serialize(serializer)
     }
 }
 
@@ -255,6 +242,8 @@ impl<T: Serialize> Output<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::fmt;
+
     use serde_json::json;
 
     use super::*;

@@ -15,7 +15,7 @@ use std::{fmt, marker::PhantomData};
 use bytes::Bytes;
 use kv::TxId;
 use limiter::LimitExceeded;
-use protocol::{Principal, PrincipalKind, codes, terms::InvalidTerms};
+use protocol::{JsonFields, Principal, PrincipalKind, codes, terms::InvalidTerms};
 use serde::Serialize;
 use serde_json::{Map, Value};
 pub use strict_input::json::{ChangedNumber, StorableJsonError, changed_number, from_storable_json, from_unique_json};
@@ -95,7 +95,7 @@ impl Caller {
     /// Creates a caller from a token, taking its ID from the `oid` or `sub` claim.
     pub fn with_token(token: Token) -> Self {
         let id = if token.has_object_ids() { "oid" } else { "sub" };
-        let id = token.payload.get(id).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let id = token.payload.text(id).unwrap_or_default().to_owned();
         Self { token: Some(token), ..Self::identified(CallerPolicy::Jwt, id) }
     }
 

@@ -3,7 +3,7 @@
 //! An index is a pure function of its map. It is held in memory only, and is not part of any write set, ledger entry or
 //! snapshot. [Registering](Index::register) an index therefore changes what a lookup costs, but never its result.
 
-use std::{fmt, ops::Bound, ptr, sync::Arc};
+use std::{ops::Bound, ptr, sync::Arc};
 
 use imbl::OrdMap;
 use locks::RwLock;
@@ -40,7 +40,9 @@ impl Index {
 }
 
 /// The index keys of one map in byte order, each with the number of entries that produce it. Clones are cheap.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+// Omits the keys, because the map may be private.
+#[debug("IndexKeys({})", self.counts.len())]
 pub struct IndexKeys {
     index: &'static Index,
     counts: OrdMap<Arc<[u8]>, usize>,
@@ -103,13 +105,6 @@ impl IndexKeys {
                 count => self.counts.insert(key.into(), count - 1),
             };
         }
-    }
-}
-
-/// Omits the keys, because the map may be private.
-impl fmt::Debug for IndexKeys {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "IndexKeys({})", self.counts.len())
     }
 }
 

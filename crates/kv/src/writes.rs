@@ -1,13 +1,14 @@
 //! Transaction IDs and write sets.
 
-use std::{collections::BTreeMap, fmt, str::FromStr};
+use std::{collections::BTreeMap, str::FromStr};
 
 use bytes::Bytes;
 
 /// A transaction ID, written as `view.seqno`, such as `2.17`.
 ///
 /// IDs are ordered by view and then by sequence number. `0.0` precedes the first transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, derive_more::Display)]
+#[display("{view}.{seqno}")]
 pub struct TxId {
     /// The Raft term of the leader that ordered the transaction, plus one. A service's first view is 2.
     pub view: u64,
@@ -19,12 +20,6 @@ impl TxId {
     /// Creates the ID `view.seqno`.
     pub const fn new(view: u64, seqno: u64) -> Self {
         Self { view, seqno }
-    }
-}
-
-impl fmt::Display for TxId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.view, self.seqno)
     }
 }
 

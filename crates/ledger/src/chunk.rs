@@ -6,7 +6,7 @@
 mod reader;
 mod writer;
 
-pub use reader::{ChunkReader, Positioned, read_entry_at, strays};
+pub use reader::{ChunkReader, Positioned, read_entry_at, strays, without_strays};
 pub use writer::ChunkWriter;
 
 use std::{fmt, str::FromStr};

@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     LedgerError, Result,
-    chunk::{ChunkName, ChunkReader, Selection, sequence, strays},
+    chunk::{ChunkName, ChunkReader, Selection, sequence, strays, without_strays},
     snapshot::{Snapshot, SnapshotName},
 };
 
@@ -17,10 +17,7 @@ use crate::{
 /// # Errors
 /// Fails if the directory cannot be read or its files do not form a ledger ([`sequence`]).
 pub fn chunks(directory: &Path, selection: Selection) -> Result<Vec<ChunkName>> {
-    let names = names(directory)?;
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let others = strays(&names);
-    sequence(names.into_iter().filter(|name| !others.contains(name)), selection)
+    sequence(without_strays(&names(directory)?), selection)
 }
 
 /// Checks that `directory` contains chunk files.
@@ -43,9 +40,7 @@ pub fn check_ledger(directory: &Path) -> Result {
 }
 
 fn is_ledger(directory: &Path) -> Result<bool> {
-    let names = names(directory)?;
-    let others = strays(&names.iter().map(String::as_str).collect::<Vec<_>>());
-    Ok(names.iter().any(|name| ChunkName::is_chunk(name) && !others.contains(&name.as_str())))
+    Ok(without_strays(&names(directory)?).into_iter().any(ChunkName::is_chunk))
 }
 
 /// Returns the sorted names of the files in a ledger directory that are neither chunks nor snapshots.

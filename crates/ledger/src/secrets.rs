@@ -28,14 +28,9 @@ pub struct Secret {
 }
 
 /// Wraps the commit nonce key so that the `Debug` output of [`Secret`] does not reveal it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("CommitKey(..)")]
 struct CommitKey(Digest);
-
-impl std::fmt::Debug for CommitKey {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("CommitKey(..)")
-    }
-}
 
 impl Drop for CommitKey {
     fn drop(&mut self) {

@@ -93,18 +93,13 @@ pub fn expected_proof(proof: &Digest) -> Digest {
 }
 
 /// The random secret that is split into recovery shares and wraps the latest ledger secret.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("SharedSecret(…)")]
 pub struct SharedSecret([u32; LIMBS]);
 
 impl Drop for SharedSecret {
     fn drop(&mut self) {
         self.0.zeroize();
-    }
-}
-
-impl fmt::Debug for SharedSecret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SharedSecret(…)")
     }
 }
 

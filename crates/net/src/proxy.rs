@@ -42,7 +42,8 @@ pub struct ProxyError {
 }
 
 /// An HTTP proxy. Its `Display` and `Debug` output omits the password.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("{self}")]
 pub(crate) struct Proxy {
     /// The environment variable that specifies this proxy.
     variable: &'static str,
@@ -59,12 +60,6 @@ impl fmt::Display for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.is_tls { "https" } else { "http" };
         write!(f, "{scheme}://{}", authority(&self.host, self.port))
-    }
-}
-
-impl fmt::Debug for Proxy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

@@ -4,8 +4,6 @@
 //! certificates. Each caller supplies a function that decides which certificates to accept. [`PeerVerifier`] calls that
 //! function and verifies the handshake signature, which works the same way for every caller.
 
-use std::fmt;
-
 use rustls::{
     DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -31,6 +29,8 @@ pub struct PresentedServer<'a> {
 
 /// A rustls verifier for servers or clients. The callback `C` either accepts the peer's certificate or returns the
 /// error that aborts the handshake.
+#[derive(derive_more::Debug)]
+#[debug("PeerVerifier")]
 pub struct PeerVerifier<C> {
     accepts: C,
     algorithms: WebPkiSupportedAlgorithms,
@@ -86,12 +86,6 @@ impl<C> PeerVerifier<C> {
             return Err(Error::General("this connection requires TLS 1.3".into()));
         }
         verify_tls12_signature(message, certificate, signature, &self.algorithms)
-    }
-}
-
-impl<C> fmt::Debug for PeerVerifier<C> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("PeerVerifier")
     }
 }
 

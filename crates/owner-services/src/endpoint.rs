@@ -10,8 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::{OwnerError, Result};
 
 /// An HTTPS URL, and the certificate authority that its server must be certified by.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
 #[serde(try_from = "EndpointFields", into = "EndpointFields")]
+#[debug("{self}")]
 pub struct Endpoint {
     url: Url,
     ca: Option<String>,
@@ -115,12 +116,6 @@ impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let origin = self.url.origin().ascii_serialization();
         write!(f, "{origin}{}", self.url.path().trim_end_matches('/'))
-    }
-}
-
-impl fmt::Debug for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

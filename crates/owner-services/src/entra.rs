@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crypto::Zeroizing;
+use protocol::JsonFields;
 use reqwest::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -92,7 +93,7 @@ impl EntraApplication {
 
     fn refusal(&self, step: Step, status: StatusCode, body: &Value, id_token: &str) -> OwnerError {
         let Self { tenant, client_id, authority } = self;
-        let text = |name| body.get(name).and_then(Value::as_str);
+        let text = |name| body.text(name);
         // The description's other lines hold only trace IDs.
         let message = text("error_description").or_else(|| text("error"));
         let message = message.and_then(|message| message.lines().next());

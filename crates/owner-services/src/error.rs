@@ -1,7 +1,5 @@
 //! Errors from an owner's services, which identify the failed step and the fix.
 
-use std::fmt;
-
 use strict_input::visible::{one_line, visible};
 
 /// Maximum number of characters of a failure's description. It can quote a server that a distrusted party controls.
@@ -28,30 +26,41 @@ pub struct OwnerError {
 }
 
 /// A step in reaching an owner's data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum Step {
     /// Checking the addresses and other settings of a grant or a store.
+    #[display("checking the settings")]
     Settings,
     /// Obtaining a new ID token from the service.
+    #[display("renewing the ID token")]
     Token,
     /// Signing in to the key service.
+    #[display("signing in to the key service")]
     KeySignIn,
     /// Fetching the wrapped data key.
+    #[display("fetching the wrapped data key")]
     WrappedKey,
     /// Obtaining the key-encryption key by secure key release.
+    #[display("releasing the key-encryption key")]
     KeyRelease,
     /// Unwrapping the data key.
+    #[display("unwrapping the data key")]
     Unwrap,
     /// Wrapping the data key, on the owner's machine.
+    #[display("wrapping the data key")]
     Wrap,
     /// Signing in to the storage.
+    #[display("signing in to the storage")]
     StoreSignIn,
     /// Reading the encrypted file.
+    #[display("reading the encrypted file")]
     Read,
     /// Uploading the encrypted file from the owner's machine, or a job's output from a clean room.
+    #[display("uploading the encrypted file")]
     Upload,
     /// Deleting the encrypted file, from the owner's machine.
+    #[display("deleting the encrypted file")]
     Delete,
 }
 
@@ -120,24 +129,6 @@ fn without_credentials(text: &str) -> String {
         }
     });
     words.collect()
-}
-
-impl fmt::Display for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Settings => "checking the settings",
-            Self::Token => "renewing the ID token",
-            Self::KeySignIn => "signing in to the key service",
-            Self::WrappedKey => "fetching the wrapped data key",
-            Self::KeyRelease => "releasing the key-encryption key",
-            Self::Unwrap => "unwrapping the data key",
-            Self::Wrap => "wrapping the data key",
-            Self::StoreSignIn => "signing in to the storage",
-            Self::Read => "reading the encrypted file",
-            Self::Delete => "deleting the encrypted file",
-            Self::Upload => "uploading the encrypted file",
-        })
-    }
 }
 
 #[cfg(test)]

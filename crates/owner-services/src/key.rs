@@ -7,8 +7,6 @@ mod azure;
 mod call;
 mod vault;
 
-use std::fmt;
-
 use crypto::{
     Zeroizing,
     age::{Identity, read_key_file},
@@ -21,13 +19,15 @@ pub use azure::ReleasableKey;
 pub use vault::TransitKey;
 
 /// A key-encryption key in an owner's key service, and the way in which a clean room signs in to use it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 #[allow(clippy::large_enum_variant, reason = "a grant has only one")]
 pub enum Kek {
     /// A transit key in Vault or OpenBao.
+    #[display("transit key {} in {}", _0.key, _0.vault)]
     Vault(TransitKey),
     /// An exportable key in Azure Key Vault or Managed HSM.
+    #[display("key {}", _0.key)]
     Azure(ReleasableKey),
 }
 
@@ -101,15 +101,6 @@ impl Kek {
             }
         };
         Ok(KeyService { kek: self, wrapped, public_keys: public_keys_of(&keys) })
-    }
-}
-
-impl fmt::Display for Kek {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Vault(key) => write!(f, "transit key {} in {}", key.key, key.vault),
-            Self::Azure(key) => write!(f, "key {}", key.key),
-        }
     }
 }
 

@@ -16,8 +16,6 @@ mod transport;
 mod upload;
 mod xml;
 
-use std::fmt;
-
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::owner_access::{AWS_AUDIENCE, AZURE_AUDIENCE};
 use reqwest::Url;
@@ -45,12 +43,15 @@ const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 const MAX_PATH_BYTES: usize = 1024;
 
 /// An owner's storage.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// It is displayed as its address, without any token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum Store {
     /// A bucket in Amazon S3 or a compatible server.
     S3(S3Store),
     /// A container in Azure Blob Storage.
+    #[display("{}", _0.url)]
     AzureBlob(BlobStore),
     /// A folder on a web server that needs no sign-in.
     Https {
@@ -126,16 +127,6 @@ impl Store {
         // A placeholder in the host name would lead to a server whose address has not been checked.
         let url = Url::parse(&file_url(&folder, &path)).ok();
         url.filter(|url| url.origin() == endpoint.url().origin()).ok_or_else(invalid)
-    }
-}
-
-impl fmt::Display for Store {
-    /// Writes the storage's address, without any token.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::S3(s3) => s3.fmt(f),
-            Self::AzureBlob(BlobStore { url, .. }) | Self::Https { url } => url.fmt(f),
-        }
     }
 }
 

@@ -10,7 +10,7 @@ mod epoch;
 mod origin;
 mod stored;
 
-use std::{fmt, str::FromStr};
+use std::str::FromStr;
 
 pub use chain::{ChainEntry, CustodyChain, CustodyError, CustodyPage, PageEntry, Readers};
 pub use confirmation::{Confirmation, MemberConfirmation, Risk};
@@ -86,8 +86,9 @@ pub enum CustodyEvent {
 
 /// Identifies a chain by its length and its last hash. The text form is `LENGTH.HASH`, and the default is the empty
 /// chain.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "String", into = "String")]
+#[display("{length}.{}", hex::encode(self.hash))]
 pub struct CustodyHead {
     pub length: u64,
     pub hash: crypto::Digest,
@@ -98,12 +99,6 @@ impl CustodyHead {
     #[must_use]
     pub fn extended(&self, digest: &crypto::Digest) -> Self {
         Self { length: self.length.saturating_add(1), hash: crypto::sha256_parts(&[LINK_LABEL, &self.hash, digest]) }
-    }
-}
-
-impl fmt::Display for CustodyHead {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}.{}", self.length, hex::encode(self.hash))
     }
 }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::{
-    Action, action_names, shipped_action,
+    Action, JsonFields, action_names, shipped_action,
     terms::{Parties, key, parties_in},
 };
 
@@ -30,15 +30,12 @@ impl<'a> From<&'a Action> for ActionView<'a> {
 impl<'a> ActionView<'a> {
     /// Creates a view of an action from its stored JSON form.
     pub fn of_json(action: &'a Value) -> Self {
-        Self {
-            name: action.get("name").and_then(Value::as_str).unwrap_or_default(),
-            arguments: action.get("args").unwrap_or(&Value::Null),
-        }
+        Self { name: action.text("name").unwrap_or_default(), arguments: action.get("args").unwrap_or(&Value::Null) }
     }
 
     /// Returns the named argument if it is a string.
     pub fn text(&self, argument: &str) -> Option<&'a str> {
-        self.arguments.get(argument)?.as_str()
+        self.arguments.text(argument)
     }
 
     /// Returns the ID of the contract that the action applies to. That contract's parties decide on the action.
@@ -56,7 +53,7 @@ impl<'a> ActionView<'a> {
     fn successors(&self) -> impl Iterator<Item = &'a str> {
         let parties = self.arguments.get("parties").filter(|_| self.name == action_names::EXTEND_CONTRACT);
         let parties = parties.and_then(Value::as_array).into_iter().flatten();
-        parties.filter_map(|party| party.get("newId")?.as_str())
+        parties.filter_map(|party| party.text("newId"))
     }
 }
 
@@ -153,7 +150,7 @@ fn parties_for_new_contract(terms: &Value, of_contract: &dyn Fn(&str) -> Parties
 }
 
 fn replaced_contract(terms: &Value) -> Option<&str> {
-    terms.get(key::REPLACES)?.as_str()
+    terms.text(key::REPLACES)
 }
 
 #[cfg(test)]

@@ -1,9 +1,8 @@
 //! The ID of a secret, which joins the owner's ID and the secret's name with an underscore.
 
-use std::fmt;
-
 /// The parts of a secret's ID. An ID splits at its first underscore, so only the name can contain more.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("{owner}{}{name}", Self::SEPARATOR)]
 pub struct SecretId<'a> {
     /// The ID of the member or user that stored the secret, or the fixed owner of the secrets that clean rooms store.
     pub owner: &'a str,
@@ -37,12 +36,6 @@ impl<'a> SecretId<'a> {
     #[must_use]
     pub fn is_valid_owner(owner: &str) -> bool {
         !owner.contains(Self::SEPARATOR)
-    }
-}
-
-impl fmt::Display for SecretId<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}{}", self.owner, Self::SEPARATOR, self.name)
     }
 }
 

@@ -4,7 +4,6 @@ mod renewal;
 mod unopened_grants;
 
 use std::{
-    fmt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -13,6 +12,7 @@ use ::evidence::{Canned, EvidenceError, Http, Source};
 use base64::prelude::*;
 use crypto::{RsaKey, Zeroizing, wrap};
 use owner_services::Network;
+use protocol::JsonFields;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -202,6 +202,8 @@ impl Credentials {
 }
 
 /// A clean room's RSA key, used to sign requests and decrypt responses.
+#[derive(derive_more::Debug)]
+#[debug("Key(…)")]
 pub(crate) struct CleanRoomKey {
     /// The PEM public key, byte for byte as the evidence binds it.
     public_pem: String,
@@ -229,18 +231,9 @@ impl CleanRoomKey {
     }
 
     pub(crate) fn unwrap(&self, answer: &Value) -> Result<Secret> {
-        let wrapped = answer
-            .get("value")
-            .and_then(Value::as_str)
-            .ok_or_else(|| SidecarError::invalid_response("the value is missing"))?;
+        let wrapped = answer.text("value").ok_or_else(|| SidecarError::invalid_response("the value is missing"))?;
         let wrapped = BASE64_STANDARD.decode(wrapped).map_err(SidecarError::invalid_response)?;
         wrap::unwrap_with(&self.private_pem, &wrapped).map(Secret::from).map_err(SidecarError::invalid_response)
-    }
-}
-
-impl fmt::Debug for CleanRoomKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Key(…)")
     }
 }
 

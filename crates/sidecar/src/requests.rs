@@ -12,6 +12,7 @@ use base64::prelude::*;
 use client::{API_VERSION, Answer, Body, ClientError, Member, Reason, RefusalCause, Switch};
 use futures_util::future::BoxFuture;
 use http::Method;
+use protocol::JsonFields;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use strict_input::visible::{one_line, visible};
@@ -252,7 +253,7 @@ impl CleanRoom {
     pub async fn contract_text(&self) -> Result<Committed<Value>> {
         let told = self.fetch_wrapped("text").await?.try_map(json)?;
         told.try_map(|sealed| {
-            let document = sealed.get("document").and_then(Value::as_str).unwrap_or_default();
+            let document = sealed.text("document").unwrap_or_default();
             serde_json::from_str(document)
                 .map_err(|_| SidecarError::invalid_response("the contract text is not valid JSON"))
         })

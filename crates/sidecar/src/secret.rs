@@ -1,13 +1,12 @@
 //! A wrapper for released secret values, which are held only in memory.
 
-use std::fmt;
-
 use crypto::Zeroizing;
 
 use crate::{Result, SidecarError};
 
 /// A decrypted secret. It is zeroised on drop, and its `Debug` output is redacted.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug, derive_more::From)]
+#[debug("Secret(…)")]
 pub struct Secret(Zeroizing<Vec<u8>>);
 
 impl Secret {
@@ -23,17 +22,5 @@ impl Secret {
     pub fn as_text(&self) -> Result<&str> {
         std::str::from_utf8(&self.0)
             .map_err(|_| SidecarError::invalid_response("the decrypted value is not valid UTF-8"))
-    }
-}
-
-impl From<Zeroizing<Vec<u8>>> for Secret {
-    fn from(bytes: Zeroizing<Vec<u8>>) -> Self {
-        Self(bytes)
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Secret(…)")
     }
 }

@@ -95,7 +95,7 @@ pub(crate) async fn token(scope: &str, tenant: Option<&str>) -> Result<Zeroizing
     if let Some(known) = known.filter(|known| known.expires > now() + REFRESH_MARGIN.as_secs()) {
         return Ok(known.text);
     }
-    let source = TokenSource::from(|name| env::var(name).ok().filter(|value| !value.is_empty()))?;
+    let source = TokenSource::from(env_variable)?;
     let token = source.token(scope, tenant).await?;
     let text = token.text.clone();
     TOKEN_CACHE.lock().insert(name, token);
@@ -250,11 +250,10 @@ impl FederatedApplication {
     /// Returns [`SignerError::NotFound`] if a required variable is missing, or [`SignerError::Refused`] if the
     /// authority URL is insecure.
     pub fn from_environment(client: Option<String>) -> Result<Self> {
-        let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
         let missing = |name: &str| SignerError::NotFound(format!("{SIGN_IN} requires the environment variable {name}"));
-        let required = |name: &str| variable(name).ok_or_else(|| missing(name));
+        let required = |name: &str| env_variable(name).ok_or_else(|| missing(name));
         Ok(Self {
-            authority: authority(&variable)?,
+            authority: authority(&env_variable)?,
             tenant: required("AZURE_TENANT_ID")?,
             client: client.map_or_else(|| required("AZURE_CLIENT_ID"), Ok)?,
         })
@@ -455,7 +454,12 @@ pub struct RenewedSignIn {
 /// # Errors
 /// Returns [`SignerError::Refused`] if the variable specifies an insecure URL.
 pub fn sign_in_server() -> Result<String> {
-    authority(&|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+    authority(&env_variable)
+}
+
+/// Returns the value of an environment variable, unless it is unset or empty.
+fn env_variable(name: &str) -> Option<String> {
+    env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 impl RefreshToken {

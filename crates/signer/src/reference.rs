@@ -4,14 +4,14 @@
 mod pkcs11_uri;
 mod vault_id;
 
-use std::{fmt, path::Path};
+use std::path::Path;
 
 use crate::{Result, SignerError};
 pub use pkcs11_uri::TokenReference;
 pub use vault_id::{VaultReference, is_vault_name, vault_scope};
 
 /// The location of an external key, and often also of its certificate.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum KeyReference {
     /// A PKCS#11 token: `pkcs11:token=…;object=…?module-path=…` (RFC 7512).
@@ -39,15 +39,6 @@ impl KeyReference {
     /// the key that it identifies can change.
     pub fn follows_versions(&self) -> bool {
         matches!(self, Self::Vault(vault) if vault.version.is_none())
-    }
-}
-
-impl fmt::Display for KeyReference {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Token(token) => token.fmt(f),
-            Self::Vault(vault) => vault.fmt(f),
-        }
     }
 }
 

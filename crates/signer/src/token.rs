@@ -44,14 +44,9 @@ struct TokenKey {
 }
 
 /// A token PIN, which is redacted in `Debug` output.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("Pin")]
 struct Pin(Zeroizing<String>);
-
-impl std::fmt::Debug for Pin {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Pin")
-    }
-}
 
 impl Pin {
     fn secret(&self) -> cryptoki::types::AuthPin {

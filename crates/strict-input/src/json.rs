@@ -56,21 +56,12 @@ pub fn from_storable_json(text: &[u8]) -> Result<Value, StorableJsonError> {
 /// Start of the `serde_json` error message for a number that is too large for a double.
 const OUT_OF_RANGE: &str = "number out of range";
 
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
 pub enum StorableJsonError {
     /// The input is not valid JSON, or an object has duplicate keys.
     Json(serde_json::Error),
     /// A number does not round-trip through a double.
     Number(ChangedNumber),
-}
-
-impl fmt::Display for StorableJsonError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Json(why) => why.fmt(f),
-            Self::Number(number) => number.fmt(f),
-        }
-    }
 }
 
 impl Error for StorableJsonError {}

@@ -11,10 +11,7 @@
 
 mod replace;
 
-use std::{
-    fmt,
-    io::{self, Read},
-};
+use std::io::{self, Read};
 
 pub use replace::{Access, replace, sync_directory};
 
@@ -32,12 +29,14 @@ const DOCUMENTS: [(&[u8], &str); 5] = [
 const AGE_MAGIC: &[u8] = b"age-encryption.org/v1\n";
 
 /// The reason why a file could not be decoded as text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum NotText {
     /// The file is in another known format, such as a word processor document.
+    #[display("the file is {_0}. Save its contents as plain text")]
     Document(&'static str),
     /// The file contains invalid UTF-8, probably because it uses a legacy encoding.
+    #[display("line {line} is not valid UTF-8 (byte 0x{byte:02x}). Save the file with UTF-8 encoding")]
     Encoding {
         /// Line number of the first invalid byte, starting at 1.
         line: usize,
@@ -45,22 +44,11 @@ pub enum NotText {
         byte: u8,
     },
     /// The file has a UTF-16 byte order mark or looks like UTF-16, but is malformed.
+    #[display("the file contains invalid UTF-16. Save it with UTF-8 encoding")]
     Utf16,
     /// The file is encrypted, or contains bytes such as NUL that do not occur in text.
+    #[display("expected a text file, but the file is binary")]
     Binary,
-}
-
-impl fmt::Display for NotText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Document(kind) => write!(f, "the file is {kind}. Save its contents as plain text"),
-            Self::Encoding { line, byte } => {
-                write!(f, "line {line} is not valid UTF-8 (byte 0x{byte:02x}). Save the file with UTF-8 encoding")
-            }
-            Self::Utf16 => f.write_str("the file contains invalid UTF-16. Save it with UTF-8 encoding"),
-            Self::Binary => f.write_str("expected a text file, but the file is binary"),
-        }
-    }
 }
 
 impl std::error::Error for NotText {}

@@ -135,7 +135,7 @@ impl Analysis {
         if !self.title.as_deref().is_none_or(is_title) {
             return Err(format!("title must be a single line of 1 to {MAX_TITLE_CHARS} characters"));
         }
-        let is_pin = |(name, digest): (&String, &String)| is_identifier(name) && is_digest(digest);
+        let is_pin = |(name, digest): (&String, &String)| is_identifier(name) && crypto::is_lower_hex(digest, 64);
         if self.tables.len() > MAX_ENTRIES || !self.tables.iter().all(is_pin) {
             return Err(format!(
                 "tables must map at most {MAX_ENTRIES} table names to SHA-256 digests in lower-case hex"
@@ -272,13 +272,9 @@ fn is_title(text: &str) -> bool {
     !text.trim().is_empty() && text.chars().count() <= MAX_TITLE_CHARS && !text.contains(breaks_line)
 }
 
-fn is_digest(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
-}
-
 /// Returns the hex-encoded SHA-256 of a user document's data, as serialised by the service.
 pub(crate) fn digest_of(data: &Value) -> String {
-    hex::encode(crypto::sha256(to_js_text(data).as_bytes()))
+    crypto::sha256_hex(to_js_text(data))
 }
 
 /// Returns whether `amount` can be charged to a budget, which requires it to be non-zero.

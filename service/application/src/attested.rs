@@ -109,8 +109,9 @@ pub enum ResolvedDependency {
 }
 
 /// The reason that a handler returned early.
-#[derive(Debug)]
+#[derive(Debug, derive_more::From)]
 pub enum HandlerError {
+    #[from]
     Refused(ApiError),
     /// The handler must run again with this dependency resolved.
     Needs(Dependency),
@@ -301,12 +302,6 @@ impl fmt::Debug for AttestedContext {
             .field("now", &self.now)
             .field("evidence", &self.evidence)
             .finish_non_exhaustive()
-    }
-}
-
-impl From<ApiError> for HandlerError {
-    fn from(why: ApiError) -> Self {
-        Self::Refused(why)
     }
 }
 

@@ -7,6 +7,7 @@ use kv::Tx;
 use protocol::codes;
 use serde::Deserialize;
 use serde_json::Value;
+use strict_input::json::unquoted;
 
 use crate::records::{IDENTITIES, MEMBERS_INFO};
 
@@ -80,8 +81,9 @@ fn authorise_token(tx: &mut Tx, caller: &Caller) -> Result {
         let message = format!("User {} is not authorized to invoke this endpoint.", caller.id);
         return Err(ApiError::forbidden(codes::CALLER_NOT_AUTHORIZED, message));
     };
-    let expected = identity.get("data").and_then(|data| data.get("tenantId")).map(claim_to_string);
-    let tenant = caller.tenant().as_ref().map(claim_to_string);
+    // Compare as text, so that a number equals the string of its digits.
+    let expected = identity.get("data").and_then(|data| data.get("tenantId")).map(unquoted);
+    let tenant = caller.tenant().as_ref().map(unquoted);
     if tenant == expected {
         return Ok(());
     }
@@ -92,11 +94,6 @@ fn authorise_token(tx: &mut Tx, caller: &Caller) -> Result {
         shown(expected)
     );
     Err(ApiError::forbidden(codes::CALLER_TENANT_NOT_AUTHORIZED, message))
-}
-
-/// Converts a claim to a string, so that a number compares equal to the string of its digits.
-fn claim_to_string(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 fn policy_name(policy: CallerPolicy) -> &'static str {

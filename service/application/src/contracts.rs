@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use handler::{ApiError, Caller, Input, List, Output, Request, Result, StoredJson};
 use kv::Tx;
-use protocol::{Reason, codes};
+use protocol::{Reason, add_some, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Map;
@@ -70,7 +70,7 @@ pub fn put_contract(tx: &mut Tx, caller: &Caller, request: Request<'_, ContractD
     terms::check_author(tx, caller, id, terms)?;
     sealed_text::check_draft(tx, id, text, terms)?;
     let mut draft = Map::from_iter([("data".to_owned(), data.into_value())]);
-    draft.extend(terms.map(|terms| ("terms".to_owned(), terms.clone())));
+    add_some(&mut draft, "terms", terms.cloned());
     CONTRACT.put(tx, caller, id, version.as_deref(), &draft.into())
 }
 

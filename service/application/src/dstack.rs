@@ -9,7 +9,7 @@ use attestation::{Claims, EvidenceKind};
 use crypto::sha256;
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::Tx;
-use protocol::codes;
+use protocol::{JsonFields, codes};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -174,7 +174,7 @@ fn authorise_under_contract(
     }
     info.check(booting, &policy).map_err(refused)?;
     let claims = info.claims(booting, &policy);
-    let gateway = claims.get(GATEWAY_CLAIM).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let gateway = claims.text(GATEWAY_CLAIM).unwrap_or_default().to_owned();
     let proof = SessionProof {
         kind: booting.kind()?,
         evidence: sha256(json!(claims).to_string().as_bytes()),

@@ -11,7 +11,7 @@
 
 pub(crate) mod releases;
 
-use crypto::{sha256, sha256_parts};
+use crypto::{sha256_hex, sha256_parts};
 use handler::{ApiError, Result, Table};
 use kv::{Tx, lossy};
 use protocol::{codes, jobs::Job};
@@ -247,7 +247,7 @@ impl SeatLookup<'_> {
         match self {
             Self::Holder(digest) => format!("seat/holder/{digest}"),
             Self::Key(digest) => format!("seat/key/{digest}"),
-            Self::Certificate(text) => format!("seat/certificate/{}", hex::encode(sha256(text.as_bytes()))),
+            Self::Certificate(text) => format!("seat/certificate/{}", sha256_hex(text)),
         }
     }
 }

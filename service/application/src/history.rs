@@ -111,9 +111,10 @@ pub struct Page {
     pub next: Option<u64>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::From)]
 pub enum HistoryError {
     /// The request is refused, or the ledger cannot be read.
+    #[from]
     Refused(ApiError),
     /// The ledger is still being indexed.
     NotIndexed {
@@ -216,12 +217,6 @@ pub(crate) fn encode_url_component(part: &str) -> String {
         }
     }
     out
-}
-
-impl From<ApiError> for HistoryError {
-    fn from(why: ApiError) -> Self {
-        Self::Refused(why)
-    }
 }
 
 /// Parses a JSON record from a past transaction, returning `null` if it is invalid.

@@ -47,7 +47,7 @@ impl StatusMap {
         let Some(record) = at.table.get(tx, key)? else {
             return Ok(Self(Vec::new()));
         };
-        let list = record.get(at.field).and_then(Value::as_str);
+        let list = record.text(at.field);
         let list = list.and_then(|list| serde_json::from_str::<Vec<Value>>(list).ok());
         let entries = list.and_then(|list| list.iter().map(parse_entry).collect());
         entries.map(Self).ok_or_else(|| at.table.invalid("the list of IDs and states is missing"))

@@ -10,10 +10,7 @@
 //!
 //! **Invariant:** decisions depend only on the digests, so they can be recomputed from the public tables.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::hmac_sha256;
@@ -168,8 +165,7 @@ pub(crate) fn has_digest(record: &[u8]) -> bool {
 }
 
 fn is_digest(text: &str) -> bool {
-    let is_digit = |digit: u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
-    text.strip_prefix(DIGEST_PREFIX).is_some_and(|digits| digits.len() == 64 && digits.bytes().all(is_digit))
+    text.strip_prefix(DIGEST_PREFIX).is_some_and(|digits| crypto::is_lower_hex(digits, 64))
 }
 
 /// Finds the personal data digests in UTF-8 text, regardless of its format.
@@ -192,7 +188,7 @@ fn personal_fields(proposal: &Value) -> Vec<(Field<'_>, &str)> {
         let Some(id) = action.text(id) else { continue };
         let fields = action.arguments.get(fields).and_then(Value::as_object);
         for (name, content) in fields.into_iter().flatten() {
-            let values = content.as_array().map_or(std::slice::from_ref(content), Vec::as_slice);
+            let values = strict_input::json::as_list(content);
             let digests = values.iter().filter_map(Value::as_str).filter(|text| is_digest(text));
             found.extend(digests.map(|digest| (Field { kind, id, name }, digest)));
         }
@@ -261,17 +257,12 @@ fn digests_in_use(tx: &mut Tx) -> Result<BTreeSet<String>> {
 // Personal values submitted with a proposal.
 
 /// Personal values submitted alongside a signed proposal.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, derive_more::Debug)]
+// Prints only the number of values, to avoid exposing personal data.
+#[debug("PersonalData({})", self.values.len())]
 pub struct PersonalData {
     /// The values and their salts, keyed by digest.
     values: BTreeMap<String, SaltedValue>,
-}
-
-/// Prints only the number of values, to avoid exposing personal data.
-impl fmt::Debug for PersonalData {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PersonalData({})", self.values.len())
-    }
 }
 
 impl PersonalData {

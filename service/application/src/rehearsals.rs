@@ -1,7 +1,7 @@
 //! Reminders for members to run a recovery drill, which proves that they can decrypt their recovery share. `governance`
 //! records the proofs.
 
-use crypto::{Certificate, sha256};
+use crypto::{Certificate, sha256_hex};
 use handler::{Result, Table};
 use kv::{Tx, UNIT_KEY};
 use ledger::{shares::RecoveryShares, tables};
@@ -23,7 +23,7 @@ fn last_drill_time(tx: &mut Tx, member: &str) -> Result<Option<i64>> {
     };
 
     let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member);
-    let is_valid = key.is_some_and(|key| rehearsal.proves(&hex::encode(sha256(&key))));
+    let is_valid = key.is_some_and(|key| rehearsal.proves(&sha256_hex(&key)));
     Ok(is_valid.then_some(rehearsal.at))
 }
 
@@ -60,7 +60,7 @@ mod tests {
         let shares = json!({ "encrypted_shares": { HOLDER: "" }, "wrapped_latest_ledger_secret": "" });
         tx.put(tables::RECOVERY_SHARES, UNIT_KEY.to_vec(), shares.to_string());
         tx.put(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, HOLDER, "a key");
-        let record = json!({ "at": 0, "key": hex::encode(sha256(b"a key")), "request": "" });
+        let record = json!({ "at": 0, "key": sha256_hex(b"a key"), "request": "" });
         tx.put(RECOVERY_REHEARSALS, HOLDER, record.to_string());
         tx
     }

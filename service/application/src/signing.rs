@@ -1,7 +1,7 @@
 //! The service signs payloads on behalf of clean rooms. All contracts share one signing key (S8).
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{Zeroizing, sha256};
+use crypto::{Zeroizing, sha256_hex};
 use handler::{ApiError, Caller, Input, Output, Request, Result, Table};
 use kv::Tx;
 use protocol::codes;
@@ -108,7 +108,7 @@ pub fn sign(
     require_hardware(&verified, "have payloads signed with the service's key")?;
     terms::require_unanimous(tx, verified.contract(), "The service's signing key")?;
     let pair = KEY.require_current(tx)?;
-    let digest = hex::encode(sha256(&payload));
+    let digest = sha256_hex(&payload);
     let caches = context.caches().clone();
     let item = ReleasedItem { kind: "signature", id: &digest, statements: &[], content: &digest };
     release(tx, context, &verified, item, move || {
@@ -171,7 +171,7 @@ mod tests {
         let key = PeerPublicKey::from_pem(first["publicKeyPem"].as_str().unwrap()).unwrap();
         key.verify(Scheme::RsaPss(Hash::Sha256), b"hello", &signature).unwrap();
         let record: Value = serde_json::from_slice(&tx.get("public:cgs.releases", b"c").unwrap()).unwrap();
-        assert_eq!((&record["kind"], &record["item"]), (&json!("signature"), &hex::encode(sha256(b"hello")).into()));
+        assert_eq!((&record["kind"], &record["item"]), (&json!("signature"), &sha256_hex(b"hello").into()));
         tx.put(KEY.settings, "generateSigningKeyRequestId", "2");
         assert_eq!(generate(&mut tx, "active").unwrap()["kid"], "k-2");
         assert_ne!(info(&mut tx), first);

@@ -15,7 +15,7 @@
 use std::collections::BTreeMap;
 
 use attestation::statement::Statement;
-use crypto::{Certificate, Digest, PublicKey, cose::Sign1, sha256};
+use crypto::{Certificate, Digest, PublicKey, cose::Sign1, sha256, sha256_hex};
 use handler::{ApiError, Caller, Input, Output, Result, Table};
 use kv::{State, Tx, TxId, UNIT_KEY, lossy};
 use ledger::tables::{PROPOSALS, SERVICE_INFO};
@@ -207,7 +207,7 @@ pub fn compose_decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
         transaction_id: decided.map(|id| id.to_string()).unwrap_or_default(),
         proposer: info.proposer_id.unwrap_or_default(),
         votes: votes(tx, &info)?,
-        proposal_digest: hex::encode(sha256(&text)),
+        proposal_digest: sha256_hex(&text),
         actions: actions.map(Into::into),
     };
     let payload = serde_json::to_vec(&stated).map_err(ApiError::internal)?;

@@ -4,8 +4,7 @@
 //! the uptime gives the elapsed time. Across machines or reboots only the wall clocks are available, and a wrong clock
 //! then costs at most one window.
 
-use std::fmt;
-
+use protocol::JsonFields;
 use serde_json::{Map, Value};
 
 use crate::terms::Moment;
@@ -13,7 +12,8 @@ use crate::terms::Moment;
 const FIELD: &str = "uptime";
 
 /// The time since a machine booted.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{start} {seconds}")]
 pub struct Uptime {
     /// A hex-encoded ID that identifies this boot of the machine.
     pub start: String,
@@ -28,12 +28,6 @@ impl Uptime {
     }
 }
 
-impl fmt::Display for Uptime {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.start, self.seconds)
-    }
-}
-
 /// The point in time of a request: its date and, if known, the machine's uptime. Records from older versions of cgs
 /// have no uptime.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,7 +39,7 @@ pub(crate) struct Instant {
 impl Instant {
     /// Creates an instant from `date` and the uptime stored in `record`.
     pub(crate) fn from_record(date: Moment, record: &Value) -> Self {
-        Self::from_date_and_uptime(date, record.get(FIELD).and_then(Value::as_str))
+        Self::from_date_and_uptime(date, record.text(FIELD))
     }
 
     /// Creates an instant from `date` and a serialised uptime.

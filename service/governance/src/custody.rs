@@ -6,7 +6,7 @@
 mod confirmations;
 mod membership;
 
-use crypto::{Digest, hmac_sha256, sha256};
+use crypto::{Digest, hmac_sha256, sha256, sha256_hex};
 use kv::{Tx, UNIT_KEY, lossy};
 use ledger::tables;
 use protocol::{
@@ -182,7 +182,7 @@ fn start_chain(tx: &mut Tx, start: CustodyEvent, nonce: &Digest) -> Result {
 }
 
 fn record_constitution(tx: &mut Tx, nonce: &Digest) -> Result {
-    let digest = hex::encode(sha256(service::constitution_text(tx)?.as_bytes()));
+    let digest = sha256_hex(service::constitution_text(tx)?);
     append(tx, CustodyEvent::Constitution { digest }, nonce)
 }
 

@@ -6,7 +6,7 @@ use crypto::Certificate;
 use handler::sorted_text;
 use kv::{State, Tx, TxId, UNIT_KEY, WriteSet};
 use ledger::tables;
-use protocol::{custody::AttestedOrigin, nodes::NodeRecord};
+use protocol::{add_some, custody::AttestedOrigin, nodes::NodeRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -159,7 +159,7 @@ fn put_member(writes: &mut WriteSet, seen: &mut BTreeSet<String>, index: usize, 
         return Err(wrong("recovery_role requires a recovery key".into()));
     }
     let mut info = Map::new();
-    info.extend(member.data.clone().map(|data| ("member_data".to_owned(), data)));
+    add_some(&mut info, "member_data", member.data.clone());
     info.extend(member.recovery_role.map(|role| ("recovery_role".to_owned(), json!(role))));
     info.insert("status".into(), json!(Status::Accepted));
     writes.put(tables::MEMBERS_INFO, id.clone(), sorted_text(&Value::Object(info)));

@@ -344,7 +344,7 @@ pub fn status(tx: &mut Tx) -> Result<Value> {
     for (number, record) in &mut recoveries {
         record.insert("recovery".into(), (*number).into());
         record.insert("requests".into(), submit::requests_for_recovery(tx, *number)?.into());
-        let key = binding::key_id(record.get("serviceIdentity").and_then(Value::as_str).unwrap_or_default())?;
+        let key = binding::key_id(record.text("serviceIdentity").unwrap_or_default())?;
         if let Some(origin) = origin_of(tx, &key)? {
             record.insert("key".into(), json!(origin));
             record.insert("approvals".into(), json!(key_approvals::signed(tx, *number)));

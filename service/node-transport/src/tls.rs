@@ -81,7 +81,7 @@ pub(crate) fn speaks_protocol(alpn: Option<&[u8]>) -> bool {
 /// Returns the node ID for a certificate, which is the SHA-256 hash of its public key.
 pub(crate) fn node_id(certificate: &CertificateDer<'_>) -> Result<String, Error> {
     let parsed = ParsedCertificate::try_from(certificate)?;
-    Ok(hex::encode(crypto::sha256(&parsed.subject_public_key_info())))
+    Ok(crypto::sha256_hex(parsed.subject_public_key_info()))
 }
 
 /// If `is_accepted` is false, returns the error that rejects the peer with an `access_denied` alert.

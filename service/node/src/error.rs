@@ -377,6 +377,12 @@ impl NodeError {
     }
 }
 
+impl From<tokio::task::JoinError> for NodeError {
+    fn from(why: tokio::task::JoinError) -> Self {
+        Self::Runtime(std::io::Error::other(why))
+    }
+}
+
 impl From<CertificateError> for NodeError {
     fn from(why: CertificateError) -> Self {
         Self::Certificate(why.to_string())

@@ -235,10 +235,9 @@ impl Service {
     }
 
     fn signer(&self) -> Result<Signer> {
-        let copy = |key: &SigningKey| SigningKey::from_pkcs8_der(&key.to_pkcs8_der()?);
         Ok(Signer {
-            service_key: copy(&self.service_key)?,
-            node_key: copy(&self.node_key)?,
+            service_key: self.service_key.try_clone()?,
+            node_key: self.node_key.try_clone()?,
             node_certificate: self.node_certificate.clone().into(),
             issuer: "service".into(),
             subject: "ledger".into(),

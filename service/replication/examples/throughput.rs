@@ -105,10 +105,9 @@ impl Service {
             snapshots: None,
         };
         let opened = open(options, &LedgerSecrets::new(), &[])?;
-        let copy = |key: &SigningKey| SigningKey::from_pkcs8_der(&key.to_pkcs8_der()?);
         let signer = Signer {
-            service_key: copy(&self.service_key)?,
-            node_key: copy(&self.node_key)?,
+            service_key: self.service_key.try_clone()?,
+            node_key: self.node_key.try_clone()?,
             node_certificate: self.node_certificate.clone().into(),
             issuer: "service".into(),
             subject: "ledger".into(),

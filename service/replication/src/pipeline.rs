@@ -20,16 +20,12 @@ const MAX_UNCONFIRMED: usize = 8;
 const MIN_OVERLAPPING: usize = if cfg!(feature = "failpoints") { 1 } else { 16 };
 
 /// Reason why this node's term as leader ended, other than a stop request.
+#[derive(derive_more::From)]
 pub(crate) enum TermEnd {
     /// Another node is the leader, or an election is in progress.
     LeadershipLost,
+    #[from]
     Failed(String),
-}
-
-impl From<String> for TermEnd {
-    fn from(why: String) -> Self {
-        Self::Failed(why)
-    }
 }
 
 struct ProposedBatch {

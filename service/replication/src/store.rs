@@ -301,10 +301,7 @@ impl RebuiltChunks {
 /// Returns the chunks among a ledger directory's file `names`, in order. Files that are not part of a ledger are
 /// ignored.
 pub(crate) fn sequence(directory: &Path, names: &[String], recovery: bool) -> Result<Vec<ChunkName>> {
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let strays = chunk::strays(&names);
-    let names = names.into_iter().filter(|name| !strays.contains(name));
-    let sequence = chunk::sequence(names, Selection { recovery, ..Selection::default() });
+    let sequence = chunk::sequence(chunk::without_strays(names), Selection { recovery, ..Selection::default() });
     sequence.map_err(|source| ReplicationError::Files { directory: directory.to_owned(), source })
 }
 

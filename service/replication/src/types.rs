@@ -26,20 +26,10 @@ pub(crate) fn raft_error(raft: &Raft<TypeConfig>, why: impl ToString) -> String 
 }
 
 /// An encoded batch of transactions, as stored in a raft log entry. Clones share the bytes.
-#[derive(Clone, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default, derive_more::Debug, derive_more::Display)]
+#[debug("Batch({} bytes)", _0.len())]
+#[display("batch of {} bytes", _0.len())]
 pub struct Batch(pub Bytes);
-
-impl fmt::Debug for Batch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Batch({} bytes)", self.0.len())
-    }
-}
-
-impl fmt::Display for Batch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "batch of {} bytes", self.0.len())
-    }
-}
 
 impl Serialize for Batch {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

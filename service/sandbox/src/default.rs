@@ -74,5 +74,5 @@ pub fn requires_unanimous_recovery(text: &str) -> bool {
 }
 
 fn is_listed(text: &str, hashes: &[&str]) -> bool {
-    hashes.contains(&hex::encode(crypto::sha256(text.as_bytes())).as_str())
+    hashes.contains(&crypto::sha256_hex(text).as_str())
 }

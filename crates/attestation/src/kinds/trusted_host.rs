@@ -3,8 +3,6 @@
 //! The operator signs a token that binds the clean room's request key and a nonce from the service. The token proves
 //! only who runs the clean room. No hardware protects the data, and nothing identifies the software.
 
-use std::fmt;
-
 use base64::prelude::*;
 use crypto::{Curve, PublicKey, SigningKey, sha256};
 use serde::Deserialize;
@@ -44,8 +42,10 @@ const AUDIENCE: &str = "urn:cgs:trusted-host";
 ///
 /// The key and the name form a single policy value, `KEY NAME`. With two claims, a policy that lists several operators
 /// would not say which name belongs to which key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
+// Formats the quoted name, with hidden characters escaped, followed by the key.
+#[display("{name:?} (key {key})")]
 pub struct TrustedOperator {
     /// The hex-encoded SHA-256 hash of the operator's public key (its DER SubjectPublicKeyInfo).
     pub key: String,
@@ -85,13 +85,6 @@ impl TrustedOperator {
     pub fn signer_of(policy: &Map<String, Value>, claims: &Claims) -> Option<Self> {
         let key = claims.get(Self::CLAIM)?;
         Self::listed_in(policy).into_iter().find(|listed| *key == *listed.key)
-    }
-}
-
-/// Formats the quoted name, with hidden characters escaped, followed by the key.
-impl fmt::Display for TrustedOperator {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} (key {})", self.name, self.key)
     }
 }
 

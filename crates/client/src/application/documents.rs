@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use kv::TxId;
+use protocol::add_some;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -94,7 +95,7 @@ impl Service {
 /// Builds the JSON fields that member and user document drafts have in common.
 pub(super) fn draft_fields(contract: &str, data: &Value, version: Option<&str>) -> Map<String, Value> {
     let mut draft = Map::from_iter([("contractId".to_owned(), contract.into()), ("data".to_owned(), data.clone())]);
-    draft.extend(version.map(|version| ("version".to_owned(), version.into())));
+    add_some(&mut draft, "version", version);
     draft
 }
 

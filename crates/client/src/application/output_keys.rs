@@ -6,6 +6,7 @@
 //! alone is as hard as the Diffie-Hellman problem. Every reviewer's key supports ECDH, which decrypts its result shares.
 
 use crypto::{Zeroizing, age, hkdf_sha256, hpke};
+use protocol::JsonFields;
 use serde_json::Value;
 
 use crate::{
@@ -77,7 +78,7 @@ pub(super) async fn check_output_keys(signer: &Identity, contract: &str, data: &
 }
 
 fn has_field(output: &Value, name: &str, expected: &str) -> bool {
-    output.get(name).and_then(Value::as_str) == Some(expected)
+    output.text(name) == Some(expected)
 }
 
 async fn derive(member: &Identity, contract: &str) -> Result<age::Identity> {

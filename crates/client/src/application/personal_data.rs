@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{hmac_sha256, random_bytes};
+use protocol::JsonFields;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -95,7 +96,7 @@ fn visit_values(
             _ => continue,
         };
         let Some(arguments) = &mut action.args else { continue };
-        let Some(id) = arguments.get(id).and_then(Value::as_str).map(str::to_owned) else {
+        let Some(id) = arguments.text(id).map(str::to_owned) else {
             continue;
         };
         let values = arguments.get_mut(values).and_then(Value::as_object_mut).into_iter().flatten();
@@ -115,8 +116,7 @@ fn visit_values(
 }
 
 fn is_digest(text: &str) -> bool {
-    let is_digit = |digit: u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
-    text.strip_prefix(DIGEST_PREFIX).is_some_and(|digits| digits.len() == 64 && digits.bytes().all(is_digit))
+    text.strip_prefix(DIGEST_PREFIX).is_some_and(|digits| crypto::is_lower_hex(digits, 64))
 }
 
 impl PrivateActions {

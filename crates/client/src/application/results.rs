@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{CryptoError, Zeroizing, hmac_sha256, wrap};
+use protocol::{JsonFields, add_some};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -207,7 +208,7 @@ impl Service {
         };
         let salt = hex::decode(salt).map_err(|why| malformed(&why.to_string()))?;
         let told: Value = serde_json::from_str(&text).map_err(|why| malformed(&why.to_string()))?;
-        let is_of = |name: &str, id: &str| told.get(name).and_then(Value::as_str) == Some(id);
+        let is_of = |name: &str, id: &str| told.text(name) == Some(id);
         let is_committed = hex::encode(hmac_sha256(&salt, text.as_bytes())) == result.commitment;
         if !is_committed || !is_of("contractId", contract) || !is_of("resultId", id) {
             return Err(malformed("the description does not match the one that the clean room announced"));
@@ -281,8 +282,8 @@ impl Service {
         let signed = identity.sign_request(MESSAGE_TYPE, None, payload.to_string().as_bytes()).await?;
         let mut body = json!({ "request": STANDARD.encode(signed) });
         if let Some(body) = body.as_object_mut() {
-            body.extend(share.map(|share| ("share".to_owned(), share.into())));
-            body.extend(reason.map(|reason| ("reason".to_owned(), reason.into())));
+            add_some(body, "share", share);
+            add_some(body, "reason", reason);
         }
         let path = result_path(contract, &result.id, &format!("/{decision}"))?;
         self.connection().post(&path, Body::Json(body)).await?.json("the result")
@@ -313,7 +314,7 @@ impl Service {
         let (public, private) = wrap::generate_rsa_pair()?;
         let mut body = json!({ "publicKey": STANDARD.encode(public) });
         if let Some(body) = body.as_object_mut() {
-            body.extend(share.map(|share| ("share".to_owned(), share.into())));
+            add_some(body, "share", share);
         }
         let path = result_path(contract, &result.id, "/open")?;
         let wrapped: WrappedResultKey =

@@ -2,7 +2,7 @@
 
 use crypto::hmac_sha256;
 use kv::TxId;
-use protocol::consent::ConsentItem;
+use protocol::{add_some, consent::ConsentItem};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -81,7 +81,7 @@ impl Service {
         version: Option<&str>,
     ) -> Result<TxId> {
         let mut draft = Map::from_iter([("data".to_owned(), data.clone()), ("terms".to_owned(), terms.clone())]);
-        draft.extend(version.map(|version| ("version".to_owned(), version.into())));
+        add_some(&mut draft, "version", version);
         ClientError::check_public(Value::from(draft.clone()).to_string().as_bytes())?;
         let deposit = DepositRequest {
             contract: id,

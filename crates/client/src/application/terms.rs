@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kv::TxId;
-use protocol::{ResultTerms, terms::TermsDocument};
+use protocol::{ResultTerms, add_some, terms::TermsDocument};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
@@ -132,8 +132,8 @@ impl Service {
         version: Option<&str>,
     ) -> Result<TxId> {
         let mut draft = Map::from_iter([("data".to_owned(), data.clone())]);
-        draft.extend(terms.map(|terms| ("terms".to_owned(), terms.clone())));
-        draft.extend(version.map(|version| ("version".to_owned(), version.into())));
+        add_some(&mut draft, "terms", terms.cloned());
+        add_some(&mut draft, "version", version);
         self.put_draft(&path::contract(id)?, draft).await
     }
 

@@ -4,7 +4,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     ops::RangeInclusive,
     path::{Path, PathBuf},
 };
@@ -26,45 +25,35 @@ const KEY_FILE: &str = "countersigning_privk.pem";
 const MAX_CLOCK_LEAD: i64 = 300;
 
 /// What a profile has done with the disclosures that waited for it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum Verdict {
     /// It has signed them.
+    #[display("countersigned")]
     Signed,
     /// The service still grants something that was withdrawn in this profile.
+    #[display(
+        "not countersigned, because the service still grants something that you withdrew in this profile. To \
+         continue, repeat that withdrawal, or give that consent or data again from this profile"
+    )]
     Withdrawn,
     /// The contract has expired by this machine's clock.
+    #[display("not countersigned, because the contract has expired by this machine's clock")]
     Expired,
     /// The node's clock is ahead of this machine's, so a token or certificate could outlast a later withdrawal.
+    #[display("not countersigned yet, because a request is dated more than five minutes ahead of this machine's clock")]
     Postdated,
     /// The service lacks disclosures that this profile has signed, so it is another copy or was rolled back.
+    #[display(
+        "not countersigned, because the service is a copy or was rolled back, or this profile was restored from a \
+         backup. The service may have lost up to {lost} of the key releases, charges and results that you \
+         countersigned, and withdrawals from your other machines. If you accept that, run `cgs review \
+         --accept-rollback`"
+    )]
     Diverged {
         /// The greatest number of key releases, charges and results that it can have lost.
         lost: u64,
     },
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Signed => f.write_str("countersigned"),
-            Self::Withdrawn => f.write_str(
-                "not countersigned, because the service still grants something that you withdrew in this profile. To \
-                 continue, repeat that withdrawal, or give that consent or data again from this profile",
-            ),
-            Self::Expired => f.write_str("not countersigned, because the contract has expired by this machine's clock"),
-            Self::Postdated => f.write_str(
-                "not countersigned yet, because a request is dated more than five minutes ahead of this machine's clock",
-            ),
-            Self::Diverged { lost } => write!(
-                f,
-                "not countersigned, because the service is a copy or was rolled back, or this profile was restored from a \
-                 backup. The service may have lost up to {lost} of the key releases, charges and results that you \
-                 countersigned, and withdrawals from your other machines. If you accept that, run `cgs review \
-                 --accept-rollback`"
-            ),
-        }
-    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Bearer tokens that authenticate users.
 
-use std::{fmt, path::Path};
+use std::path::Path;
 
 use crypto::Zeroizing;
 
@@ -8,7 +8,8 @@ use crate::{ClientError, Result, files};
 
 /// A user's JSON Web Token from an issuer that the service trusts. Because it is a bearer token, `Debug` does not print
 /// it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Token")]
 pub struct Token(Zeroizing<String>);
 
 impl Token {
@@ -41,12 +42,6 @@ impl Token {
 
     pub(crate) fn text(&self) -> &str {
         &self.0
-    }
-}
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Token")
     }
 }
 

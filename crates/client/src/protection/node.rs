@@ -1,6 +1,7 @@
 //! Determines the protection level of one node from its evidence.
 
 use attestation::Proven;
+use protocol::JsonFields;
 use serde::Serialize;
 use serde_json::Value;
 use text_diff::one_line;
@@ -58,7 +59,7 @@ impl NodeProtection {
 
     /// Like [`Self::evaluate`], for a node record's `quote_info` from the ledger or `quoteInfo` from the API.
     pub fn from_quote_info(node_id: &str, info: &Value, trusted: &TrustedPrograms) -> Self {
-        let text = |name: &str| info.get(name).and_then(Value::as_str).map(str::to_owned);
+        let text = |name: &str| info.text(name).map(str::to_owned);
         let endorsement = text("uvm_endorsements").or_else(|| text("uvmEndorsements"));
         let quote = Quote {
             format: text("format").unwrap_or_default(),

@@ -4,8 +4,12 @@ use std::collections::BTreeMap;
 
 use crypto::Certificate;
 use ledger::{entry::Entry, receipt::ReceiptError, show::Shown, tables::PROPOSALS_INFO as PROPOSALS};
-use protocol::tables::{
-    ACCEPTED_CONTRACTS as CONTRACTS, ACCEPTED_MEMBER_DOCUMENTS as DOCUMENTS, ACCEPTED_USER_DOCUMENTS as USER_DOCUMENTS,
+use protocol::{
+    JsonFields,
+    tables::{
+        ACCEPTED_CONTRACTS as CONTRACTS, ACCEPTED_MEMBER_DOCUMENTS as DOCUMENTS,
+        ACCEPTED_USER_DOCUMENTS as USER_DOCUMENTS,
+    },
 };
 use serde_json::{Map, Value, json};
 use strict_input::visible::shorten;
@@ -124,7 +128,7 @@ impl Content {
             }
         }
         for (id, proposal) in self.proposals() {
-            let state = proposal.get("state").and_then(Value::as_str).unwrap_or("changed");
+            let state = proposal.text("state").unwrap_or("changed");
             facts.push(Fact::new("proposal", one_line(&format!("{id} is {state}"))));
             facts.extend(votes(proposal).into_iter().map(|(voter, vote)| {
                 let subject = self.members.get(voter).map(|subject| format!(", certificate subject {subject}"));
@@ -148,7 +152,7 @@ fn describe_record(name: &str, key: &str, value: &Value) -> Vec<Fact> {
         _ => "",
     };
     if let Some(data) = value.get("data").filter(|_| !noun.is_empty()) {
-        let of = value.get("contractId").and_then(Value::as_str).map(|contract| format!(" for contract {contract}"));
+        let of = value.text("contractId").map(|contract| format!(" for contract {contract}"));
         let accepted = format!("{key}{} was accepted", of.unwrap_or_default());
         return vec![Fact::new(noun, one_line(&accepted)), Fact::new("its text", text_diff::lines(data))];
     }
@@ -172,7 +176,7 @@ fn votes(proposal: &Value) -> Vec<(&str, &'static str)> {
         (None, Some(Value::Object(ballots))) => ballots.keys().map(|id| (id.as_str(), "voted")).collect(),
         (None, Some(Value::Array(ballots))) => {
             let vote = |ballot: &Value| Some(says(ballot.get("ballot")? == "accepted"));
-            let ballots = ballots.iter().map(|ballot| Some((ballot.get("approverId")?.as_str()?, vote(ballot)?)));
+            let ballots = ballots.iter().map(|ballot| Some((ballot.text("approverId")?, vote(ballot)?)));
             ballots.flatten().collect()
         }
         _ => Vec::new(),

@@ -3,6 +3,7 @@
 use attestation::statement::Statement;
 use crypto::{Certificate, Digest, PublicKey, cose::Sign1, sha256};
 use ledger::receipt::{CoseReceipt, ReceiptError, verify_cose_receipt};
+use protocol::JsonFields;
 use serde_json::{Value, json};
 use text_diff::one_line;
 
@@ -63,7 +64,7 @@ impl ProvenStatement {
 
 /// Describes a proposal that the members accepted, and their votes.
 fn decision_facts(decision: &Value) -> Vec<Fact> {
-    let text = |value: &Value, name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let text = |value: &Value, name: &str| value.text(name).unwrap_or_default().to_owned();
     let proposal = text(decision, "proposalId");
     let state = text(decision, "state");
     let transaction = text(decision, "transactionId");

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use base64::prelude::*;
 use crypto::{Certificate, cose::Sign1, sha256, sha256_parts};
+use protocol::JsonFields;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -379,8 +380,8 @@ fn verify_member_signature<'a>(
 fn check_identities(payload: &[u8], recovery: &Recovery) -> Result<(), String> {
     let proposal: Value =
         serde_json::from_slice(payload).map_err(|why| format!("the proposal is not valid JSON: {why}"))?;
-    let actions = proposal.get("actions").and_then(Value::as_array).into_iter().flatten();
-    let mut opening = actions.filter(|action| action.get("name").and_then(Value::as_str) == Some(OPEN_SERVICE_ACTION));
+    let actions = proposal.list("actions").iter();
+    let mut opening = actions.filter(|action| action.text("name") == Some(OPEN_SERVICE_ACTION));
     let args = opening.next().and_then(|action| action.get("args"));
     let args =
         args.filter(|_| opening.next().is_none()).ok_or("the signed proposal is not a proposal to open the service")?;
@@ -388,7 +389,7 @@ fn check_identities(payload: &[u8], recovery: &Recovery) -> Result<(), String> {
         ("previous_service_identity", &recovery.previous_service_identity),
         ("next_service_identity", &recovery.service_identity),
     ] {
-        let named = args.get(argument).and_then(Value::as_str).and_then(pem_key_id);
+        let named = args.text(argument).and_then(pem_key_id);
         if named.is_none() || named != pem_key_id(expected) {
             return Err(format!("the signed proposal to open the service specifies a different {argument}"));
         }

@@ -31,7 +31,8 @@ const DIGEST_LEN: usize = 32;
 
 /// Identifies one encrypted file by the digests of its chunks, so that each chunk can be verified before a workload
 /// reads it.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("DataVersion({})", hex::encode(self.root()))]
 pub struct DataVersion {
     length: u64,
     piece: u64,
@@ -173,12 +174,6 @@ impl<W: Write> Write for VersionHasher<W> {
 /// Returns the chunk size for a file of `length` bytes.
 fn chunk_size_for(length: u64) -> u64 {
     length.div_ceil(MAX_CHUNKS).next_power_of_two().max(MIN_CHUNK_SIZE)
-}
-
-impl fmt::Debug for DataVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "DataVersion({})", hex::encode(self.root()))
-    }
 }
 
 /// Keeps one file's verified chunks for its other readers.

@@ -219,6 +219,14 @@ pub fn strays<'a>(names: &[&'a str]) -> Vec<&'a str> {
     names.iter().copied().filter(|name| is_stray(name)).collect()
 }
 
+/// Returns the names in a ledger directory that are not [`strays`].
+pub fn without_strays(names: &[String]) -> Vec<&str> {
+    let mut names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let strays = strays(&names);
+    names.retain(|name| !strays.contains(name));
+    names
+}
+
 /// Returns whether `chunk` is uncommitted and a committed chunk already contains its first transaction.
 fn is_superseded(chunk: ChunkName, chunks: &[ChunkName]) -> bool {
     let is_left = !chunk.committed && !chunk.recovery && !chunk.ignored;

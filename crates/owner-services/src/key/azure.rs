@@ -10,6 +10,7 @@ mod vault_error;
 
 use base64::prelude::*;
 use crypto::{KeyParts, Zeroizing, random_bytes, wrap};
+use protocol::JsonFields;
 use reqwest::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -221,9 +222,9 @@ impl ReleasableKey {
 fn lists_authority(policy: &str, host: &str) -> bool {
     let policy = BASE64_URL_SAFE_NO_PAD.decode(policy.trim_end_matches('='));
     let policy: Value = serde_json::from_slice(&policy.unwrap_or_default()).unwrap_or_default();
-    let rules = policy.get("anyOf").and_then(Value::as_array).into_iter().flatten();
+    let rules = policy.list("anyOf").iter();
     rules
-        .filter_map(|rule| rule.get("authority")?.as_str())
+        .filter_map(|rule| rule.text("authority"))
         .map(|authority| authority.trim_start_matches("https://").trim_end_matches('/'))
         .any(|authority| authority.eq_ignore_ascii_case(host))
 }

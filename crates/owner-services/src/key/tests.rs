@@ -3,6 +3,8 @@
 mod azure;
 mod vault;
 
+use std::fmt;
+
 use super::*;
 
 /// Returns a key file with two keys, and the same file without its comments.

@@ -1,6 +1,6 @@
 //! A clean room's access to an owner's store.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use reqwest::{Method, Response, header::HeaderMap};
 use tokio::{sync::Mutex, time::Instant};
@@ -27,7 +27,8 @@ const INITIAL_SIGN_INS: u64 = 8;
 const SIGN_IN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Reads files from an owner's store with the clean room's identity. Clones share one session.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("StoreClient({})", self.store())]
 pub struct StoreClient(Arc<Shared>);
 
 struct Shared {
@@ -164,11 +165,5 @@ impl StoreClient {
             Store::Https { .. } => (Credential::None, Duration::MAX),
         };
         Ok(Session { credential, started, usable_for: lifetime - RENEWAL_MARGIN.min(lifetime / 2) })
-    }
-}
-
-impl fmt::Debug for StoreClient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "StoreClient({})", self.store())
     }
 }

@@ -1,6 +1,6 @@
 //! The HTTP transport through which `object_store` uploads a file, in place of its own client.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use http::{HeaderValue, Method, header::AUTHORIZATION};
@@ -20,7 +20,8 @@ const ENCRYPTION_HEADER: &str = "x-amz-server-side-encryption";
 const KMS_KEY_HEADER: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 
 /// Sends the requests of one file's upload.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("UploadTransport({})", self.access.store)]
 pub(super) struct UploadTransport {
     pub(super) access: StoreAccess,
     pub(super) credential: Credential,
@@ -96,11 +97,5 @@ impl HttpService for UploadTransport {
         let mut response = HttpResponse::new(body.to_vec().into());
         (*response.status_mut(), *response.headers_mut()) = (status, headers);
         Ok(response)
-    }
-}
-
-impl fmt::Debug for UploadTransport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "UploadTransport({})", self.access.store)
     }
 }

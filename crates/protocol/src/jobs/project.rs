@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Job, PROJECT_LANGUAGE, ScriptKind,
-    validation::{check_characters, is_digest, is_file_name},
+    validation::{check_characters, is_file_name},
 };
 
 /// Maximum number of files in a job, including its script.
@@ -43,7 +43,7 @@ impl JobEnvironment {
     /// # Errors
     /// A phrase that identifies the field and its allowed values.
     pub fn check(&self) -> Result<(), String> {
-        if !is_digest(&self.digest) {
+        if !crypto::is_lower_hex(&self.digest, 64) {
             return Err("the environment's digest must be a SHA-256 digest in lower-case hex".into());
         }
         if self.packages.len() > MAX_PACKAGES {

@@ -92,7 +92,7 @@ impl JobInput {
         if self.format.len() > MAX_FORMAT_BYTES || !(self.format.is_empty() || self.format.split('.').all(is_part)) {
             return Err("format must be a file extension such as csv.gz".into());
         }
-        if !is_digest(&self.version) {
+        if !crypto::is_lower_hex(&self.version, 64) {
             return Err("version must be a SHA-256 digest in lower-case hex".into());
         }
         if self.is_code && self.later_versions {
@@ -161,10 +161,6 @@ fn is_identifier(name: &str) -> bool {
     let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
     let starts_well = name.starts_with(|first: char| !first.is_ascii_digit());
     name.len() <= MAX_IDENTIFIER_BYTES && starts_well && name.bytes().all(is_allowed)
-}
-
-pub(super) fn is_digest(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 /// Returns whether `name` is a portable file name that is not hidden and cannot be mistaken for another name.

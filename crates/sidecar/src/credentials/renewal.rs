@@ -6,7 +6,7 @@ use ::evidence::Source;
 use attestation::{ParsedEvidence, Trail, Verifier};
 use base64::prelude::*;
 use locks::Mutex;
-use serde_json::Value;
+use protocol::JsonFields;
 
 use super::BodyFields;
 use crate::{Result, evidence};
@@ -124,7 +124,7 @@ fn verifies(evidence: &dyn ParsedEvidence, public_pem: &str) -> bool {
         tracing::warn!(%why, "the evidence does not bind the clean room's key");
         return false;
     }
-    let claim = |name: &str| proven.claims.get(name).and_then(Value::as_str).unwrap_or("-").to_owned();
+    let claim = |name: &str| proven.claims.text(name).unwrap_or("-").to_owned();
     let host_data = claim("x-ms-sevsnpvm-hostdata");
     let feed = claim("uvm_endorsements-feed");
     tracing::info!(platform = %proven.platform, host_data, feed, "obtained attestation evidence for the clean room");
@@ -140,6 +140,7 @@ mod tests {
 
     use ::evidence::{EvidenceError, Obtaining};
     use attestation::{Document, Virtual};
+    use serde_json::Value;
 
     use super::*;
 

@@ -44,10 +44,13 @@ impl DataPlace {
 }
 
 /// A local or remote encrypted file.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
 pub(crate) enum EncryptedFile {
     /// A local file or pipe.
+    #[display("{}", _0.display())]
     Local(PathBuf),
+    // Show only a remote file's name, because its URL may contain an access token.
+    #[display("{}", _0.name())]
     Remote(RemoteFile),
 }
 
@@ -94,16 +97,6 @@ impl EncryptedFile {
             Self::Remote(file) => file.name().rsplit('/').next()?,
         };
         name.strip_suffix(".age")
-    }
-}
-
-impl fmt::Display for EncryptedFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Local(path) => write!(f, "{}", path.display()),
-            // Show only a remote file's name, because its URL may contain an access token.
-            Self::Remote(file) => f.write_str(file.name()),
-        }
     }
 }
 

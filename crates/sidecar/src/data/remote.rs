@@ -249,6 +249,8 @@ async fn receive_batch(response: &mut Response, batch: &mut Vec<u8>) -> reqwest:
 
 /// A blocking reader for a remote file, which resumes after a lost connection. It must be used on a thread that is
 /// allowed to block.
+#[derive(derive_more::Debug)]
+#[debug("RemoteReader({file:?} at {position})")]
 pub(super) struct RemoteReader {
     file: RemoteFile,
     end: Option<u64>,
@@ -326,11 +328,5 @@ impl Seek for RemoteReader {
             self.batch = Cursor::default();
         }
         Ok(position)
-    }
-}
-
-impl fmt::Debug for RemoteReader {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "RemoteReader({:?} at {})", self.file, self.position)
     }
 }

@@ -7,6 +7,7 @@ use axum::{
     routing::{get, post},
 };
 use client::Question;
+use protocol::JsonFields;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -67,7 +68,7 @@ async fn fail_question(
     Path(id): Path<String>,
     JsonBody(body): JsonBody,
 ) -> Reply {
-    let code = body.get("code").and_then(Value::as_str);
+    let code = body.text("code");
     let code =
         code.ok_or_else(|| SidecarError::input("InvalidInput", "code must be a string, such as DataMissing."))?;
     Ok(empty(&room.fail_attempt(&id, &LeaseHolder::from_body(&body), code).await?))

@@ -11,6 +11,7 @@ use axum::{
     routing::{get, post, put},
 };
 use base64::prelude::*;
+use protocol::JsonFields;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -119,7 +120,7 @@ async fn store_secret(
     Path(name): Path<String>,
     JsonBody(body): JsonBody,
 ) -> Reply {
-    let value = body.get("value").and_then(Value::as_str);
+    let value = body.text("value");
     let value = value.ok_or_else(|| SidecarError::input("ValueMissing", "value must be a string."))?;
     let stored = room.store_secret(&name, value).await?;
     reply(stored.map(|id| json!({ "secretId": id })))
@@ -240,7 +241,7 @@ async fn certificate_authority(RequestCleanRoom(room): RequestCleanRoom) -> Repl
 }
 
 async fn sign(RequestCleanRoom(room): RequestCleanRoom, JsonBody(body): JsonBody) -> Reply {
-    let payload = body.get("payload").and_then(Value::as_str).filter(|text| !text.is_empty());
+    let payload = body.text("payload").filter(|text| !text.is_empty());
     let payload = payload.ok_or_else(|| SidecarError::input("PayloadMissing", "Payload to sign must be supplied."))?;
     let invalid = |_| SidecarError::input("PayloadInvalid", "Payload must be a valid base64 encoded string.");
     secret_response(room.sign(&BASE64_STANDARD.decode(payload).map_err(invalid)?).await?)

@@ -1,7 +1,5 @@
 //! Identifiers of keys and certificates in Azure Key Vault, as printed by `az keyvault`.
 
-use std::fmt;
-
 use super::malformed;
 use crate::Result;
 
@@ -25,7 +23,8 @@ const CLOUDS: [(&str, &str); 6] = [
 
 /// A reference to a key or certificate in Azure Key Vault or Managed HSM. A loopback URL (`http://127.0.0.1:PORT`)
 /// refers to an emulator, which is never sent an Azure access token.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{base}/{}", self.path())]
 pub struct VaultReference {
     /// Base URL of the vault, without a trailing slash.
     pub(crate) base: String,
@@ -34,12 +33,6 @@ pub struct VaultReference {
     pub(crate) is_certificate: bool,
     pub(crate) name: String,
     pub(crate) version: Option<String>,
-}
-
-impl fmt::Display for VaultReference {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.base, self.path())
-    }
 }
 
 impl VaultReference {

@@ -165,7 +165,7 @@ fn version_id(claims: &Map<String, Value>, kind: &EvidenceKind) -> String {
     let mut sorted: Vec<(String, Value)> = kind.part(claims).into_iter().collect();
     sorted.sort_by(|(one, _), (other, _)| one.cmp(other));
     let text = to_js_text(&Value::Object(sorted.into_iter().collect()));
-    hex::encode(crypto::sha256(text.as_bytes()))
+    crypto::sha256_hex(text)
 }
 
 #[cfg(test)]

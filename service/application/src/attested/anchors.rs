@@ -108,7 +108,7 @@ impl RoomSoftware<'_> {
             self.claims.iter().filter(|(name, _)| self.kind.identifies_software(name)).collect();
         let original = terms::lineage(tx, self.contract)?.pop();
         let identity = json!([original, self.kind.name, identity]).to_string();
-        Ok(hex::encode(crypto::sha256(identity.as_bytes())))
+        Ok(crypto::sha256_hex(identity))
     }
 }
 

@@ -185,7 +185,8 @@ fn hash(value: &Value, add: &mut impl FnMut(&[u8])) {
 
 /// Caches the most recently used signing key for each table. Parsing a PEM key validates its primes, which takes
 /// several times as long as signing.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("SigningKeyCache(…)")]
 pub(crate) struct SigningKeyCache(Mutex<BTreeMap<&'static str, (Digest, Arc<RsaKey>)>>);
 
 impl SigningKeyCache {
@@ -206,12 +207,6 @@ impl SigningKeyCache {
     /// Evicts the cached key for `table` when the key is being replaced.
     pub(crate) fn remove(&self, table: &str) {
         self.0.lock().remove(table);
-    }
-}
-
-impl fmt::Debug for SigningKeyCache {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SigningKeyCache(…)")
     }
 }
 

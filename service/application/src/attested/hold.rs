@@ -109,7 +109,7 @@ impl Hold {
 impl NewHold {
     fn new(chain: Chain, request: &AdmittedRequest, identity: &Value) -> Self {
         let identity = json!([request.contract(), request.key_digest(), identity]).to_string();
-        Self { chain, key: hex::encode(crypto::sha256(identity.as_bytes())) }
+        Self { chain, key: crypto::sha256_hex(identity) }
     }
 
     /// Adds the link and the ticket to the transaction that records `item`, and returns the response.

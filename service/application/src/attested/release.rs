@@ -4,10 +4,8 @@
 mod audit;
 mod history;
 
-use std::fmt;
-
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{Digest, Zeroizing, sha256, sha256_parts, wrap};
+use crypto::{Digest, Zeroizing, sha256, sha256_hex, sha256_parts, wrap};
 use handler::{ApiError, Body, Output, Result, UntypedBody, to_js_text};
 use kv::{Tx, TxId};
 use serde_json::{Map, Value, json};
@@ -101,6 +99,8 @@ impl ReleasedItem<'_> {
 type PayloadFn = Box<dyn FnOnce(TxId) -> Result<Zeroizing<Vec<u8>>> + Send>;
 
 /// Data to be wrapped for a clean room once the transaction containing its key release record is committed.
+#[derive(derive_more::Debug)]
+#[debug("Release(…)")]
 pub struct PendingRelease {
     make: PayloadFn,
     recipient: ResponseKey,
@@ -249,12 +249,6 @@ impl PendingRelease {
     }
 }
 
-impl fmt::Debug for PendingRelease {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Release(…)")
-    }
-}
-
 /// Releases data to a clean room. Checks consent and the contract's terms, counts the key release towards its limits,
 /// writes the record, and defers `make` until after the commit.
 ///
@@ -321,7 +315,7 @@ fn count(
     let mut record = ReleaseRecord::new(request, item);
     let counted = (item.kind, item.id);
     let key = request.key_digest();
-    let grant = hex::encode(sha256(item.content.as_bytes()));
+    let grant = sha256_hex(item.content);
     if let Some((charge, group)) = groups::releases::charge(tx, lineage, counted, (&key, &grant), context.clocks())? {
         record.fields.insert("group".into(), json!(group));
         return Ok(record.with_charge(charge, None, context));
@@ -351,7 +345,7 @@ pub(crate) fn charge_digest(request: &AdmittedRequest, content: &str) -> Option<
 
 fn digest_of(parts: [&str; 4]) -> String {
     let parts = parts.map(|part| sha256(part.as_bytes()));
-    hex::encode(sha256(&parts.concat()))
+    sha256_hex(parts.concat())
 }
 
 /// Releases a result's encryption key to a member or user. The caller must have checked consent. Writes `step` to the

@@ -314,7 +314,7 @@ impl AdmittedRequest {
 
     /// Returns the hex-encoded SHA-256 of the key that the evidence binds, by which a group recognises its members.
     pub(crate) fn key_digest(&self) -> String {
-        hex::encode(crypto::sha256(self.key().unwrap_or_default().as_bytes()))
+        crypto::sha256_hex(self.key().unwrap_or_default())
     }
 
     /// Returns the key to encrypt the response for.

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crypto::{Zeroizing, sha256};
+use crypto::{Zeroizing, sha256, sha256_hex};
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId, lossy};
 use protocol::{
@@ -63,7 +63,7 @@ pub fn access_grant(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
     let (table, record) = secrets::find(tx, &verified, id)?;
     let grant = Zeroizing::new(secrets::stored_value(&table, &record)?.to_owned());
     // Compare digests of the digests, so that timing reveals nothing about the grant.
-    let digest = hex::encode(sha256(grant.as_bytes()));
+    let digest = sha256_hex(&grant);
     let received = input.query.get("received");
     let is_received = received.is_some_and(|received| sha256(received.as_bytes()) == sha256(digest.as_bytes()));
     if purpose == AccessPurpose::Renew && !is_received {

@@ -157,8 +157,7 @@ pub(super) fn count_execution(
 
 /// Returns the digest under which the ledger records a runner, or `None` if the ID is malformed.
 pub(super) fn holder_of(runner: &str) -> Option<String> {
-    let is_valid = runner.len() == 32 && runner.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
-    is_valid.then(|| hex::encode(crypto::sha256(runner.as_bytes())))
+    crypto::is_lower_hex(runner, 32).then(|| crypto::sha256_hex(runner))
 }
 
 /// An admitted runner's request about one run.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{AesKey, Certificate, Digest, Zeroizing, hmac_sha256, hpke, sha256, streaming_aead};
+use crypto::{AesKey, Certificate, Digest, Zeroizing, hmac_sha256, hpke, sha256_hex, streaming_aead};
 use handler::{ApiError, Caller, Request, Result, Table, to_js_text};
 use kv::Tx;
 use ledger::shares::{self, SHARE_LEN, Share};
@@ -96,11 +96,9 @@ fn take_inline_text(data: &mut Value) -> Result<Option<String>> {
             return Err(invalid(format!("text must be a string of 1 to {MAX_INLINE_BYTES} bytes.")));
         }
     };
-    for (name, value) in [
-        ("digest", json!(hex::encode(sha256(text.as_bytes())))),
-        ("size", json!(text.len())),
-        ("location", json!(INLINE_LOCATION)),
-    ] {
+    for (name, value) in
+        [("digest", json!(sha256_hex(&text))), ("size", json!(text.len())), ("location", json!(INLINE_LOCATION))]
+    {
         if fields.insert(name.into(), value).is_some() {
             return Err(invalid(format!("data cannot have both text and {name}.")));
         }
@@ -305,7 +303,7 @@ impl SplitKey {
             let public = Certificate::from_pem(&certificate).and_then(|certificate| certificate.public_key());
             let sealed = public.and_then(|key| hpke::seal(&key, &share_context(contract, id), &Zeroizing::new(secret)));
             let sealed = STANDARD.encode(sealed.map_err(|why| failed(&why))?);
-            reviewers.insert(member.clone(), EncryptedShare { digest: hex::encode(sha256(&share)), sealed });
+            reviewers.insert(member.clone(), EncryptedShare { digest: sha256_hex(&share), sealed });
         }
         Ok(Self { wrapped: STANDARD.encode(wrapped), reviewers, submitted: BTreeMap::new() })
     }
@@ -328,7 +326,7 @@ impl SplitKey {
     fn check(&self, member: &str, share: &str) -> Result {
         let bytes = Zeroizing::new(STANDARD.decode(share).unwrap_or_default());
         let known = self.reviewers.get(member).map(|share| share.digest.as_str());
-        if bytes.len() == SHARE_LEN && known == Some(hex::encode(sha256(&bytes)).as_str()) {
+        if bytes.len() == SHARE_LEN && known == Some(sha256_hex(&bytes).as_str()) {
             return Ok(());
         }
         let message = "share does not match this reviewer's share. The clean room may have announced the result \
@@ -414,7 +412,7 @@ impl Description {
         }
         let file = FileDescription::new(data);
         let digest = file.digest.unwrap_or_default();
-        if digest.len() != 64 || !digest.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f')) {
+        if !crypto::is_lower_hex(digest, 64) {
             return Err(invalid("digest must be the file's SHA-256 hash, written as 64 lowercase hexadecimal digits."));
         }
         all.insert("digest".into(), digest.into());

@@ -2,7 +2,7 @@
 //! stores it encrypted in the same way as any other result's file.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::sha256;
+use crypto::sha256_hex;
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::Tx;
 use protocol::codes;
@@ -72,7 +72,7 @@ pub(crate) fn announce_answer(
     let terms = require_result_terms(tx, contract)?;
     let about = json!({
         "name": format!("{id}.json"),
-        "digest": hex::encode(sha256(content)),
+        "digest": sha256_hex(content),
         "size": content.len(),
         "summary": if run.is_some() { JOB_SUMMARY } else { SUMMARY },
     });
@@ -86,7 +86,7 @@ pub(crate) fn is_answer(tx: &mut Tx, contract: &str, id: &str, content: &[u8]) -
     let description = PrivateRecord::read(tx, contract, id)?.description;
     let description: Value =
         serde_json::from_str(&description).map_err(|why| records::invalid_record("a result's description", why))?;
-    Ok(description.text("digest") == Some(&hex::encode(sha256(content))))
+    Ok(description.text("digest") == Some(&sha256_hex(content)))
 }
 
 /// A result's encrypted file.

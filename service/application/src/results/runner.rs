@@ -38,7 +38,7 @@ impl RunDigests {
 pub(crate) fn assurance_of(request: &AdmittedRequest) -> Assurance {
     let software = json!([request.kind().name, disclosed_claims(request)]);
     Assurance {
-        software: hex::encode(crypto::sha256(software.to_string().as_bytes())),
+        software: crypto::sha256_hex(software.to_string()),
         fresh: request.kind().with_nonce(request.claims()) == *request.claims(),
         simulated: accepts_simulated(),
     }

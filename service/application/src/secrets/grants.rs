@@ -1,7 +1,10 @@
 //! Recognises the secrets that are data grants with an owner's own key service or storage.
 
 use handler::{ApiError, Result};
-use protocol::owner_access::{KEY_LINE, OUTPUTS_FIELD, STORE_LINE, code, grant_line};
+use protocol::{
+    JsonFields,
+    owner_access::{KEY_LINE, OUTPUTS_FIELD, STORE_LINE, code, grant_line},
+};
 use serde_json::{Map, Value};
 
 use super::CLEAN_ROOM;
@@ -23,7 +26,7 @@ pub(crate) struct OwnerService {
 pub(crate) fn owner_service(id: &str, grant: &str, prefix: &str) -> Option<OwnerService> {
     let line = grant_line(grant, prefix).filter(|_| owner_of(id) != CLEAN_ROOM)?;
     let fields: Map<String, Value> = serde_json::from_str(line).ok()?;
-    let audience = fields.get("audience").and_then(Value::as_str).map(str::to_owned);
+    let audience = fields.text("audience").map(str::to_owned);
     Some(OwnerService { audience })
 }
 
@@ -45,7 +48,7 @@ pub(super) fn data_keys(value: &str) -> impl Iterator<Item = &str> {
 /// address, so it is ignored if it could contain a credential.
 pub(crate) fn output_location(grant: &str) -> Option<String> {
     let stored: Value = serde_json::from_str(grant_line(grant, STORE_LINE)?).ok()?;
-    let location = stored.get(OUTPUTS_FIELD)?.as_str()?;
+    let location = stored.text(OUTPUTS_FIELD)?;
     let host = location.strip_prefix("https://")?.split('/').next()?;
     let is_allowed = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'?' | b'#');
     let is_plain = location.len() <= MAX_LOCATION_BYTES && location.bytes().all(is_allowed) && !host.contains('@');

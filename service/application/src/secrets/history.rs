@@ -114,7 +114,7 @@ fn fingerprints(value: &str) -> BTreeSet<String> {
     if parts.is_empty() {
         parts.push(value);
     }
-    let digest = |part: &str| hex::encode(crypto::sha256(part.as_bytes()));
+    let digest = |part: &str| crypto::sha256_hex(part);
     parts.into_iter().map(digest).collect()
 }
 

@@ -1,6 +1,6 @@
 //! The members' join policy, and the verified node claims that are checked against it.
 
-use crypto::sha256;
+use crypto::sha256_hex;
 use handler::{ApiError, Result};
 use kv::Tx;
 use ledger::tables;
@@ -122,7 +122,7 @@ impl Claims {
             return listed;
         };
         let program = join_program(tx).map_err(|why| why.to_string())?;
-        if program.is_some_and(|program| hex::encode(sha256(program.as_bytes())) == statement.policy) {
+        if program.is_some_and(|program| sha256_hex(program) == statement.policy) {
             return Ok(());
         }
         Err(format!(
@@ -228,7 +228,7 @@ pub fn evaluate_statements(tx: &mut Tx, scripts: &mut Scripts<'_>, statements: V
     };
     let missing = "the members have not approved a join program to evaluate it (action set_node_join_policy)";
     let program = join_program(tx)?.ok_or_else(|| refused(missing.into()))?;
-    let policy = hex::encode(sha256(program.as_bytes()));
+    let policy = sha256_hex(&program);
     match scripts.join_program(tx, program, statements, now)? {
         Ok(Value::Bool(true)) => Ok(policy),
         Ok(Value::String(why)) | Err(why) => Err(refused(why)),

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use handler::{ApiError, Output, Result};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
-use protocol::codes;
+use protocol::{add_some, codes};
 use sandbox::Effect;
 use serde_json::{Map, Value, json};
 
@@ -186,7 +186,7 @@ fn describe(proposal_id: &str, prediction: Prediction, changes: Changes) -> Valu
     shown.insert("proposalState".into(), json!(ProposalState::Open));
     shown.insert("voteFailures".into(), json!(prediction.cast.failures));
     shown.insert("votes".into(), json!(prediction.cast.votes));
-    shown.extend(prediction.waiting_for.map(|members| ("waitingFor".to_owned(), members.into())));
+    add_some(&mut shown, "waitingFor", prediction.waiting_for);
     shown.insert("wouldBe".into(), json!(if failed { ProposalState::Failed } else { prediction.would_be }));
     shown.insert("writes".into(), changes.writes.into());
     Value::Object(shown)

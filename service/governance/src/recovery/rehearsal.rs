@@ -10,7 +10,7 @@ pub use protocol::{Rehearsal, tables::RECOVERY_REHEARSALS as REHEARSALS};
 use std::collections::BTreeMap;
 
 use base64::prelude::*;
-use crypto::{Digest, sha256};
+use crypto::{Digest, sha256_hex};
 use handler::{ApiError, Output};
 use kv::Tx;
 use ledger::{shares::expected_proof, tables};
@@ -142,7 +142,7 @@ pub fn shares_rehearsed_since(tx: &mut Tx) -> Result<Option<i64>> {
 /// Returns the hex-encoded SHA-256 of the key that a member's share is encrypted to.
 fn recovery_key_digest(tx: &mut Tx, member_id: &str) -> Option<String> {
     let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id)?;
-    Some(hex::encode(sha256(&key)))
+    Some(sha256_hex(&key))
 }
 
 /// Returns the time of each active member's last recovery drill with its current key, in Unix seconds.

@@ -9,7 +9,7 @@ use ledger::{
     shares::{RecoveryShares, Share, combine},
     tables,
 };
-use protocol::{action_names, actions_in, codes};
+use protocol::{action_names, actions_in, add_some, codes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -306,7 +306,7 @@ pub(super) fn requests_for_recovery(tx: &mut Tx, recovery: u64) -> Result<Vec<Va
             request.insert("memberId".into(), member.into());
             request.insert("proposalId".into(), proposal.into());
             request.insert("request".into(), kept.request.into());
-            request.extend(kept.root.map(|root| ("root".to_owned(), root.into())));
+            add_some(&mut request, "root", kept.root);
             request.insert("type".into(), kind.into());
             shown.push(request.into());
         }

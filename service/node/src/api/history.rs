@@ -326,17 +326,13 @@ impl Stream {
     }
 }
 
+#[derive(derive_more::From)]
 enum StreamCloseReason {
     /// The client disconnected or stopped reading.
     Gone,
     /// The client lost access, or the ledger cannot be read.
+    #[from]
     Refused(ApiError),
-}
-
-impl From<ApiError> for StreamCloseReason {
-    fn from(why: ApiError) -> Self {
-        Self::Refused(why)
-    }
 }
 
 #[cfg(test)]

@@ -271,7 +271,7 @@ impl Transform for Conventions {
             *description = description.replace('\n', " ");
         }
         collapse_string_enum(schema);
-        let required = schema.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
+        let required = schema.list("required").to_vec();
         let properties = schema.get_mut("properties").and_then(Value::as_object_mut);
         for (name, property) in properties.into_iter().flatten() {
             let is_required = required.iter().any(|required_name| required_name.as_str() == Some(name));
@@ -284,7 +284,7 @@ impl Transform for Conventions {
 
 /// Collapses a `oneOf` of string constants into a single `enum`, and merges the descriptions of the alternatives.
 fn collapse_string_enum(schema: &mut Map<String, Value>) {
-    let choices = schema.get("oneOf").and_then(Value::as_array).into_iter().flatten();
+    let choices = schema.list("oneOf").iter();
     let choices: Option<Vec<(String, &str)>> = choices
         .map(|choice| {
             let description = choice.text("description").unwrap_or_default();

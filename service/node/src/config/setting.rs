@@ -224,10 +224,13 @@ impl<'de> MapAccess<'de> for Members<'de> {
 }
 
 /// A deserialisation error. The setting's path is attached as the error propagates.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 enum SettingError {
+    #[error("{0}")]
     Value(String),
+    #[error("{0} is missing")]
     Missing(&'static str),
+    #[error("{0}")]
     Located(ConfigError),
 }
 
@@ -256,18 +259,6 @@ impl From<SettingError> for ConfigError {
         }
     }
 }
-
-impl fmt::Display for SettingError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Value(why) => f.write_str(why),
-            Self::Missing(name) => write!(f, "{name} is missing"),
-            Self::Located(why) => why.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for SettingError {}
 
 impl de::Error for SettingError {
     fn custom<T: fmt::Display>(why: T) -> Self {

@@ -14,6 +14,7 @@ use governance::join::{Claims, HostDataStatement};
 use handler::Result;
 use kv::Tx;
 use ledger::tables::NODES_SNP_HOST_DATA;
+use protocol::add_some;
 use serde_json::{Map, Value, json};
 
 use crate::execute::{attested::invalid_quote, service::NodeService};
@@ -87,10 +88,10 @@ fn describe_header(message: &Sign1) -> Value {
     let chain = message.x5chain().unwrap_or_default().into_iter();
     let chain = chain.filter_map(|der| Some(Certificate::from_der(der).ok()?.to_pem()));
     let mut claims = claims(message);
-    claims.extend(message.claimed_number("svn").map(|svn| ("svn".to_owned(), json!(svn))));
+    add_some(&mut claims, "svn", message.claimed_number("svn"));
     let mut header = Map::new();
     header.insert("alg".into(), json!(message.algorithm()));
-    header.extend(message.content_type().map(|kind| ("cty".to_owned(), json!(kind))));
+    add_some(&mut header, "cty", message.content_type());
     header.insert("x5chain".into(), chain.collect());
     header.insert("cwt".into(), claims.into());
     header.into()
@@ -124,6 +125,6 @@ fn claims(message: &Sign1) -> Map<String, Value> {
     let mut claims = Map::new();
     claims.insert("iss".into(), json!(message.claimed_issuer().unwrap_or_default()));
     claims.insert("sub".into(), json!(message.claimed_subject().unwrap_or_default()));
-    claims.extend(message.issued_at().map(|time| ("iat".to_owned(), json!(time))));
+    add_some(&mut claims, "iat", message.issued_at());
     claims
 }

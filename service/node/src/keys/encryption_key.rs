@@ -1,6 +1,6 @@
 //! The key to which other nodes encrypt ledger secrets.
 
-use std::{fmt, sync::Arc};
+use std::sync::Arc;
 
 use locks::Mutex;
 
@@ -10,7 +10,8 @@ use super::keystore::{EncryptionKeyPair, Keystore, KeystoreError};
 /// The key is stored in the keystore, so that a restarted node can decrypt the secrets that it missed.
 ///
 /// The key is generated on first use, because generation is slow and a single-node service never needs it.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("EncryptionKey(…)")]
 pub struct EncryptionKey(Mutex<EncryptionKeyContent>);
 
 #[derive(Default)]
@@ -54,12 +55,6 @@ impl EncryptionKey {
     /// Returns the key pair if it already exists, without generating one.
     pub(crate) fn existing_pair(&self) -> Option<Arc<EncryptionKeyPair>> {
         self.0.lock().pair.clone()
-    }
-}
-
-impl fmt::Debug for EncryptionKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("EncryptionKey(…)")
     }
 }
 

@@ -18,7 +18,7 @@ use sandbox::{Budget, Engine, Pool, PoolOptions};
 use serde_json::json;
 
 use crate::{
-    NodeError, NodeService, Result,
+    NodeService, Result,
     clock::now,
     cluster::links::Links,
     config::{CommandKind, Config},
@@ -63,7 +63,7 @@ pub(crate) async fn prepare(config: Arc<Config>, program: PathBuf, links: Links)
         // working directory.
         directories::check(&RealDisk, &config)?;
     }
-    let engine = Arc::new(scripts.await.map_err(|why| NodeError::Runtime(std::io::Error::other(why)))??);
+    let engine = Arc::new(scripts.await??);
     let check = |constitution: &str| check::check_new_constitution(&*engine, constitution, Budget::new(SCRIPT_BUDGET));
     match startup::start(Machine::real(&config)?, &config, &check, digest, links, now).await {
         Ok(mut started) => {

@@ -6,7 +6,6 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    fmt,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -189,6 +188,8 @@ impl ClientCertificate {
 ///
 /// Sessions exist only in memory. Each ticket is valid once, and only on the interface and in the process that issued
 /// it. There is no ticket key that could be stolen. TLS 1.2 sessions are never resumed.
+#[derive(derive_more::Debug)]
+#[debug("Sessions")]
 struct Sessions {
     began: Instant,
     kept: Mutex<StoredTlsSessions>,
@@ -211,12 +212,6 @@ struct Session {
 impl Default for Sessions {
     fn default() -> Self {
         Self { began: Instant::now(), kept: Mutex::default() }
-    }
-}
-
-impl fmt::Debug for Sessions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Sessions")
     }
 }
 

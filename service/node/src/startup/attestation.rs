@@ -18,7 +18,10 @@ use disk::Disk;
 use evidence::{EvidenceError, GuestDevice, KeyInputs};
 use governance::join::{Claims, Platform, UvmClaims};
 use ledger::tables;
-use protocol::custody::{Binding, Program, SnpEvidence};
+use protocol::{
+    add_some,
+    custody::{Binding, Program, SnpEvidence},
+};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -53,7 +56,7 @@ pub(crate) struct AttestedNodeKey {
 impl AttestedNodeKey {
     /// Returns a copy of the key that the evidence binds.
     pub(crate) fn node_key(&self) -> Result<SigningKey> {
-        Ok(SigningKey::from_pkcs8_der(&self.node_key.to_pkcs8_der()?)?)
+        Ok(self.node_key.try_clone()?)
     }
 }
 
@@ -326,7 +329,7 @@ fn minimum_tcb(snp: &snp::Verified) -> Option<(String, Value)> {
 /// Formats a TCB version in CCF's JSON form, with the fields in sorted order.
 fn tcb_json(tcb: Tcb) -> Value {
     let mut versions = Map::from_iter([("boot_loader".to_owned(), Value::from(tcb.boot_loader()))]);
-    versions.extend(tcb.fmc().map(|fmc| ("fmc".to_owned(), fmc.into())));
+    add_some(&mut versions, "fmc", tcb.fmc());
     versions.insert("hexstring".into(), tcb.to_hex().into());
     versions.insert("microcode".into(), tcb.microcode().into());
     versions.insert("snp".into(), tcb.snp().into());

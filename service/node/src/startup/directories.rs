@@ -186,9 +186,7 @@ fn snapshot_strays(names: &[&str]) -> Vec<String> {
 /// Returns whether `directory` contains ledger chunk files, including renamed chunks.
 pub(crate) fn has_ledger(disk: &dyn Disk, directory: &Path) -> Result<bool, DiskError> {
     let names = if disk.exists(directory)? { disk.list(directory)? } else { Vec::new() };
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let strays = chunk::strays(&names);
-    Ok(names.iter().any(|name| ChunkName::is_chunk(name) && !strays.contains(name)))
+    Ok(chunk::without_strays(&names).into_iter().any(ChunkName::is_chunk))
 }
 
 /// Creates a directory that only this node can access, and any missing parents. The directory entry is synced even if

@@ -218,7 +218,7 @@ impl<'a> Applicant<'a> {
         let encryption_key = Arc::<EncryptionKey>::default();
         let generated = encryption_key.clone();
         let pair = tokio::task::spawn_blocking(move || generated.pair()).await;
-        let pair = pair.map_err(|why| NodeError::Runtime(std::io::Error::other(why)))??;
+        let pair = pair??;
         let node_data = config.node_data_json_file.as_deref();
         let request = JoinRequest {
             code_transparent_statement: files::statement(config)?,

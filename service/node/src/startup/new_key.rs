@@ -80,11 +80,7 @@ impl NewKey {
     }
 
     pub(super) fn try_clone(&self) -> Result<Self> {
-        Ok(Self {
-            key: SigningKey::from_pkcs8_der(&self.key.to_pkcs8_der()?)?,
-            origin: self.origin.clone(),
-            baseline: self.baseline.clone(),
-        })
+        Ok(Self { key: self.key.try_clone()?, origin: self.origin.clone(), baseline: self.baseline.clone() })
     }
 }
 

@@ -238,10 +238,9 @@ impl<'a> Plan<'a> {
 }
 
 pub(crate) fn signer(identity: &Identity, claims: CoseSignatures) -> Result<Signer> {
-    let copy = |key: &SigningKey| SigningKey::from_pkcs8_der(&key.to_pkcs8_der()?);
     Ok(Signer {
-        service_key: copy(&identity.service_key)?,
-        node_key: copy(&identity.node_key)?,
+        service_key: identity.service_key.try_clone()?,
+        node_key: identity.node_key.try_clone()?,
         node_certificate: identity.node_certificate.to_pem().into(),
         issuer: claims.issuer,
         subject: claims.subject,

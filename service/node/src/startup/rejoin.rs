@@ -103,7 +103,7 @@ pub(super) async fn start(
     let opener = ReceivedSecrets::new(&node_id, &encryption_key, &stored);
     let opened =
         tokio::task::spawn_blocking(move || open_member(options, &secrets, next.as_slice(), Some(opener))).await;
-    let opened = opened.map_err(|why| NodeError::Runtime(std::io::Error::other(why)))?;
+    let opened = opened?;
     let opened = opened.map_err(|why| explain_ledger_error(why, &keystore, config))?;
     recorded_service::check_not_handed_over(opened.state())?;
     let expected = opened.expected_state().clone();

@@ -5,7 +5,7 @@
 
 use crypto::Certificate;
 use protocol::{
-    ActionView,
+    ActionView, JsonFields,
     custody::{Holder, recovery_key_digest},
 };
 use serde_json::Value;
@@ -80,9 +80,9 @@ fn member_id(pem: &str, members: &[Member]) -> String {
 }
 
 fn successor(entry: &Value) -> Option<Holder> {
-    let key = entry.get("encryption_pub_key").and_then(Value::as_str);
+    let key = entry.text("encryption_pub_key");
     Some(Holder {
-        member: entry.get("member_id")?.as_str()?.to_owned(),
+        member: entry.text("member_id")?.to_owned(),
         key: key.and_then(recovery_key_digest).unwrap_or_default(),
         owner: false,
     })

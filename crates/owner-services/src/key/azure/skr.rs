@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use protocol::JsonFields;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
@@ -125,7 +126,7 @@ impl Release<'_> {
 
 fn message_of(reply: &Reply) -> String {
     let body = reply.json();
-    let message = body.get("error").and_then(Value::as_str).unwrap_or_default();
+    let message = body.text("error").unwrap_or_default();
     message.split_once(END_OF_LINKS).map_or(message, |(_, rest)| rest).into()
 }
 

@@ -2,6 +2,7 @@
 
 use governance::resume::{self, Confirmation};
 use handler::{ApiError, Body, Input, Output};
+use protocol::add_some;
 use serde_json::{Map, Value, json};
 
 use super::ledger::{ReceiptFormat, parse_transaction_id, receipt_response};
@@ -27,7 +28,7 @@ async fn describe_restart(context: &NodeContext, input: &Input) -> HandlerResult
     let mut tx = context.committed_tx();
     let mut body = Map::new();
     body.insert("resume".into(), resume::confirmation(&mut tx)?.map_or(Value::Null, describe_confirmation));
-    body.extend(seen.map(|seen| ("seen".to_owned(), seen)));
+    add_some(&mut body, "seen", seen);
     with_tx_id(json(&Value::from(body)).untyped(), &tx)
 }
 

@@ -9,6 +9,7 @@ use governance::{
 use handler::{ApiError, Input};
 use kv::Tx;
 use ledger::tables;
+use protocol::add_some;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -81,7 +82,7 @@ fn active_members(tx: &mut Tx, with_names: bool) -> Result<Vec<Value>, ApiError>
         member.insert("certificate".into(), certificate.into());
         member.insert("isOperator".into(), has("isOperator").into());
         member.insert("isCounted".into(), info.is_counted().into());
-        member.extend(info.name().filter(|_| with_names).map(|name| ("name".to_owned(), name.into())));
+        add_some(&mut member, "name", info.name().filter(|_| with_names));
         active.push(member.into());
     }
     Ok(active)

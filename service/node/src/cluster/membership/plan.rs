@@ -49,48 +49,29 @@ impl fmt::Display for MembershipChange {
 }
 
 /// The reason why a membership change cannot be made yet.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum MembershipWaitReason {
     /// The node must catch up on the log before it can become a voter or leave.
+    #[display("node {_0} is still receiving the ledger")]
     Behind(String),
     /// The node is trusted but is not responding, so it cannot become a voter.
+    #[display("node {_0} is trusted but is not responding")]
     Silent(String),
     /// No majority of voters is responding, so nothing can be committed.
+    #[display(
+        "only {answering} of {voters} voters are responding, so writes are blocked until a majority is \
+         available"
+    )]
     NoMajority { answering: usize, voters: usize },
     /// The change would leave the group without a responding majority.
+    #[display("the voter change is on hold because only {answering} of the {voters} new voters are responding")]
     WouldBlock { answering: usize, voters: usize },
     /// Every other candidate voter is retired, unresponsive or lagging.
+    #[display("this node is retired, but remains primary until another trusted node has the full ledger")]
     NoSuccessor,
     /// The node has caught up, but stays a learner until one more node is available to keep the number of voters odd.
+    #[display("node {_0} has a copy of the ledger and will become a voter when another node joins")]
     Spare(String),
-}
-
-impl fmt::Display for MembershipWaitReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Behind(node) => write!(f, "node {node} is still receiving the ledger"),
-            Self::Silent(node) => write!(f, "node {node} is trusted but is not responding"),
-            Self::NoMajority { answering, voters } => {
-                write!(
-                    f,
-                    "only {answering} of {voters} voters are responding, so writes are blocked until a majority is \
-                     available"
-                )
-            }
-            Self::WouldBlock { answering, voters } => {
-                write!(
-                    f,
-                    "the voter change is on hold because only {answering} of the {voters} new voters are responding"
-                )
-            }
-            Self::NoSuccessor => {
-                f.write_str("this node is retired, but remains primary until another trusted node has the full ledger")
-            }
-            Self::Spare(node) => {
-                write!(f, "node {node} has a copy of the ledger and will become a voter when another node joins")
-            }
-        }
-    }
 }
 
 /// The next membership change, if any, and the reasons why other changes must wait.

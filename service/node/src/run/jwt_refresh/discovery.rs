@@ -58,7 +58,7 @@ fn merge_key_sets(keys: &mut Value, more: &Value) {
     let Some(keys) = keys.get_mut("keys").and_then(Value::as_array_mut) else {
         return;
     };
-    for key in more.get("keys").and_then(Value::as_array).into_iter().flatten() {
+    for key in more.list("keys") {
         if keys.iter().all(|known| known.get("kid") != key.get("kid")) {
             keys.push(key.clone());
         }

@@ -19,16 +19,12 @@ use crate::{
 };
 
 /// Collects the service metrics that are read at scrape time.
+#[derive(derive_more::Debug)]
+#[debug("Scrape")]
 pub(super) struct Scrape {
     pub(super) service: NodeService,
     pub(super) interfaces: Vec<Arc<HttpInterface>>,
     pub(super) now: fn() -> i64,
-}
-
-impl fmt::Debug for Scrape {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Scrape")
-    }
 }
 
 impl Collector for Scrape {

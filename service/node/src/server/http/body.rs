@@ -9,7 +9,7 @@ use limiter::{LimitExceeded, Limiter, Permit};
 /// Timeout for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, derive_more::From)]
 pub(super) enum BodyReadError {
     /// The body exceeds the size limit.
     TooLarge,
@@ -18,13 +18,8 @@ pub(super) enum BodyReadError {
     /// The connection was closed, or the body is malformed.
     Broken,
     /// Other requests have exhausted the interface's request memory.
+    #[from]
     NoMemory(LimitExceeded),
-}
-
-impl From<LimitExceeded> for BodyReadError {
-    fn from(why: LimitExceeded) -> Self {
-        Self::NoMemory(why)
-    }
 }
 
 /// Reads a request body of at most `limit` bytes. The returned permit accounts for the body's memory, and must be held

@@ -132,11 +132,10 @@ impl Guest {
     /// Returns the node key (`stored`, or a new key) and the bytes whose digest the evidence binds. Except for recorded
     /// evidence, those bytes are the key's SubjectPublicKeyInfo, whose digest is also the node ID, as in CCF.
     pub(super) fn key(&self, stored: Option<&SigningKey>, curve: Curve) -> Result<(SigningKey, Vec<u8>)> {
-        let copy = |key: &SigningKey| SigningKey::from_pkcs8_der(&key.to_pkcs8_der()?);
         if let Some((key, bound)) = self.given.as_deref() {
-            return Ok((copy(key)?, bound.clone()));
+            return Ok((key.try_clone()?, bound.clone()));
         }
-        let key = stored.map_or_else(|| SigningKey::generate(curve), copy)?;
+        let key = stored.map_or_else(|| SigningKey::generate(curve), SigningKey::try_clone)?;
         let bound = key.public().spki_der().to_vec();
         Ok((key, bound))
     }

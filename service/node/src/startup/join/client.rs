@@ -11,7 +11,10 @@ use hyper_util::rt::TokioIo;
 use kv::State;
 use net::proxy::root_cause;
 use net::tls_verifier::{PeerVerifier, PresentedServer};
-use protocol::nodes::{NodeInterface, NodeRecord, NodeStatus};
+use protocol::{
+    JsonFields,
+    nodes::{NodeInterface, NodeRecord, NodeStatus},
+};
 use rustls::{CertificateError, ClientConfig, client::Resumption, crypto::aws_lc_rs, version::TLS13};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde::de::DeserializeOwned;
@@ -220,8 +223,7 @@ impl Client {
 pub(super) async fn fetch_certificate(address: &str, key: &str) -> Result<Option<Certificate>, NodeError> {
     let mut client = Client::with_check(address, false, None, |_| Ok(()))?;
     let network: Value = client.send(Method::GET, "/node/network", None).await.unwrap_or_default();
-    let certificate =
-        network.get("service_certificate").and_then(Value::as_str).and_then(|pem| Certificate::from_pem(pem).ok());
+    let certificate = network.text("service_certificate").and_then(|pem| Certificate::from_pem(pem).ok());
     Ok(certificate.filter(|certificate| certificate.public_key().is_ok_and(|found| found.id() == key)))
 }
 

@@ -47,7 +47,7 @@ pub(super) async fn follow(plan: Plan<'_>, machine: Machine, keys: Keys, build_d
     replication::fetch_ledger(&options, transport.clone(), ids, &log_progress()).await?;
     let certificate = identity.service_certificate.clone();
     let opened = tokio::task::spawn_blocking(move || open_fetched(options, &secrets, Some(opener), &certificate));
-    let opened = opened.await.map_err(|why| NodeError::Runtime(std::io::Error::other(why)))??;
+    let opened = opened.await??;
 
     files::write_outputs(config, &identity)?;
     let ready = ReadyNode {

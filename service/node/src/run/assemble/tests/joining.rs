@@ -9,6 +9,7 @@ use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 
 use super::*;
 use crate::{
+    NodeError,
     cluster::links::Links,
     config::Address,
     server::{
