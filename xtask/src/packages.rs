@@ -19,7 +19,7 @@ const REFERENCE_SCRIPT: &str = "packages/reference.py";
 /// The Python sources of the packages, their examples, tests and benchmarks.
 pub(crate) const PYTHON_SOURCES: [&str; 5] = ["packages", "examples", "tests/packages", "tests/workloads", "bench"];
 
-/// The mypy runs, as (working directory, arguments, directory of additional modules to import).
+/// The mypy runs, as (working directory, arguments, directories of additional modules to import).
 const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
     ("packages/python", &["src"], ""),
     // Ignore missing imports, because the dependencies of the query engine and the examples are not installed in this
@@ -33,7 +33,7 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
     ("tests/workloads", &["--ignore-missing-imports", "."], ""),
     ("bench", &["--ignore-missing-imports", "."], "packages/answers/src"),
     ("packages", &["build_packages.py", "reference.py"], ""),
-    ("tests/packages", &["."], "packages"),
+    ("tests/packages", &["."], "packages tests/compat"),
     ("examples/joined-data", &["--ignore-missing-imports", "."], "packages/python/src"),
     ("examples/owner-keys", &["."], "packages/python/src"),
     ("examples/approved-analyses", &["--ignore-missing-imports", "."], "packages/python/src"),
@@ -72,10 +72,8 @@ pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
     report.check("the page of the packages' methods", "cargo xtask docs", reference().arg("--check"))?;
     for (folder, arguments, imported) in MYPY_TARGETS {
         let mut command = crate::python::tool(python, &repository().join(folder), &["mypy", "--strict"]);
-        command.args(arguments);
-        if !imported.is_empty() {
-            command.env("MYPYPATH", repository().join(imported));
-        }
+        let imported = imported.split_whitespace().map(|directory| repository().join(directory));
+        command.args(arguments).env("MYPYPATH", std::env::join_paths(imported)?);
         report.check(&format!("mypy {folder}"), RERUN_COMMAND, &mut command)?;
     }
     Ok(())
