@@ -16,7 +16,7 @@ use std::{
 };
 
 use crate::{
-    error::{CliError, Result},
+    error::{CliError, Result, bail},
     new_file::make_directory,
     program,
     reporter::Reporter,
@@ -78,6 +78,9 @@ impl EmbeddedPackage {
 
     /// Writes the sources into `folder`, to be run by `python`.
     pub fn write(&'static self, python: PathBuf, folder: &Path) -> Result<PythonWorkload> {
+        if self.files().next().is_none() {
+            bail!("this program does not contain the Python package {}", self.module);
+        }
         for (path, text) in self.files() {
             let file = folder.join(path);
             // Do not rewrite a source file that is up to date, because another process may be reading it.

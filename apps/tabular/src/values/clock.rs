@@ -18,6 +18,8 @@ const FIXED_PERCENT: u64 = 99;
 
 /// A time of day. When clocks go back, the current hour continues beyond 60 minutes, so that a day's times stay in
 /// chronological order and later hours remain comparable with times that have no time zone.
+///
+/// It is displayed as a field of the converted rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 #[display("{}", hour * HOUR_STEP + micros)]
 pub(crate) struct Clock {
@@ -74,7 +76,6 @@ impl Clock {
     }
 }
 
-/// Formats the time as a field of the converted rows.
 /// Detects plain dates that a program has exported with a constant time, such as 00:00:00 or 23:59:59.
 #[derive(Debug, Default)]
 pub(crate) struct ClockCensus {
