@@ -33,7 +33,6 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-          fetch-depth: 0
       # GitHub guarantees 14 GB, which the 10 GB target directory, the image and the caches exceed.
       - name: Free disk space
         run: |

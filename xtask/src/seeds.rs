@@ -46,7 +46,7 @@ struct Simulation {
 
 impl Simulation {
     /// Runs the simulation with the variables that set its length.
-    fn run(&self, settings: Settings, report: &mut Report) -> Result<()> {
+    fn run(&self, settings: Settings, again: String, report: &mut Report) -> Result<()> {
         let Self { package, suite, test, .. } = *self;
         println!("\n=== {package} {suite} {test} with {settings:?}");
         if suite == PYTHON {
@@ -56,7 +56,7 @@ impl Simulation {
             let lists = [&engine, &folder].map(|package| package.join("requirements.txt"));
             let python = python::with_requirements(&lists, package)?;
             let mut pytest = python::tool(&python, &folder, &["pytest", "-q", "-p", "no:cacheprovider", "-k", test]);
-            return report.check(test, &format!("cargo xtask seeds --only {test}"), pytest.envs(settings));
+            return report.check(test, &again, pytest.envs(settings));
         }
         let binary = if suite == "lib" { package.to_owned() } else { format!("{package}::{suite}") };
         let selection = Selection {
@@ -64,7 +64,7 @@ impl Simulation {
                 "replication" => Build::Optimised(package),
                 _ => Build::Packages(vec![package.into()]),
             },
-            step: Some((test.to_owned(), format!("cargo xtask seeds --only {test}"))),
+            step: Some((test.to_owned(), again)),
             jobs: Some(NonZeroUsize::MIN),
             shows_output: true,
             settings,
@@ -255,14 +255,16 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
         return Ok(report.finish());
     };
     for simulation in simulations().filter(|candidate| options.includes(candidate)) {
+        let mut again = format!("cargo xtask seeds --only {}", simulation.test);
         let settings = match simulation.length {
             Seeds(usual) => {
-                let numbers = [("SEEDS", options.count.unwrap_or(usual)), ("FROM", options.from)];
-                numbers.map(|(variable, number)| (variable, number.to_string().into())).into()
+                let count = options.count.unwrap_or(usual);
+                again += &format!(" --from {} --count {count}", options.from);
+                vec![("SEEDS", count.to_string().into()), ("FROM", options.from.to_string().into())]
             }
             Whole(variable, value) => vec![(variable, value.into())],
         };
-        simulation.run(settings, &mut report)?;
+        simulation.run(settings, again, &mut report)?;
     }
     if options.only.as_deref().is_none_or(|only| [WORKLOADS, "suites"].contains(&only)) {
         let filter = union(["packages::job_examples", "packages::machine_learning"].map(prefix_filter));

@@ -13,6 +13,9 @@ use crate::report::Report;
 use crate::test_build::{self, Build, DEMO_BINARY, Settings};
 use crate::test_tools::{Installation, PYTHON, SDKS};
 
+/// The suites that `.config/nextest.toml` runs with the binaries that ship.
+const SHIPPED: [&str; 4] = ["cli::", "conformance::", "nodes::", "sidecar::"];
+
 /// The tests that a task runs, and how it runs them.
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
@@ -80,7 +83,7 @@ pub(crate) fn run(selection: &Selection, report: &mut Report) -> Result<Option<u
         let Some(demo) = test_build::build_without_web(report)? else { return Ok(None) };
         settings.extend(demo);
     }
-    if has_suites {
+    if tests.iter().any(|test| test.is_in_suites() && SHIPPED.iter().any(|suite| test.name.starts_with(suite))) {
         let Some(_) = test_build::build_shipped_binaries(report)? else { return Ok(None) };
         settings.push(("CGS_SHIPPED_BINARIES", test_build::shipped_directory()));
     }

@@ -73,6 +73,7 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("tests/data/released/", &["command_line::released::", "drill::", "recompute::"]),
     ("tests/hardware-check/", &["packages::hardware_check"]),
     ("tests/support/servers.py", &["admin::alerts", "nodes::cluster_checks", "packages::pilot"]),
+    ("tests/support/src/", COMMANDS),
     ("tests/workloads/", &["packages::job_examples", "packages::machine_learning"]),
     ("tools/audit/", &["recompute::"]),
     ("tools/hardware-check/", &["packages::hardware_check"]),
@@ -180,6 +181,8 @@ impl<'a> Coverage<'a> {
 fn package(file: &str) -> Option<&str> {
     let (folder, rest) = file.split_once('/')?;
     match folder {
+        // The package has no tests of its own.
+        "tests" if rest.starts_with("support/") => None,
         "service" | "crates" | "apps" | "tests" => Some(rest.split_once('/')?.0),
         "bench" => (!rest.starts_with("loadgen/")).then_some(folder),
         "fuzz" | "xtask" => Some(folder),

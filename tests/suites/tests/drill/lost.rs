@@ -1,4 +1,4 @@
-//! A service whose machine has been lost. The fixture is built once, and each test recovers its own copy.
+//! A service whose machine has been lost. The fixture is built once in each process, and each test recovers its own copy.
 
 use std::path::{Path, PathBuf};
 
@@ -33,7 +33,7 @@ pub(crate) struct LostService {
     secret_id: String,
 }
 
-/// Returns the shared lost-service fixture, building it on first use.
+/// Returns the lost-service fixture, building it on first use.
 pub(crate) async fn lost_service() -> Result<&'static LostService> {
     LOST.get_or_try_init(LostService::create).await
 }
