@@ -49,7 +49,7 @@ fn d90_every_primary_encrypts_with_its_own_secret() -> Result<()> {
         write(&strict, &backups[0], "after-failover").await?;
         strict.service.node.start().await?;
 
-        for step in [Node::kill, Node::spawn] {
+        for step in [|node: &mut Node| node.kill(), Node::spawn] {
             backups.iter_mut().chain([&mut strict.service.node]).try_for_each(step)?;
         }
         strict.service.node.wait_until_responding().await?;
