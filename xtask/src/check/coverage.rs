@@ -72,7 +72,7 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("tests/data/released-api/", &["packages::sdk"]),
     ("tests/data/released/", &["command_line::released::", "drill::", "recompute::"]),
     ("tests/hardware-check/", &["packages::hardware_check"]),
-    ("tests/support/servers.py", &["admin::alerts", "nodes::cluster_checks", "packages::pilot"]),
+    ("tests/support/servers.py", &["admin::alerts", "packages::pilot"]),
     ("tests/support/src/", COMMANDS),
     ("tests/workloads/", &["packages::job_examples", "packages::machine_learning"]),
     ("tools/audit/", &["recompute::"]),
@@ -199,7 +199,8 @@ fn end_to_end_tests(file: &str) -> impl Iterator<Item = String> {
     look_up(END_TO_END, file)
         .chain(command_tests.flat_map(|(_, tests)| tests.iter().copied()))
         .map(str::to_owned)
-        .chain(named)
+        // `tests/data` is named after no suite.
+        .chain(named.filter(|prefix| prefix != "data::"))
 }
 
 /// Returns the names that a table lists for `file` and for the directories that contain it.
@@ -304,10 +305,7 @@ mod tests {
         for name in file_names("tests/data") {
             let files = [format!("tests/data/{name}/")];
             let Coverage { packages, prefixes } = Coverage::of(&files);
-            assert!(
-                !packages.is_empty() || prefixes.iter().any(|prefix| prefix != "data::"),
-                "add {name} to READERS or END_TO_END"
-            );
+            assert!(!packages.is_empty() || !prefixes.is_empty(), "add {name} to READERS or END_TO_END");
         }
     }
 }
