@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-use crate::nextest::{COMMAND_LINE, SUITES, UNIT, prefix_filter, union};
+use crate::nextest::{COMMAND_LINE, UNIT, prefix_filter, union};
 use crate::report::Report;
 use crate::test_run::{self, Selection};
 use crate::{Result, debian, prerequisites, test_build};
@@ -93,7 +93,7 @@ fn step_filter(step: &str) -> std::result::Result<String, String> {
     match step {
         "unit" => Ok(UNIT.to_owned()),
         "command_line" => Ok(COMMAND_LINE.to_owned()),
-        _ if suite_names().any(|suite| suite == step) => Ok(format!("{SUITES} & test(/^{step}::/)")),
+        _ if suite_names().any(|suite| suite == step) => Ok(prefix_filter(&format!("{step}::"))),
         _ => Err(format!("the steps are unit, command_line, {}", suite_names().collect::<Vec<_>>().join(", "))),
     }
 }
