@@ -18,7 +18,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    # A cold run takes about 80 minutes on two slow cores.
+    # A cold run takes about 75 minutes on two slow cores.
     timeout-minutes: 150
     env:
       CGS_FETCH_ADVISORIES: "1"
