@@ -1,4 +1,4 @@
-"""The plain sentences that approvers read about a `people_2` analysis."""
+"""The plain sentences that approvers read about a `people_2` or `people_3` analysis."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ COLUMNS: dict[str, tuple[object, dict[str, object]]] = {
         },
     ),
     "stays": ({"several": "start"}, {"start": DAY, "end": DAY}),
+    "cover": ({"several": "start"}, {"start": DAY, "end": {**DAY, "openEnded": True}}),
     "claims": (
         {"several": "day"},
         {
@@ -115,3 +116,124 @@ def test_long_list_of_values_is_shortened() -> None:
     regions = " or ".join(f"r{number}" for number in range(20))
     sentences = explain(parse(f"people in patients\nwith patients.region {regions}", {}, TABLES))
     assert sentences[1].endswith("“r9”, “r10” or one of 9 others.")
+
+
+def explained(lines: str) -> str:
+    subset = "drugs is claims with claims.kind drug; " if "drugs" in lines else ""
+    text = f"{subset}people in patients; {lines}".replace("; ", "\n")
+    return " ".join(explain(parse(text, {}, TABLES, "people_3")))
+
+
+@pytest.mark.parametrize(
+    ("condition", "words"),
+    [
+        ("count drugs 1 or more", "the person has a row in drugs"),
+        ("count drugs 0", "the person has no row in drugs"),
+        ("count drugs not 1 or more", "the person has no row in drugs"),
+        ("count drugs not 0", "the person has a row in drugs"),
+        ("most drugs.amount is not missing", "the person has a row of drugs in which drugs.amount is known"),
+        ("most drugs.amount is missing", "the person has no row of drugs in which drugs.amount is known"),
+        ("(patients.region not r0) and (patients.region r1 or r2)", "patients.region is “r1” or “r2”"),
+    ],
+)
+def test_idioms_in_conditions_get_plain_words(condition: str, words: str) -> None:
+    assert f"(1 if {words}, and 2 in all" in explained(f"sum (if ({condition}) then 1 else 2) 1 to 2")
+
+
+@pytest.mark.parametrize(
+    ("condition", "words"),
+    [
+        ("count drugs 2 or more", "the person's number of rows in drugs is at least 2"),
+        ("count drugs 1", "the person's number of rows in drugs is 1"),
+        ("count drugs 0 or 2", "the person's number of rows in drugs is 0 or 2"),
+        ("total drugs.amount 0", "the person's total of drugs.amount is 0.00"),
+        ("last drugs.amount is not missing", "drugs.amount in the person's latest row is not missing"),
+        ("most cover.end is missing", "the person's latest cover.end is missing"),
+        ("(patients.region not r1) and (patients.region r1 or r2)", "patients.region is not “r1”"),
+        ("(patients.region not r0) or (patients.region r1)", "patients.region is not “r0”"),
+        ("(patients.region not r0) and (patients.region not r1)", "is not “r0”; patients.region is not “r1”"),
+        ("(patients.region r0) and (patients.region r1)", "is “r0”; patients.region is “r1”"),
+        ("(patients.born not 1950) and (patients.hba1c 5)", "patients.born is not 1950"),
+        ("(first claims.kind not visit) and (first drugs.kind drug)", "earliest row is not “visit”"),
+    ],
+)
+def test_near_misses_in_conditions_stay_literal(condition: str, words: str) -> None:
+    assert words in explained(f"count people with {condition}")
+
+
+def test_row_conditions_omit_only_implied_exclusions() -> None:
+    lines = "with claims.kind not device; with claims.kind drug or visit; with claims.kind not visit"
+    sentence = "Uses only the rows of claims where claims.kind is “drug” or “visit”, and claims.kind is not “visit”."
+    assert sentence in explained(f"{lines}; count claims up to 3")
+
+
+@pytest.mark.parametrize(
+    ("value", "words"),
+    [
+        ("if (patients.hba1c is not missing) then patients.hba1c else 5", "(patients.hba1c, or if that is missing, 5)"),
+        (
+            "if (patients.born is not missing) then patients.born else 0.5",
+            "(patients.born, or if that is missing, 0.5)",
+        ),
+        ("if (patients.born is not missing) then patients.hba1c else 5", "(patients.hba1c if patients.born is not"),
+        ("if (patients.hba1c is missing) then patients.hba1c else 5", "(patients.hba1c if patients.hba1c is missing"),
+        ("if (last drugs.amount is not missing) then last claims.amount else 5", "latest row if drugs.amount in"),
+        ("if (last drugs.amount is not missing) then first drugs.amount else 5", "earliest row if drugs.amount in"),
+        (
+            "if (patients.hba1c is not missing) then patients.hba1c else if (patients.region r1) then 5 else 6",
+            "(patients.hba1c if patients.hba1c is not missing, otherwise 5 if",
+        ),
+    ],
+)
+def test_coalesce_must_test_the_value_that_it_returns(value: str, words: str) -> None:
+    assert words in explained(f"sum ({value}) 4 to 20")
+
+
+@pytest.mark.parametrize(
+    ("value", "words"),
+    [
+        (
+            "if (most claims.amount is not missing) then total claims.amount",
+            "the person's total of claims.amount for the people who have a row of claims in which claims.amount is "
+            "known",
+        ),
+        (
+            "if (most claims.day is not missing) then total claims.amount",
+            "the person's total of claims.amount for the people who have a row of claims in which claims.day is known",
+        ),
+        (
+            "if (most drugs.amount is not missing) then total claims.amount",
+            "the person's total of claims.amount for the people who have a row of drugs in which drugs.amount is known",
+        ),
+        (
+            "if (most claims.amount above 5) then total claims.amount",
+            "the person's total of claims.amount for the people for whom the person's highest value of claims.amount "
+            "is at least 5.01",
+        ),
+        (
+            "if (count drugs 0) then patients.hba1c",
+            "patients.hba1c for the people for whom patients.hba1c is known and the person has no row in drugs",
+        ),
+        (
+            "if (patients.region r1) then patients.hba1c else 5",
+            "(patients.hba1c if patients.region is “r1”, and 5 in all other cases, even if a value is missing)",
+        ),
+    ],
+)
+def test_filtered_mean_says_exactly_who_counts(value: str, words: str) -> None:
+    assert f"Adds up {words}, counting each person" in explained(f"mean ({value}) 4 to 20")
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("then 1 else 0) 0 to 1", "Counts the rows of claims, at most 3 per person and group. Reports the share of"),
+        ("then 100 else 0) 0 to 100", "Reports the percentage of the rows of claims in which claims.kind is “drug”,"),
+        ("then 1 else 0) 0 to 1", "A person's rows in a group are weighted to count as at most 3 rows."),
+        ("then 0 else 1) 0 to 1", "Adds up (0 if claims.kind is “drug”, and 1 in all other cases"),
+        ("then 100 else 0) 0 to 50", "Adds up (100 if claims.kind is “drug”, and 0 in all other cases"),
+        ("then claims.amount) 0 to 9", "for the rows of claims in which claims.amount is known and claims.kind is"),
+    ],
+)
+def test_only_a_mean_of_flags_is_a_share_of_rows(line: str, words: str) -> None:
+    assert words in explained(f"mean each (if (claims.kind drug) {line}, up to 3")

@@ -1,6 +1,7 @@
 """Explains a plan in plain sentences, for the people who approve an analysis or ask a question.
 
-The sentences come from the plan rather than from the text, so they describe what the engine computes.
+The sentences come from the plan rather than from the text, so they describe what the engine computes. The
+idioms with which the SQL translator spells out SQL's rules get plain words, but only words that are exactly equivalent.
 """
 
 from __future__ import annotations
@@ -15,12 +16,14 @@ from ..tables import LARGEST_MOST_ROWS, Dates, Integers, Texts
 from .operand import lowest
 from .plan import LANGUAGE_3, Sum
 from .query import (
+    HOLDS,
     UNBOUNDED,
     Age,
     Aggregate,
     Arithmetic,
     Cases,
     Compound,
+    Condition,
     Constant,
     Converted,
     DatePart,
@@ -54,7 +57,7 @@ if TYPE_CHECKING:
 
     from ..tables import Column, Table
     from .plan import Grouping, Measure, Plan
-    from .query import Axis, Condition, Step, Term, Value
+    from .query import Axis, Step, Term, Value
 
 MOST_LISTED = 12
 """The number of a condition's values that are spelled out. The text of the analysis lists them all."""
@@ -70,6 +73,10 @@ PICKS = {
 DATE_PICKS = {**PICKS, "least": "the person's earliest {}", "most": "the person's latest {}"}
 OPPOSITES = {"at least": "below", "at most": "above", "on or after": "before", "on or before": "after"}
 DATE_COMPARISONS = {"below": "before", "above": "after", "at least": "on or after", "at most": "on or before"}
+HAS = "the person has "
+"""The start of a condition that `those` can turn into "the people who have"."""
+ROW_TESTS: dict[object, bool] = {((1, UNBOUNDED),): True, ((0, 0),): False}
+"""The ranges of a row count that stand for SQL's EXISTS and NOT EXISTS."""
 
 
 def explain(plan: Plan) -> list[str]:
@@ -88,7 +95,8 @@ class Explainer:
         query = self.plan.query
         yield self._people()
         for name, source in query.sources.items():
-            conditions = ", and ".join(self._condition(part) for one in source.conditions for part in conjuncts(one))
+            parts = [part for one in source.conditions for part in conjuncts(one)]
+            conditions = ", and ".join(map(self._condition, without_implied(parts)))
             if source.parent:
                 yield f"{name} consists of the rows of {source.parent}{' where ' if conditions else ''}{conditions}."
             elif conditions:
@@ -141,14 +149,18 @@ class Explainer:
                 yield f"{self._measure(term, measure)} {mean}"
 
     def _rate(self, term: Term) -> str | None:
-        """Describes a mean of 1 or 100 for the people who meet a condition, and of 0 for all others."""
+        """Describes a mean of 1 or 100 for the people or rows that meet a condition, and of 0 for all others."""
         value = term.value
-        if term.each or not isinstance(value, Cases) or len(value.conditions) > 1:
+        if not isinstance(value, Cases) or len(value.conditions) > 1:
             return None
         for top, name in ((1, "share"), (100, "percentage")):
             if term.bounds == (0, top) and value.results == (Constant(Integers(top, top)), Constant(Integers(0, 0))):
-                holds = self._condition(value.conditions[0])
-                return f"Reports the {name} of the people for whom {holds}, and a sum to which each of them adds {top}."
+                members = those(term, self._condition(value.conditions[0]))
+                limit = (
+                    f" A person's rows in a group are weighted to count as at most {counted(term.most_values, 'row')}."
+                )
+                rate = f"Reports the {name} of {members}, and a sum to which each of them adds {top}."
+                return rate + limit if term.each else rate
         return None
 
     def _rules(self) -> Iterator[str]:
@@ -256,7 +268,7 @@ class Explainer:
         if value.operator == "divided by":
             ending = f", rounded down to a multiple of {range_words(1, 1, value.column, None)}"
         left, right = self._value(value.left), self._value(value.right)
-        first = value.left.value if isinstance(value.left, Converted) else value.left
+        first = unconverted(value.left)
         if isinstance(first, Arithmetic) and {first.operator, value.operator} <= {"plus", "minus"}:
             left = f"{left[1:-1]},"
         elif isinstance(first, Days):
@@ -265,8 +277,14 @@ class Explainer:
 
     def _cases(self, value: Cases) -> str:
         results = [*map(self._value, value.results), "no value"]
+        is_known = Condition(Missing(unconverted(value.results[0])), HOLDS, is_negated=True)
+        # The translator writes COALESCE in this way.
+        if value.conditions == (is_known,):
+            return f"({results[0]}, or if that is missing, {results[1]})"
         cases = [f"{result} if {self._condition(one)}" for one, result in zip(value.conditions, results, strict=False)]
-        missing = "" if all(is_always_known(one.value) for one in value.conditions) else ", even if a value is missing"
+        has_default = len(value.results) > len(cases)
+        is_decided = all(is_always_known(one.value) for one in value.conditions)
+        missing = ", even if a value is missing" if has_default and not is_decided else ""
         return f"({', otherwise '.join(cases)}, and {results[len(cases)]} in all other cases{missing})"
 
     def _nearest(self, value: Nearest) -> str:
@@ -287,7 +305,9 @@ class Explainer:
             own = period(value.start, value.end)
             return f"{own} {verb} row of {value.other_start.source} ({period(value.other_start, value.other_end)})"
         if isinstance(value, Nearby) and condition.ranges == ((1, LARGEST_MOST_ROWS),):
-            return f"the person has {'no' if condition.is_negated else 'a'} row with {nearby_words(value)}"
+            return f"{HAS}{'no' if condition.is_negated else 'a'} row with {nearby_words(value)}"
+        if isinstance(value, RowCount) and condition.ranges in ROW_TESTS:
+            return f"{HAS}{'no' if ROW_TESTS[condition.ranges] == condition.is_negated else 'a'} row in {value.source}"
         if isinstance(value, Days) and len(condition.ranges) == 1:
             [(least, most)] = condition.ranges
             if least * most >= 0 and UNBOUNDED not in (-least, most):
@@ -331,10 +351,18 @@ class Explainer:
 
     def _truth(self, value: Truth, negation: str) -> str:
         if isinstance(value, Missing):
+            tested = value.value
+            # SQL's test for a SUM that is NULL. An open end is not unknown, so `_rules` explains its case instead.
+            if isinstance(tested, Picked) and tested.pick == "most" and not self._skips_open_ends(tested):
+                row = f"row of {tested.source} in which {self._value(tested.value)} is known"
+                return f"{HAS}{'a' if negation else 'no'} {row}"
             state = "empty or after the described range" if value.dropped else f"{negation}missing"
             return f"{self._value(value.value)} is {state}"
         if isinstance(value, Compound):
-            conditions = "; ".join(map(self._condition, value.conditions))
+            parts = without_implied(value.conditions) if value.needs_all else value.conditions
+            conditions = "; ".join(map(self._condition, parts))
+            if len(parts) == 1:
+                return conditions
             return f"{'all of these hold' if value.needs_all else 'at least one of these holds'}: ({conditions})"
         if isinstance(value, Meeting):
             periods = (value.start, value.end), (value.other_start, value.other_end)
@@ -367,19 +395,51 @@ class Explainer:
         return f"Groups the people by {self._value(axis.value)}{scale}."
 
     def _measure(self, term: Term, measure: Measure) -> str:
-        value = "" if term.value is None else self._value(term.value)
+        value, guard = term.value, None
+        # An `if` without `else`, as in SQL's FILTER, only selects the people or rows that count.
+        if isinstance(value, Cases) and len(value.results) == 1:
+            guard = value.conditions[0]
+            value = value.results[0]
+        words = self._value(value) if value else ""
+        tests = [f"{words} is known"] if value and not is_always_known(value) else []
+        if guard:
+            tests.append(self._condition(guard))
+        members = those(term, " and ".join(tests))
         if isinstance(measure, Sum):
             least = number_text(measure.least, measure.decimals)
             most = number_text(measure.most, measure.decimals)
-            return f"Adds up {value}, counting each {'row' if term.each else 'person'} as {least} to {most}."
-        condition = marked(term.value) if term.value else None
-        holds = self._condition(condition) if condition else f"{value} is known"
-        if condition and isinstance(term.value, Picked):
-            return f"Counts the people who have a row of {term.value.source} in which {holds}."
-        if term.each is None:
-            return f"Counts the people for whom {holds}."
-        known = f" in which {holds}" if value else ""
-        return f"Counts the rows of {term.each}{known}, at most {measure.most} per person and group."
+            among = f" for {members}" if guard else ""
+            return f"Adds up {words}{among}, counting each {'row' if term.each else 'person'} as {least} to {most}."
+        if isinstance(term.value, Picked) and (condition := marked(term.value)):
+            return f"Counts the people who have a row of {term.value.source} in which {self._condition(condition)}."
+        return f"Counts {members}{f', at most {measure.most} per person and group' if term.each else ''}."
+
+
+def those(term: Term, holds: str) -> str:
+    """Describes the people or rows of a term that meet a condition. Only rows can have an empty condition."""
+    if term.each:
+        return f"the rows of {term.each}{' in which ' if holds else ''}{holds}"
+    return f"the people who have {holds.removeprefix(HAS)}" if holds.startswith(HAS) else f"the people for whom {holds}"
+
+
+def without_implied(conditions: Sequence[Condition]) -> list[Condition]:
+    """Drops `X not A` from conditions that must all hold, if another one requires X to be a value outside A.
+
+    The translator adds such a test for the placeholder of unlisted text, for example in every test of a Boolean.
+    """
+    return [one for one in conditions if not any(implies(other, one) for other in conditions)]
+
+
+def implies(listed: Condition, excluded: Condition) -> bool:
+    """Returns whether one condition lists values, none of which the other condition excludes."""
+    if listed.is_negated or not excluded.is_negated or listed.value != excluded.value:
+        return False
+    return all(most < start or end < least for least, most in listed.ranges for start, end in excluded.ranges)
+
+
+def unconverted(value: Value) -> Value:
+    """Returns a value without its conversion, which changes only how the value is stored."""
+    return value.value if isinstance(value, Converted) else value
 
 
 def simple_value(value: Field | RowCount | Nearby | Overlap) -> str:
