@@ -18,6 +18,7 @@ const MULTIPART_MEDIA_TYPE: &str = "multipart/form-data";
 
 #[derive(Debug)]
 pub(crate) struct Call {
+    pub(crate) agent: Arc<Inner>,
     /// The service that the request targets.
     pub(crate) upstream: Arc<Upstream>,
     /// The JSON body, or null if there is none.
@@ -27,7 +28,6 @@ pub(crate) struct Call {
     /// The raw query string, without the leading `?`.
     pub(crate) query: String,
     params: Vec<Param>,
-    agent: Option<Arc<Inner>>,
 }
 
 #[derive(Debug, Clone)]
@@ -65,12 +65,6 @@ impl CallContent {
     }
 }
 
-impl From<Value> for CallContent {
-    fn from(value: Value) -> Self {
-        Self::Json(value)
-    }
-}
-
 #[derive(Debug)]
 struct Param {
     name: &'static str,
@@ -84,8 +78,9 @@ impl Call {
     /// # Errors
     /// Returns 400 if a parameter is not percent-encoded UTF-8.
     pub(crate) fn new(
+        agent: Arc<Inner>,
         upstream: Arc<Upstream>,
-        content: impl Into<CallContent>,
+        content: CallContent,
         query: String,
         params: Vec<(&'static str, &str)>,
     ) -> Result<Self, Failure> {
@@ -99,25 +94,11 @@ impl Call {
             Ok(Param { name, raw: raw.to_owned(), decoded: decoded.into_owned() })
         };
         let params = params.into_iter().map(param).collect::<Result<_, Failure>>()?;
-        let (body, form) = match content.into() {
+        let (body, form) = match content {
             CallContent::Json(body) => (body, None),
             CallContent::Form(form) => (Value::Null, Some(form)),
         };
-        Ok(Self { upstream, body, form, query, params, agent: None })
-    }
-
-    /// Attaches the agent, for endpoints that operate on the agent itself.
-    #[must_use]
-    pub(crate) fn with_agent(self, agent: Arc<Inner>) -> Self {
-        Self { agent: Some(agent), ..self }
-    }
-
-    /// Returns the agent attached to this call.
-    ///
-    /// # Errors
-    /// Returns 500 if no agent is attached, which happens only outside a server.
-    pub(crate) fn agent(&self) -> Result<&Arc<Inner>, Failure> {
-        self.agent.as_ref().ok_or_else(Failure::not_configured)
+        Ok(Self { agent, upstream, body, form, query, params })
     }
 
     /// Returns a percent-decoded path parameter, or an empty string if the route has no such parameter.

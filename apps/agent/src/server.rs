@@ -241,7 +241,7 @@ async fn handle_api_request(
     let content = CallContent::parse(&parts.headers, read(&parts.headers, body, found.route.max_body).await?)?;
     let upstream = agent.upstream(&parts.headers).await?.for_method(&parts.method);
     let query = parts.uri.query().unwrap_or_default().to_owned();
-    let call = Call::new(Arc::new(upstream), content, query, found.params)?.with_agent(agent.clone());
+    let call = Call::new(agent.clone(), Arc::new(upstream), content, query, found.params)?;
     (found.route.endpoint)(call).await
 }
 

@@ -134,7 +134,7 @@ fn check_read(call: &Call, result: &CleanRoomResult) -> Result<(), Failure> {
 
 /// Obtains a result's key and holds it for decrypting the file's chunks. The service records the key release.
 async fn open(call: Call) -> EndpointResult {
-    let openings = &call.agent()?.openings;
+    let openings = &call.agent.openings;
     openings.check_capacity()?;
     let contract = call.param("id").to_owned();
     let id = call.param("result");
@@ -166,12 +166,12 @@ async fn decrypt(call: Call) -> EndpointResult {
     let is_last = is_last.ok_or_else(|| invalid("isLast must specify whether this is the last piece of the file."))?;
     let piece = call.field("piece").and_then(Value::as_str).and_then(|piece| BASE64_STANDARD.decode(piece).ok());
     let piece = piece.ok_or_else(|| invalid("piece must be a base64-encoded part of the encrypted file."))?;
-    let content = call.agent()?.openings.decrypt(call.param("opening"), number, piece, is_last)?;
+    let content = call.agent.openings.decrypt(call.param("opening"), number, piece, is_last)?;
     Ok(Reply::value(&json!({ "content": BASE64_STANDARD.encode(&*content) })))
 }
 
 /// Discards the key of an open result file.
 async fn close(call: Call) -> EndpointResult {
-    call.agent()?.openings.close(call.param("opening"));
+    call.agent.openings.close(call.param("opening"));
     Ok(Reply::value(&json!({})))
 }

@@ -25,7 +25,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
 /// Always responds with 200 while the agent is running, because clients wait for this endpoint before configuring the
 /// agent.
 async fn ready(call: Call) -> EndpointResult {
-    let problem = call.agent()?.watched.problem();
+    let problem = call.agent.watched.problem();
     let mut body = json!({ "status": "up" });
     if let (Some(problem), Some(members)) = (problem, body.as_object_mut()) {
         members.insert("warning".into(), problem.into());
@@ -34,11 +34,11 @@ async fn ready(call: Call) -> EndpointResult {
 }
 
 async fn show_metrics(call: Call) -> EndpointResult {
-    Ok(Reply::text(call.agent()?.metrics.page()).with_type(metrics::CONTENT_TYPE))
+    Ok(Reply::text(call.agent.metrics.page()).with_type(metrics::CONTENT_TYPE))
 }
 
 async fn configure(call: Call) -> EndpointResult {
-    call.agent()?.configure(call.form.as_ref()).await?;
+    call.agent.configure(call.form.as_ref()).await?;
     Ok(Reply::text(Bytes::from_static(b"Workspace details configured successfully.")))
 }
 
@@ -65,7 +65,7 @@ async fn show(call: Call) -> EndpointResult {
     };
     let member = caller.member();
     let mode = caller.tokens().and_then(|source| source.mode());
-    let signing_cert_id = call.agent()?.workspace().signing_cert_id.clone();
+    let signing_cert_id = call.agent.workspace().signing_cert_id.clone();
     let shown = json!({
         "signingCert": member.map(|member| &member.certificate),
         "signingKey": member.map(|_| "<redacted>"),
