@@ -20,7 +20,7 @@ use crate::{
     reply::Failure,
     result_decryption::Openings,
     resume::Restarts,
-    upstream::{Session, SigningGuard, Upstream},
+    upstream::{Session, SigningGuard},
     watcher::{
         pending::{EndedSignature, HeldSignatures},
         receivers::Notifier,
@@ -191,7 +191,8 @@ pub(crate) struct Inner {
     pub(crate) held_signatures: OnceLock<Arc<dyn HeldSignatures>>,
     pub(crate) watch_interval: Duration,
     pub(crate) data_store: Option<PathBuf>,
-    pub(crate) watched: WatchStatus,
+    /// The problem that the last periodic check of the service found, if any.
+    pub(crate) problem: Mutex<Option<String>>,
     pub(crate) restarts: Restarts,
     /// When the agent last signed its automatic daily acknowledgement of the service state.
     pub(crate) last_signature: LastSignature,
@@ -226,7 +227,7 @@ impl Agent {
             held_signatures: OnceLock::new(),
             watch_interval: settings.watch_interval,
             data_store: settings.data_store,
-            watched: WatchStatus::default(),
+            problem: Mutex::default(),
             restarts: Restarts::default(),
             last_signature: LastSignature::default(),
             reconfigured: Notify::new(),
@@ -264,8 +265,7 @@ impl Agent {
     /// Returns `Exception` if the agent has no identity or service. Also returns `ServiceRolledBack`,
     /// `ServiceNotProven` and other connection errors.
     pub async fn session(&self) -> Result<Session, Failure> {
-        let workspace = self.0.workspace();
-        let upstream = Upstream::new(workspace.service.clone(), workspace.caller.clone(), None);
+        let upstream = self.0.workspace().upstream();
         let service = upstream.service().await?;
         Ok(Session { upstream, service, guard: None })
     }
@@ -279,14 +279,13 @@ impl Agent {
         withdrawals: &[AccessWithdrawal],
         guard: Option<&dyn SigningGuard>,
     ) -> Result<(), Failure> {
-        let workspace = self.0.workspace();
-        let upstream = Upstream::new(workspace.service.clone(), workspace.caller.clone(), None);
+        let upstream = self.0.workspace().upstream();
         upstream.withdraw_access(withdrawals, guard).await
     }
 
     /// Returns the problem that the agent found in its last periodic check of the service, if any.
     pub fn problem(&self) -> Option<String> {
-        self.0.watched.problem()
+        self.0.problem.lock().clone()
     }
 
     /// Returns the deadline for responding to an inbox item, as the end of a day in seconds since the Unix epoch.
@@ -433,21 +432,6 @@ impl Inner {
             AuthMode::MsLogin => Ok(TokenSource::MsLogin(Arc::new(MsLogin::in_directory(&self.token_cache)))),
             AuthMode::AzureLogin => Ok(TokenSource::AzureLogin),
         }
-    }
-}
-
-/// Outcome of the agent's last periodic check of the service.
-#[derive(Debug, Default)]
-pub(crate) struct WatchStatus(Mutex<Option<String>>);
-
-impl WatchStatus {
-    /// Returns the problem that the agent found in its last periodic check of the service, if any.
-    pub(crate) fn problem(&self) -> Option<String> {
-        self.0.lock().clone()
-    }
-
-    pub(crate) fn set(&self, problem: Option<String>) {
-        *self.0.lock() = problem;
     }
 }
 

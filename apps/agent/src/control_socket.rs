@@ -14,7 +14,7 @@ use tokio::{
     net::{UnixListener, UnixStream},
 };
 
-use crate::browser_sessions::Browsers;
+use crate::{browser_sessions::Browsers, private_files};
 
 const SOCKET: &str = "page.sock";
 
@@ -46,10 +46,7 @@ impl LoginSocket {
     /// left over from a previous agent.
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         let file = directory.join(SOCKET);
-        match fs::remove_file(&file) {
-            Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(why),
-            _ => {}
-        }
+        private_files::remove_file(&file)?;
         let (_open, path) = short_socket_path(directory)?;
         Ok(Self { listener: UnixListener::bind(path)?, file })
     }

@@ -7,7 +7,7 @@ use client::{
     countersigning::{Round, Verdict},
 };
 
-use crate::{agent::Inner, reply::Failure, upstream::Upstream};
+use crate::{agent::Inner, reply::Failure};
 
 /// The pause after a failure, and between looks at a profile that countersigns nothing.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -42,6 +42,5 @@ async fn countersign(agent: &Inner, after: Option<TxId>) -> Result<Round, Failur
     if contracts.transpose()?.is_none_or(|contracts| contracts.is_empty()) {
         return Ok(Round::default());
     }
-    let upstream = Upstream::new(workspace.service.clone(), workspace.caller.clone(), None);
-    Ok(upstream.service().await?.countersign(after).await?)
+    Ok(workspace.upstream().service().await?.countersign(after).await?)
 }

@@ -193,6 +193,13 @@ impl ServiceLink {
         Ok(self.live.keep_pin().await?)
     }
 
+    /// Like [`Self::keep_pin`], but only logs a failure.
+    pub(crate) async fn keep_pin_or_warn(&self) {
+        if let Err(why) = self.keep_pin().await {
+            tracing::warn!(url = self.url(), why = why.message(), "failed to update the pinned receipt");
+        }
+    }
+
     /// Returns the last successful check of the pinned receipt.
     pub(crate) fn pinned(&self) -> Option<PinCheck> {
         self.live.source().pinned.lock().clone()

@@ -253,11 +253,9 @@ impl Upstream {
         // receipt before signing anything.
         link.service().await?.check_stored_pin().await?;
         let answer = request(service).await?;
-        if let Err(why) = link.keep_pin().await {
-            // A failure to update the pinned receipt is only a warning, because the signed request has already taken
-            // effect. If the service loses that transaction, the next request is refused.
-            tracing::warn!(url = link.url(), why = why.message(), "failed to update the pinned receipt");
-        }
+        // A failure to update the pinned receipt is only a warning, because the signed request has already taken
+        // effect. If the service loses that transaction, the next request is refused.
+        link.keep_pin_or_warn().await;
         Ok(answer)
     }
 

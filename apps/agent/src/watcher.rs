@@ -23,7 +23,6 @@ use crate::{
     link::ServiceLink,
     reply::Failure,
     resume,
-    upstream::Upstream,
     workspace::Workspace,
 };
 use pending::{InboxSnapshot, PendingItem, Report};
@@ -50,7 +49,7 @@ async fn inspect(agent: &Inner, inboxes: &Sender<Option<Arc<InboxSnapshot>>>) {
         let workspace = agent.workspace();
         match &workspace.service {
             Some(service) => check(agent, &workspace, service, inboxes).await,
-            None => agent.watched.set(None),
+            None => *agent.problem.lock() = None,
         }
         keep_pins(&workspace).await;
         agent.openings.forget_idle();
@@ -81,9 +80,7 @@ async fn remind(agent: &Inner, mut latest: Receiver<Option<Arc<InboxSnapshot>>>)
 /// For each service that requests have used, advances the pinned receipt to that service's latest response.
 async fn keep_pins(workspace: &Workspace) {
     for link in workspace.links() {
-        if let Err(why) = link.keep_pin().await {
-            tracing::warn!(url = link.url(), why = why.message(), "failed to update the pinned receipt");
-        }
+        link.keep_pin_or_warn().await;
     }
 }
 
@@ -93,8 +90,7 @@ async fn check(
     service: &Arc<ServiceLink>,
     inboxes: &Sender<Option<Arc<InboxSnapshot>>>,
 ) {
-    let upstream = Upstream::new(Some(service.clone()), workspace.caller.clone(), None);
-    let watched = inbox(agent, workspace, &upstream, service).await;
+    let watched = inbox(agent, workspace, service).await;
     agent.metrics.set_service_up(watched.is_ok());
     let problem = match watched {
         Ok((opened, mut items, problem)) => {
@@ -120,13 +116,13 @@ async fn check(
         }
         Err(why) => Some(why.message()),
     };
-    if problem != agent.watched.problem() {
+    if problem != *agent.problem.lock() {
         match &problem {
             Some(why) => tracing::warn!(url = service.url(), %why, "the service check found a problem"),
             None => tracing::info!(url = service.url(), "the service is healthy again"),
         }
     }
-    agent.watched.set(problem);
+    *agent.problem.lock() = problem;
 }
 
 /// Collects the news and the declined or expired dual approval requests to notify recipients about. Returns nothing if
@@ -149,11 +145,11 @@ async fn reports(agent: &Inner, service: &Service) -> Vec<Report> {
 async fn inbox(
     agent: &Inner,
     workspace: &Workspace,
-    upstream: &Upstream,
+
     link: &ServiceLink,
 ) -> Result<(Arc<Service>, Vec<InboxItem>, Option<String>), Failure> {
     link.follow().await?;
-    let service = upstream.service().await?;
+    let service = workspace.upstream().service().await?;
     let resending = service.resend_withdrawals(|withdrawal, refusal| match refusal {
         None => tracing::info!(%withdrawal, "a pending withdrawal is now in force"),
         Some(why) => tracing::warn!(%withdrawal, %why, "a pending withdrawal was refused, or is not countersigned"),

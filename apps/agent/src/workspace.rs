@@ -13,6 +13,7 @@ use crate::{
     home::service_name,
     link::{Owner, ServiceLink},
     reply::Failure,
+    upstream::Upstream,
 };
 
 /// Maximum number of services for which an agent stores a profile.
@@ -67,6 +68,11 @@ impl Workspace {
     /// Returns the member, or `None` if the agent acts for a user or has no identity.
     pub(crate) fn member(&self) -> Option<&Member> {
         self.caller.as_deref()?.member()
+    }
+
+    /// Returns the configured service, to be called with the configured identity.
+    pub(crate) fn upstream(&self) -> Upstream {
+        Upstream::new(self.service.clone(), self.caller.clone(), None)
     }
 
     /// Returns whether the configured service has a strict profile.

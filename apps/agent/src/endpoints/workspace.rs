@@ -25,7 +25,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
 /// Always responds with 200 while the agent is running, because clients wait for this endpoint before configuring the
 /// agent.
 async fn ready(call: Call) -> EndpointResult {
-    let problem = call.agent.watched.problem();
+    let problem = call.agent.problem.lock().clone();
     let mut body = json!({ "status": "up" });
     if let (Some(problem), Some(members)) = (problem, body.as_object_mut()) {
         members.insert("warning".into(), problem.into());
