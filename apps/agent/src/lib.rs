@@ -47,6 +47,7 @@ mod endpoints;
 mod error;
 mod guard;
 mod home;
+mod json;
 mod link;
 mod metrics;
 mod notes;

@@ -52,6 +52,11 @@ impl Reply {
         Self { status: StatusCode::OK, content: Some((JSON, value.to_string().into())), tx_id: None }
     }
 
+    /// Creates a reply with the body `{"value": [...]}`.
+    pub(crate) fn list(items: impl Iterator<Item = Value>) -> Self {
+        Self::value(&json!({ "value": items.collect::<Value>() }))
+    }
+
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
         Self { status: StatusCode::OK, content: Some((TEXT, text.into())), tx_id: None }
     }

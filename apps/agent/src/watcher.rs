@@ -145,7 +145,6 @@ async fn reports(agent: &Inner, service: &Service) -> Vec<Report> {
 async fn inbox(
     agent: &Inner,
     workspace: &Workspace,
-
     link: &ServiceLink,
 ) -> Result<(Arc<Service>, Vec<InboxItem>, Option<String>), Failure> {
     link.follow().await?;

@@ -66,12 +66,11 @@ async fn list(call: Call) -> EndpointResult {
     let service = call.upstream.service().await?;
     let jobs = Catalogue::read(&service, contract).await?.jobs().await?;
     let names = names_for_list(&service, contract, &jobs).await?;
-    let mut value = Vec::new();
-    for job in jobs {
+    let jobs = jobs.into_iter().map(|job| {
         let approved = job.approved.map(|approved| version_json(&approved, &names, json!({})));
-        value.push(json!({ "newest": version_json(&job.newest, &names, json!({})), "approved": approved }));
-    }
-    Ok(Reply::value(&json!({ "value": value })))
+        json!({ "newest": version_json(&job.newest, &names, json!({})), "approved": approved })
+    });
+    Ok(Reply::list(jobs))
 }
 
 async fn propose(call: Call) -> EndpointResult {

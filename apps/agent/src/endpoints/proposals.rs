@@ -46,11 +46,8 @@ pub(super) async fn open_proposals(call: &Call) -> Result<Vec<String>, Failure> 
 
 pub(super) async fn actions_of(call: &Call, id: &str) -> Result<Vec<Value>, Failure> {
     let path = format!("members/proposals/{}/actions", segment(id)?);
-    let mut actions: Value = call.upstream.gov(&path).await?.json("the proposal's action list")?;
-    match actions.get_mut("actions").map(Value::take) {
-        Some(Value::Array(actions)) => Ok(actions),
-        _ => Ok(Vec::new()),
-    }
+    let actions: Value = call.upstream.gov(&path).await?.json("the proposal's action list")?;
+    Ok(actions.list("actions").to_vec())
 }
 
 async fn create(call: Call) -> EndpointResult {

@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use super::{member_names, names_for_list};
 use crate::{
     call::Call,
+    json::with_field,
     reply::{EndpointResult, Failure, Reply},
     routes::{Route, routes},
 };
@@ -23,8 +24,7 @@ async fn list(call: Call) -> EndpointResult {
     let contract = call.param("id");
     let questions = service.questions(contract).await?;
     let names = names_for_list(&service, contract, &questions).await?;
-    let value: Vec<Value> = questions.iter().map(|question| question_json(question, &names)).collect();
-    Ok(Reply::value(&json!({ "value": value })))
+    Ok(Reply::list(questions.iter().map(|question| question_json(question, &names))))
 }
 
 /// Signs and submits a question, `{"analysis", "parameters"?}`, under the ID given in the path.
@@ -51,9 +51,5 @@ async fn ask(call: Call) -> EndpointResult {
 
 /// Serialises a question in the service's format, adding the asker's name as `byName`.
 fn question_json(question: &Question, names: &Names) -> Value {
-    let mut shown = json!(question);
-    if let Some(shown) = shown.as_object_mut() {
-        shown.insert("byName".into(), names.of(&question.by).into());
-    }
-    shown
+    with_field(json!(question), "byName", names.of(&question.by))
 }

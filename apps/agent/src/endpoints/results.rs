@@ -12,6 +12,7 @@ use workflows::{jobs::output::is_run, results::ResultVerdict};
 use super::{member_names, names_for_list};
 use crate::{
     call::Call,
+    json::with_field,
     reply::{EndpointResult, Failure, Reply},
     result_decryption::OpenFile,
     routes::{Route, routes},
@@ -38,8 +39,7 @@ async fn list(call: Call) -> EndpointResult {
     let service = call.upstream.service().await?;
     let results = service.results(contract).await?;
     let names = names_for_list(&service, contract, &results).await?;
-    let value: Vec<Value> = results.iter().map(|result| result_json(result, &names)).collect();
-    Ok(Reply::value(&json!({ "value": value })))
+    Ok(Reply::list(results.iter().map(|result| result_json(result, &names))))
 }
 
 /// Returns a result, including its description if the member is allowed to read it.
@@ -58,11 +58,7 @@ async fn reply(service: &Service, contract: &str, id: &str) -> EndpointResult {
 pub(super) fn result_json(result: &CleanRoomResult, names: &Names) -> Value {
     let members = result.approvals.iter().chain(&result.rejected_by).chain(result.reasons.keys());
     let names: serde_json::Map<String, Value> = members.map(|id| (id.clone(), names.of(id).into())).collect();
-    let mut shown = json!(result);
-    if let Some(shown) = shown.as_object_mut() {
-        shown.insert("names".into(), names.into());
-    }
-    shown
+    with_field(json!(result), "names", names)
 }
 
 /// Returns the encrypted file of a result that answers a question. The service stores these files itself.

@@ -16,6 +16,7 @@ use workflows::jobs::{
 use super::{member_names, names_for_list, results::result_json};
 use crate::{
     call::Call,
+    json::with_field,
     reply::{EndpointResult, Failure, Reply},
     routes::{Route, routes},
 };
@@ -57,8 +58,7 @@ async fn list(call: Call) -> EndpointResult {
     let service = call.upstream.service().await?;
     let runs = Run::list(&service, contract, call.query_param("job").as_deref()).await?;
     let names = names_for_list(&service, contract, &runs).await?;
-    let value: Vec<Value> = runs.iter().map(|run| run_json(run, &names)).collect();
-    Ok(Reply::value(&json!({ "value": value })))
+    Ok(Reply::list(runs.iter().map(|run| run_json(run, &names))))
 }
 
 async fn show(call: Call) -> EndpointResult {
@@ -108,12 +108,8 @@ fn run_json(run: &Run, names: &Names) -> Value {
     let withdrawn = run.blocked.iter().flat_map(|why| &why.by);
     let members = members.chain(withdrawn).chain(&run.question.cancelled_by);
     let named: Map<String, Value> = members.map(|id| (id.clone(), names.of(id).into())).collect();
-    let mut shown = run.to_json(names);
-    if let Some(shown) = shown.as_object_mut() {
-        shown.insert("status".into(), run.describe(names).into());
-        shown.insert("names".into(), named.into());
-    }
-    shown
+    let shown = with_field(run.to_json(names), "status", run.describe(names));
+    with_field(shown, "names", named)
 }
 
 /// Returns a run's files and log in base64, and records that the member has read them. The body's `archive` is the

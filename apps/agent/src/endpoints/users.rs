@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use super::relay::{fill, get, id, parse, pass, post, reply, require_object, segment};
 use crate::{
     call::Call,
+    json::with_field,
     reply::{EndpointResult, Failure, Reply},
     routes::{Route, routes},
 };
@@ -71,9 +72,7 @@ pub(super) async fn propose(call: &Call, mut proposal: Value) -> EndpointResult 
     let has_approvers = |list: &Value| !list.is_null() && list.as_array().is_none_or(|list| !list.is_empty());
     if !proposal.get("approvers").is_some_and(has_approvers) {
         let approvers = usual_approvers(call, &proposal).await?;
-        if let Some(proposal) = proposal.as_object_mut() {
-            proposal.insert("approvers".into(), approvers);
-        }
+        proposal = with_field(proposal, "approvers", approvers);
     }
     let id = crypto::random_bytes::<16>().map_err(client::ClientError::from)?;
     let path = format!("users/proposals/{}", hex::encode(id));
@@ -224,11 +223,8 @@ async fn propose_invitation(call: Call) -> EndpointResult {
     };
     let account = call.text("accountType").unwrap_or("microsoft");
     let args = json!({ "invitationId": id, "type": "add", "accountType": account, "claims": claims });
-    let mut proposal = propose_privately(&call, "set_user_invitation_by_jwt_claims", args).await?;
-    if let Some(proposal) = proposal.as_object_mut() {
-        proposal.insert("invitationId".into(), id.into());
-    }
-    Ok(Reply::value(&proposal))
+    let proposal = propose_privately(&call, "set_user_invitation_by_jwt_claims", args).await?;
+    Ok(Reply::value(&with_field(proposal, "invitationId", id)))
 }
 
 /// Returns the token claims that identify the invited account.

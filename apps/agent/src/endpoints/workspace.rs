@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::{
     call::Call,
     caller::{Caller, claims},
+    json::with_optional_field,
     metrics,
     reply::{EndpointResult, Failure, Reply},
     routes::{Route, routes},
@@ -26,11 +27,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
 /// agent.
 async fn ready(call: Call) -> EndpointResult {
     let problem = call.agent.problem.lock().clone();
-    let mut body = json!({ "status": "up" });
-    if let (Some(problem), Some(members)) = (problem, body.as_object_mut()) {
-        members.insert("warning".into(), problem.into());
-    }
-    Ok(Reply::value(&body))
+    Ok(Reply::value(&with_optional_field(json!({ "status": "up" }), "warning", problem)))
 }
 
 async fn show_metrics(call: Call) -> EndpointResult {
@@ -113,8 +110,5 @@ impl CallerInfo {
 
 fn listed(answer: Result<client::Answer, Failure>) -> Vec<Value> {
     let body = answer.ok().and_then(|answer| serde_json::from_slice::<Value>(&answer.body).ok());
-    match body.and_then(|mut body| body.get_mut("value").map(Value::take)) {
-        Some(Value::Array(items)) => items,
-        _ => Vec::new(),
-    }
+    body.unwrap_or_default().list("value").to_vec()
 }

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::text::{Line, Message};
+use crate::json::{with_field, with_optional_field};
 
 /// Maximum number of inbox items, and of news items, on a card. Teams limits cards to 28 KB.
 const MAX_ON_CARD: usize = 10;
@@ -44,12 +45,8 @@ impl WebhookFormat {
             Self::Teams => {
                 // Add the Adaptive Card to the plain JSON payload rather than replacing it, so that Teams Workflows
                 // built for the plain payload keep working.
-                let mut document = message.for_webhook(id, member);
-                if let Some(members) = document.as_object_mut() {
-                    members.insert("type".into(), "message".into());
-                    members.insert("attachments".into(), json!([attachment(message)]));
-                }
-                document
+                let document = with_field(message.for_webhook(id, member), "type", "message");
+                with_field(document, "attachments", json!([attachment(message)]))
             }
         }
     }
@@ -68,11 +65,8 @@ impl WebhookFormat {
 fn attachment(message: &Message<'_>) -> Value {
     let text = |text: &str| json!({ "type": "TextBlock", "text": text, "wrap": true });
     let row = |line: Line| {
-        let mut row = json!({ "type": "Container", "items": [text(&line.text)] });
-        if let (Some(members), Some(page)) = (row.as_object_mut(), line.page) {
-            members.insert("selectAction".into(), open("Open", &page));
-        }
-        row
+        let row = json!({ "type": "Container", "items": [text(&line.text)] });
+        with_optional_field(row, "selectAction", line.page.map(|page| open("Open", &page)))
     };
     let title = json!({ "type": "TextBlock", "text": message.title(), "weight": "Bolder", "wrap": true });
     let mut body = vec![title];

@@ -6,6 +6,8 @@ use client::{InboxItem, InboxKind, News, NewsKind, Service, TxId};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::json::with_field;
+
 /// The `kind` value of a [`HeldSignature`] in notifications, alongside the inbox item kinds.
 const SECOND_SIGNATURE: &str = "secondSignature";
 
@@ -98,14 +100,10 @@ impl PendingItem {
 
     /// Serialises this item for a webhook payload.
     pub(super) fn describe(&self) -> Value {
-        let (mut described, name, value) = match self {
-            Self::Item(item) => (json!(item), "command", format!("cgs {}", item.command())),
-            Self::Signature(one) => (json!(one), "kind", SECOND_SIGNATURE.to_owned()),
-        };
-        if let Some(members) = described.as_object_mut() {
-            members.insert(name.into(), value.into());
+        match self {
+            Self::Item(item) => with_field(json!(item), "command", format!("cgs {}", item.command())),
+            Self::Signature(one) => with_field(json!(one), "kind", SECOND_SIGNATURE),
         }
-        described
     }
 }
 
@@ -178,13 +176,7 @@ impl Report {
     pub(super) fn describe(&self) -> Value {
         match self {
             Self::News(news) => json!(news),
-            Self::Ended(one) => {
-                let mut described = json!(one);
-                if let Some(members) = described.as_object_mut() {
-                    members.insert("kind".into(), "endedSignature".into());
-                }
-                described
-            }
+            Self::Ended(one) => with_field(json!(one), "kind", "endedSignature"),
         }
     }
 }

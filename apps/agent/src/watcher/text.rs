@@ -7,7 +7,10 @@ use time::OffsetDateTime;
 use workflows::Phrase;
 
 use super::pending::{PendingItem, Report};
-use crate::pages::{item_page, news_page};
+use crate::{
+    json::with_optional_field,
+    pages::{item_page, news_page},
+};
 
 /// Maximum number of items, and of news entries, listed in a chat message.
 const MAX_IN_CHAT: usize = 10;
@@ -86,32 +89,20 @@ impl Message<'_> {
     /// fields contain members' text verbatim.
     pub(super) fn for_webhook(&self, id: &str, member: Option<&str>) -> Value {
         let described = self.notices.iter().map(|notice| {
-            let mut described = notice.item.describe();
-            if let Some(members) = described.as_object_mut() {
-                members.extend(self.page_of(notice.item).map(|page| ("page".to_owned(), page.into())));
-                members.extend(notice.answer_by.map(|end| ("answerBy".to_owned(), end.into())));
-                if notice.is_again {
-                    members.insert("reminder".into(), true.into());
-                }
-            }
-            described
+            let described = with_optional_field(notice.item.describe(), "page", self.page_of(notice.item));
+            let described = with_optional_field(described, "answerBy", notice.answer_by);
+            with_optional_field(described, "reminder", notice.is_again.then_some(true))
         });
         let described: Vec<Value> = described.collect();
-        let mut document = json!({
+        let document = json!({
             "id": id, "text": self.for_chat(), "service": self.service, "memberId": member, "items": described,
         });
-        let news = self.told.iter().map(|told| {
-            let mut described = told.report.describe();
-            if let (Some(members), Some(page)) = (described.as_object_mut(), self.page_of_report(told.report)) {
-                members.insert("page".into(), page.into());
-            }
-            described
-        });
+        let news = self
+            .told
+            .iter()
+            .map(|told| with_optional_field(told.report.describe(), "page", self.page_of_report(told.report)));
         let news: Vec<Value> = news.collect();
-        if let Some(members) = document.as_object_mut().filter(|_| !news.is_empty()) {
-            members.insert("news".into(), news.into());
-        }
-        document
+        with_optional_field(document, "news", (!news.is_empty()).then_some(news))
     }
 
     /// Returns the lines for up to `most` pending items.
