@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    fmt,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -26,6 +25,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) struct Openings(Mutex<BTreeMap<String, OpenFile>>);
 
 /// Decryption state of one result file.
+#[derive(derive_more::Debug)]
+#[debug("OpenFile {{ unlocked: {unlocked:?}, next: {next}, .. }}")]
 pub(crate) struct OpenFile {
     service: Arc<Service>,
     unlocked: UnlockedResult,
@@ -36,12 +37,6 @@ pub(crate) struct OpenFile {
     /// The previous decrypted chunk, retained for a retry in case its response was lost.
     latest: Zeroizing<Vec<u8>>,
     used: Instant,
-}
-
-impl fmt::Debug for OpenFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OpenFile").field("unlocked", &self.unlocked).field("next", &self.next).finish_non_exhaustive()
-    }
 }
 
 impl Openings {

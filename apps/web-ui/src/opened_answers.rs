@@ -1,6 +1,6 @@
 //! In-memory caches of decrypted answers and job outputs, kept separately for each user.
 
-use std::{collections::VecDeque, fmt, sync::Arc};
+use std::{collections::VecDeque, sync::Arc};
 
 use axum::body::Bytes;
 use client::{CleanRoomResult, ResultState};
@@ -16,6 +16,8 @@ const MAX_OPENED: usize = 64;
 const MAX_OUTPUT_BYTES: usize = 320 << 20;
 
 /// Decrypted results, held only in memory. Users can see only the results that they opened themselves.
+#[derive(derive_more::Debug)]
+#[debug("OpenedResults")]
 pub(crate) struct OpenedResults<T>(Mutex<VecDeque<OpenedResult<T>>>);
 
 struct OpenedResult<T> {
@@ -88,13 +90,6 @@ impl OpenedOutput {
 impl<T> Default for OpenedResults<T> {
     fn default() -> Self {
         Self(Mutex::default())
-    }
-}
-
-impl<T> fmt::Debug for OpenedResults<T> {
-    /// Formats the cache for debugging without revealing the decrypted results.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("OpenedResults")
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::{
     collections::VecDeque,
-    fmt,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
@@ -75,16 +74,11 @@ struct SiteState {
 }
 
 /// A spare key that is not yet registered with the service, and the PEM contents of its file.
+#[derive(derive_more::Debug)]
+#[debug("UnnamedKey")]
 pub(crate) struct PendingSpareKey {
     pub(crate) key: SpareKey,
     pub(crate) pem: Zeroizing<String>,
-}
-
-impl fmt::Debug for PendingSpareKey {
-    /// Formats the pending spare key for debugging without revealing the key material.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("UnnamedKey")
-    }
 }
 
 impl Site {

@@ -1,7 +1,7 @@
 //! Tokens for a Microsoft account: reads the ID token from the MSAL cache, and renews it while the sign-in remains
 //! valid.
 
-use std::{fmt, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use client::Identity;
 use crypto::{Certificate, Digest, KeyFile, SigningKey, Zeroizing, sha256};
@@ -34,6 +34,8 @@ pub(crate) struct MsLogin {
     last: Mutex<Option<Renewal>>,
 }
 
+#[derive(derive_more::Debug)]
+#[debug("Renewal {{ at: {at:?}, .. }}")]
 struct Renewal {
     /// Digest of the refresh token with which this renewal was attempted. The outcome is reused only for the same
     /// refresh token.
@@ -41,12 +43,6 @@ struct Renewal {
     at: Instant,
     /// The new ID token, retained in case the cache could not be written, or the reason why the renewal failed.
     outcome: Result<Zeroizing<String>, String>,
-}
-
-impl fmt::Debug for Renewal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Renewal").field("at", &self.at).finish_non_exhaustive()
-    }
 }
 
 impl MsLogin {

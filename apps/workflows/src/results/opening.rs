@@ -30,7 +30,8 @@ pub enum OpenError {
 }
 
 /// A result whose key the service has released to the caller. The service has recorded that.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("UnlockedResult {{ result: {:?}, .. }}", self.result.id)]
 pub struct UnlockedResult {
     contract: String,
     result: CleanRoomResult,
@@ -149,12 +150,6 @@ pub(crate) fn record_review(service: &Service, contract: &str, result: &CleanRoo
     match result.state {
         ResultState::Pending => service.remember_review(contract, result),
         _ => Ok(()),
-    }
-}
-
-impl std::fmt::Debug for UnlockedResult {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("UnlockedResult").field("result", &self.result.id).finish_non_exhaustive()
     }
 }
 

@@ -166,14 +166,9 @@ fn secret(what: &str, variable: Option<&str>, file: Option<&PathBuf>) -> Result<
 }
 
 /// Provides SMTP credentials, caching an access token until shortly before it expires.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("SignIn(…)")]
 pub(super) struct SignIn(Mutex<Option<AccessToken>>);
-
-impl std::fmt::Debug for SignIn {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SignIn(…)")
-    }
-}
 
 impl SignIn {
     /// Returns the credential for the mail server, or `None` if no authentication is configured. `sender` is the
