@@ -112,99 +112,61 @@ impl VerdictSummary {
 /// The evidence format of the virtual platform, which has no TEE.
 pub(crate) const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 
-/// A group of related findings that the web UI shows under one label.
+/// How the findings about one property of the service are put into words.
 #[derive(Debug, Clone, Copy)]
-enum Property {
+enum Wording {
+    /// The assessment's own sentences, in one check.
+    Joined,
+    /// The assessment's own sentences, each in a check of its own.
+    Separate,
     Protection,
-    Caveats,
-    ServiceKey,
-    Quorums,
-    Deposits,
-    Risks,
-    Custody,
-    RecoveryKey,
-    EarlierRules,
     Software,
     Service,
     Rules,
     Version,
     Restart,
     Membership,
-    Recovery,
-    RecoveryAccess,
     Connection,
     Certificates,
     SignIn,
     PrivateKeys,
-    RecoveryDrills,
-    ReadAccess,
-}
-
-impl Property {
-    fn label(self) -> &'static str {
-        match self {
-            Self::Protection => "Protection",
-            Self::Caveats => "Limits of attestation",
-            Self::ServiceKey => "Service key",
-            Self::Quorums => "Who can decrypt",
-            Self::Deposits => "Your stored keys",
-            Self::Risks => "Risk",
-            Self::Custody => "History",
-            Self::RecoveryKey => "Your recovery key",
-            Self::EarlierRules => "Earlier rules",
-            Self::Software => "Software",
-            Self::Service => "Service",
-            Self::Rules => "Rules",
-            Self::Version => "Version",
-            Self::Restart => "Restart",
-            Self::Membership => "Your membership",
-            Self::Recovery => "Recovery",
-            Self::RecoveryAccess => "Who can recover",
-            Self::Connection => "Connection",
-            Self::Certificates => "Certificates",
-            Self::SignIn => "Sign-in",
-            Self::PrivateKeys => "Private keys",
-            Self::RecoveryDrills => "Recovery drills",
-            Self::ReadAccess => "Who can read",
-        }
-    }
 }
 
 /// Returns the results of all checks in a fixed order. Checks against an invitation are grouped with the other checks
 /// of the same property.
 pub(crate) fn checks(assessment: &Assessment) -> Vec<PropertyCheck> {
-    const ORDER: [(Property, &[&str]); 23] = [
-        (Property::Protection, &[NO_PROTECTION, PROGRAM_NOT_ATTESTED, PROGRAM_ATTESTED]),
-        (Property::Software, &[EVIDENCE, "invitation: build", IMAGE_BUILD, LAUNCH_MEASUREMENT]),
-        (Property::Caveats, &[IMAGE, ACPI, REMOVED_NODES, LIMITS]),
-        (Property::Quorums, &[QUORUMS]),
-        (Property::Deposits, &[DEPOSITS]),
-        (Property::Risks, &[RISK]),
-        (Property::RecoveryKey, &[RECOVERY_KEY]),
-        (Property::ServiceKey, &[SERVICE_KEY]),
-        (Property::Custody, &[CUSTODY]),
-        (Property::Service, &["service", "invitation: service"]),
-        (Property::Rules, &["constitution", "invitation: constitution"]),
-        (Property::EarlierRules, &[EARLIER_CONSTITUTIONS]),
-        (Property::Version, &["application", "invitation: version"]),
-        (Property::Restart, &["resume", "invitation: resume"]),
-        (Property::Membership, &["invitation: member"]),
-        (Property::Recovery, &["recovery"]),
-        (Property::RecoveryAccess, &["who can recover"]),
-        (Property::Connection, &["node key"]),
-        (Property::Certificates, &[SERVICE_CERTIFICATE, "node certificate"]),
-        (Property::SignIn, &[TOKEN_AUDIENCE]),
-        (Property::PrivateKeys, &[PRIVATE_KEYS]),
-        (Property::RecoveryDrills, &[RECOVERY_DRILLS]),
-        (Property::ReadAccess, &["who can read"]),
+    const ORDER: [(&str, Wording, &[&str]); 23] = [
+        ("Protection", Wording::Protection, &[NO_PROTECTION, PROGRAM_NOT_ATTESTED, PROGRAM_ATTESTED]),
+        ("Software", Wording::Software, &[EVIDENCE, "invitation: build", IMAGE_BUILD, LAUNCH_MEASUREMENT]),
+        ("Limits of attestation", Wording::Joined, &[IMAGE, ACPI, REMOVED_NODES, LIMITS]),
+        ("Who can decrypt", Wording::Joined, &[QUORUMS]),
+        ("Your stored keys", Wording::Separate, &[DEPOSITS]),
+        ("Risk", Wording::Separate, &[RISK]),
+        ("Your recovery key", Wording::Joined, &[RECOVERY_KEY]),
+        ("Service key", Wording::Joined, &[SERVICE_KEY]),
+        ("History", Wording::Joined, &[CUSTODY]),
+        ("Service", Wording::Service, &["service", "invitation: service"]),
+        ("Rules", Wording::Rules, &["constitution", "invitation: constitution"]),
+        ("Earlier rules", Wording::Separate, &[EARLIER_CONSTITUTIONS]),
+        ("Version", Wording::Version, &["application", "invitation: version"]),
+        ("Restart", Wording::Restart, &["resume", "invitation: resume"]),
+        ("Your membership", Wording::Membership, &["invitation: member"]),
+        ("Recovery", Wording::Joined, &["recovery"]),
+        ("Who can recover", Wording::Joined, &["who can recover"]),
+        ("Connection", Wording::Connection, &["node key"]),
+        ("Certificates", Wording::Certificates, &[SERVICE_CERTIFICATE, "node certificate"]),
+        ("Sign-in", Wording::SignIn, &[TOKEN_AUDIENCE]),
+        ("Private keys", Wording::PrivateKeys, &[PRIVATE_KEYS]),
+        ("Recovery drills", Wording::Joined, &[RECOVERY_DRILLS]),
+        ("Who can read", Wording::Joined, &["who can read"]),
     ];
-    let known = |what: &str| ORDER.iter().any(|(_, names)| names.contains(&what));
-    let named = ORDER.iter().flat_map(|(property, names)| {
+    let known = |what: &str| ORDER.iter().any(|(_, _, names)| names.contains(&what));
+    let named = ORDER.iter().flat_map(|&(label, wording, names)| {
         let findings: Vec<&Finding> = names
             .iter()
             .flat_map(|name| assessment.findings.iter().filter(move |finding| finding.what == *name))
             .collect();
-        checks_for_property(*property, &findings, assessment)
+        checks_for_property(label, wording, &findings, assessment)
     });
     let others = assessment.findings.iter().filter(|finding| !known(finding.what));
     let others = others.map(|finding| PropertyCheck::new(finding.what, finding.level, sentence(&finding.text)));
@@ -230,8 +192,12 @@ impl PropertyCheck {
 
 /// Summarises the findings for one property. Failures keep the assessment's own wording, which includes the mismatched
 /// values.
-fn checks_for_property(property: Property, findings: &[&Finding], assessment: &Assessment) -> Vec<PropertyCheck> {
-    let label = property.label();
+fn checks_for_property(
+    label: &'static str,
+    wording: Wording,
+    findings: &[&Finding],
+    assessment: &Assessment,
+) -> Vec<PropertyCheck> {
     let failures: Vec<PropertyCheck> = findings
         .iter()
         .filter(|finding| finding.level == Level::Failure)
@@ -241,7 +207,7 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
         return failures;
     }
     // The virtual platform has no finding about its level, but the level is always shown.
-    let unreported = matches!(property, Property::Protection).then_some(Level::Warning);
+    let unreported = matches!(wording, Wording::Protection).then_some(Level::Warning);
     let Some(level) = findings.iter().map(|finding| finding.level).max().or(unreported) else {
         return Vec::new();
     };
@@ -250,51 +216,43 @@ fn checks_for_property(property: Property, findings: &[&Finding], assessment: &A
     // If the service merely reports a value about itself and that value was compared with the invitation, show the
     // check as passed, although the comparison does not prove the value.
     let level = if is_promised && level == Level::Note { Level::Good } else { level };
-    let text = match property {
-        Property::Protection => {
+    let text = match wording {
+        Wording::Protection => {
             let reasons = findings.iter().map(|finding| finding.text.as_str());
             let parts = [assessment.protection().label()].into_iter().chain(reasons);
             parts.map(sentence).join(" ")
         }
-        Property::Software => describe_software(level, assessment),
-        Property::Service if is_promised => "The service certificate matches your invitation.".into(),
-        Property::Service if level == Level::Note => {
+        Wording::Software => describe_software(level, assessment),
+        Wording::Service if is_promised => "The service certificate matches your invitation.".into(),
+        Wording::Service if level == Level::Note => {
             "This is the service that you joined. Its certificate has been renewed.".into()
         }
-        Property::Service => "The certificate confirms that this is the service that you joined.".into(),
-        Property::Rules if level == Level::Good => {
+        Wording::Service => "The certificate confirms that this is the service that you joined.".into(),
+        Wording::Rules if level == Level::Good => {
             "The default rules apply. Changes need every member's approval, and any member can stop processing.".into()
         }
-        Property::Rules => "This service uses custom rules.".into(),
-        Property::Version => {
+        Wording::Rules => "This service uses custom rules.".into(),
+        Wording::Version => {
             let application = &assessment.judged.application;
             let source = if is_promised { "as specified in the invitation" } else { "as reported by the service" };
             format!("{} {}, {source}.", application.name, application.version)
         }
-        Property::Restart => describe_restart_mode(&assessment.judged.resume).into(),
-        Property::Membership => "The invitation matches your key.".into(),
-        Property::Connection => "You are connected directly to the node that was checked.".into(),
+        Wording::Restart => describe_restart_mode(&assessment.judged.resume).into(),
+        Wording::Membership => "The invitation matches your key.".into(),
+        Wording::Connection => "You are connected directly to the node that was checked.".into(),
         // These findings can begin with the name of a member or contract, or with a digest.
-        Property::Deposits | Property::Risks | Property::EarlierRules => {
+        Wording::Separate => {
             let check =
                 |finding: &&Finding| PropertyCheck::new(label, finding.level, sentence_of_finding(finding.subject()));
             return findings.iter().map(check).collect();
         }
-        Property::Certificates => return certificate_checks(findings),
-        Property::SignIn => describe_sign_in(level, subject),
-        Property::PrivateKeys if level == Level::Good => "No private keys were found in the public records.".into(),
-        Property::PrivateKeys => format!(
+        Wording::Certificates => return certificate_checks(label, findings),
+        Wording::SignIn => describe_sign_in(level, subject),
+        Wording::PrivateKeys if level == Level::Good => "No private keys were found in the public records.".into(),
+        Wording::PrivateKeys => format!(
             "Some private keys were published and cannot be removed from the ledger. Replace these keys: {subject}."
         ),
-        Property::Quorums
-        | Property::Recovery
-        | Property::RecoveryKey
-        | Property::ServiceKey
-        | Property::Custody
-        | Property::Caveats
-        | Property::RecoveryAccess
-        | Property::RecoveryDrills
-        | Property::ReadAccess => findings.iter().map(|finding| sentence(finding.subject())).join(" "),
+        Wording::Joined => findings.iter().map(|finding| sentence(finding.subject())).join(" "),
     };
     vec![PropertyCheck::new(label, level, text)]
 }
@@ -336,12 +294,12 @@ fn describe_restart_mode(mode: &str) -> &'static str {
     }
 }
 
-fn certificate_checks(findings: &[&Finding]) -> Vec<PropertyCheck> {
+fn certificate_checks(label: &'static str, findings: &[&Finding]) -> Vec<PropertyCheck> {
     let ending = |finding: &&Finding| {
         let ends = finding.subject();
         let whose = if finding.what == SERVICE_CERTIFICATE { "service" } else { "node" };
         PropertyCheck::new(
-            Property::Certificates.label(),
+            label,
             finding.level,
             format!("The {whose} certificate {ends}. Renewing it requires a vote."),
         )
