@@ -47,6 +47,7 @@ mod colleagues;
 mod context;
 mod contract_tabs;
 mod contracts;
+mod document_consent;
 mod document_view;
 mod documents;
 mod drafts;

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{Precondition, Switch};
+use client::Precondition;
 use http::StatusCode;
-use serde::Deserialize;
 use workflows::jobs::{ApprovalFacts, Catalogue, Fact, FactKind, JobVersion, Parameter, VersionState};
 
 use super::{
@@ -17,6 +16,7 @@ use super::{
 };
 use crate::{
     context::{ContractContext, PageContext, PartContext},
+    document_consent::ConsentFields,
     error_page::{Result, user_message},
     form::{Form, PARAMETER_PREFIX, check_seen, seen, value_of},
     page::{PageLayout, Section, redirect_to},
@@ -108,31 +108,14 @@ pub(super) async fn run(
     Ok(approval_page(StatusCode::CONFLICT, &page))
 }
 
-#[derive(Debug, Deserialize)]
-pub(super) struct ConsentFields {
-    /// `on` to restore consent, or `off` to withdraw it.
-    to: String,
-    read_at: Option<Precondition>,
-}
-
 /// Withdraws or restores the member's consent to one version of a job.
 pub(super) async fn consent(
     State(site): State<Site>,
     Path((contract, document)): Path<(String, String)>,
     Form(fields): Form<ConsentFields>,
 ) -> Result {
-    let address = urls::start(&contract, &document);
-    if fields.to != "on" {
-        site.withdraw(&[client::AccessWithdrawal::document(&contract, &document, "execution")]).await?;
-        return Ok(redirect_to(&address));
-    }
-    let session = site.session().await?;
-    let signing = session.signed(|service| async move {
-        let switching = service.set_document_option(&contract, &document, "execution", Switch::Enabled);
-        client::with_precondition(fields.read_at, switching).await
-    });
-    signing.await?;
-    Ok(redirect_to(&address))
+    fields.submit(&site, &contract, &document).await?;
+    Ok(redirect_to(&urls::start(&contract, &document)))
 }
 
 impl<'a> StartPage<'a> {

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{Consent, Switch};
+use client::Consent;
 use crypto::random_bytes;
 use http::StatusCode;
 use protocol::JsonFields as _;
-use serde::Deserialize;
 use serde_json::{Map, Value};
 use strict_input::json::unquoted;
 use workflows::TextKind;
@@ -26,6 +25,7 @@ use super::{
 };
 use crate::{
     context::PageContext,
+    document_consent::ConsentFields,
     error_page::Result,
     form::{Form, PARAMETER_PREFIX, check_seen, seen},
     page::{PageLayout, Section, page, page_with, redirect_to},
@@ -299,33 +299,14 @@ pub(super) async fn ask(
     Ok(page_with(StatusCode::CONFLICT, &refused))
 }
 
-#[derive(Debug, Deserialize)]
-pub(super) struct ConsentFields {
-    /// `on` to re-enable the analysis, or `off` to pause it.
-    to: String,
-    read_at: Option<client::Precondition>,
-}
-
 /// Pauses or re-enables an analysis.
 pub(super) async fn consent(
     State(site): State<Site>,
     Path((contract, document)): Path<(String, String)>,
     Form(fields): Form<ConsentFields>,
 ) -> Result {
-    let address = ask_url(&contract, &document);
-    if fields.to != "on" {
-        site.withdraw(&[client::AccessWithdrawal::document(&contract, &document, "execution")]).await?;
-        return Ok(redirect_to(&address));
-    }
-    let read_at = fields.read_at;
-    let session = site.session().await?;
-    session
-        .signed(|service| async move {
-            let switching = service.set_document_option(&contract, &document, "execution", Switch::Enabled);
-            client::with_precondition(read_at, switching).await
-        })
-        .await?;
-    Ok(redirect_to(&address))
+    fields.submit(&site, &contract, &document).await?;
+    Ok(redirect_to(&ask_url(&contract, &document)))
 }
 
 /// Parses and validates the submitted parameter values.

@@ -1,0 +1,28 @@
+//! The form with which an owner withdraws or restores its consent to an analysis or to a version of a job.
+
+use client::{AccessWithdrawal, Precondition, Switch, with_precondition};
+use serde::Deserialize;
+
+use crate::{error_page::Result, state::Site};
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct ConsentFields {
+    /// `on` to restore consent, or `off` to withdraw it.
+    to: String,
+    read_at: Option<Precondition>,
+}
+
+impl ConsentFields {
+    pub(crate) async fn submit(self, site: &Site, contract: &str, document: &str) -> Result<()> {
+        if self.to != "on" {
+            return Ok(site.withdraw(&[AccessWithdrawal::document(contract, document, "execution")]).await?);
+        }
+        let session = site.session().await?;
+        let signing = session.signed(|service| async move {
+            let switching = service.set_document_option(contract, document, "execution", Switch::Enabled);
+            with_precondition(self.read_at, switching).await
+        });
+        signing.await?;
+        Ok(())
+    }
+}
