@@ -11,6 +11,7 @@ use strict_input::json::unquoted;
 pub(super) use workflows::analyses::{Analysis, ValueRange};
 use workflows::answers::{AnalysisText, Language};
 
+use super::parameters::{SelectOption, select};
 use crate::{
     error_page::Refusal,
     rich_text::RichText,
@@ -106,34 +107,23 @@ impl AnalysisHtml for Analysis {
     }
 }
 
-/// Shows a range as a form field.
-pub(super) trait RangeField: Sized {
-    /// Renders an HTML input for a value in this range. `label` is for screen reader users, who cannot see the field's
-    /// position in the sentence.
-    fn field(&self, name: &str, label: &str, chosen: &str) -> String;
-}
-
-impl RangeField for ValueRange {
-    fn field(&self, name: &str, label: &str, chosen: &str) -> String {
-        let name = value(name).0;
+/// Renders an HTML input for a value in `range`. `label` is for screen reader users, who cannot see the field's position
+/// in the sentence.
+pub(super) fn range_field(range: &ValueRange, name: &str, label: &str, chosen: &str) -> String {
+    let name = value(name).0;
+    let field = |kind: &str, least: &str, most: &str| {
+        let (least, most, chosen) = (value(least).0, value(most).0, value(chosen).0);
         let label = escape(label);
-        let field = |kind: &str, least: &str, most: &str| {
-            let (least, most, chosen) = (value(least).0, value(most).0, value(chosen).0);
-            format!(
-                r#"<input class="gap" id="{name}" name="{name}" type="{kind}" min="{least}" max="{most}" value="{chosen}" required aria-label="{label}">"#
-            )
-        };
-        match self {
-            Self::Date { least, most } => field("date", least, most),
-            Self::Integer { least, most } => field("number", &least.to_string(), &most.to_string()),
-            Self::Text { choices } => {
-                let options = choices.iter().map(|choice| {
-                    let selected = if choice == chosen { " selected" } else { "" };
-                    format!(r#"<option value="{}"{selected}>{}</option>"#, value(choice).0, escape(choice))
-                });
-                let options: String = options.collect();
-                format!(r#"<select class="gap" id="{name}" name="{name}" aria-label="{label}">{options}</select>"#)
-            }
+        format!(
+            r#"<input class="gap" id="{name}" name="{name}" type="{kind}" min="{least}" max="{most}" value="{chosen}" required aria-label="{label}">"#
+        )
+    };
+    match range {
+        ValueRange::Date { least, most } => field("date", least, most),
+        ValueRange::Integer { least, most } => field("number", &least.to_string(), &most.to_string()),
+        ValueRange::Text { choices } => {
+            let options: Vec<_> = choices.iter().map(|choice| SelectOption::new(choice, choice)).collect();
+            select(&name, label, &options, chosen).0
         }
     }
 }

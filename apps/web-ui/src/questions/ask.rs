@@ -14,7 +14,7 @@ use workflows::TextKind;
 
 use super::{
     accuracy::AccuracyFacts,
-    analysis::{Analysis, AnalysisHtml as _, RangeField as _},
+    analysis::{Analysis, AnalysisHtml as _, range_field},
     analysis_view, ask_url,
     budgets::Budgets,
     catalog::{self, ApprovedAnalysis, DescribedTable},
@@ -167,7 +167,7 @@ impl<'a> AskPage<'a> {
         let all = all?;
         let sentence = analysis.sentence_with_fields(|name, range| {
             let chosen = given.get(name).or_else(|| usual.get(name)).map(unquoted).unwrap_or_default();
-            range.field(&format!("{PARAMETER_PREFIX}{name}"), &name.replace('_', " "), &chosen)
+            range_field(range, &format!("{PARAMETER_PREFIX}{name}"), &name.replace('_', " "), &chosen)
         });
         Ok(Self {
             frame: visit.frame(Section::Contracts),
