@@ -101,7 +101,7 @@ impl<T> OpenedResults<T> {
     /// Stores content that occupies `bytes`, and evicts the oldest results to make room.
     pub(crate) fn insert_sized(&self, result: &CleanRoomResult, content: T, bytes: usize) {
         let opened = OpenedResult {
-            person: current_user_id(),
+            person: user::current_user_id(),
             commitment: result.commitment.clone(),
             bytes,
             content: Arc::new(content),
@@ -124,15 +124,11 @@ impl<T> OpenedResults<T> {
         {
             return None;
         }
-        let person = current_user_id();
+        let person = user::current_user_id();
         let all = self.0.lock();
         let found = all.iter().find(|entry| entry.person == person && entry.commitment == result.commitment);
         found.map(|entry| Arc::clone(&entry.content))
     }
-}
-
-fn current_user_id() -> String {
-    user::current_user().map(|person| person.id.clone()).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -118,7 +118,7 @@ async fn receive(
     let read_at = read_at.inspect_err(|_| files.remove(&file.id))?;
     file.first_read_at.get_or_init(|| read_at);
     let mut host = HostPermission::read(visit.service(), &contract).await?;
-    let mut prepared = match host.choose_for_upload(&file.host_choice) {
+    let mut prepared = match host.choose_for_upload(&file.fields.host_choice) {
         Ok(()) => read_current(&visit, &file).await,
         Err(why) => Err(CliError::usage(why)),
     };
@@ -128,17 +128,17 @@ async fn receive(
         _ => {}
     }
     files.remove(&file.id);
-    let mut is_taken = file.is_replacing;
+    let mut is_taken = file.fields.is_replacing;
     let column_warnings = match prepared {
         Ok(_) => check_columns(Arc::clone(&file)).await?,
         Err(_) => Vec::new(),
     };
     let problem = match prepared {
-        Ok(_) if !column_warnings.is_empty() && !file.accepts_columns => {
+        Ok(_) if !column_warnings.is_empty() && !file.fields.accepts_columns => {
             "Correct the file or tick the box below, and then choose the file again.".to_owned()
         }
         Ok((current, _)) => {
-            match send(&visit, &file, &current, Content::Raw(source(&file)?), &host, file.is_replacing).await {
+            match send(&visit, &file, &current, Content::Raw(source(&file)?), &host, file.fields.is_replacing).await {
                 Ok(()) => return Ok(redirect_to(&provided_url(&current))),
                 Err(why) => {
                     stop_if_blocked(&why, &contract)?;
@@ -154,7 +154,7 @@ async fn receive(
         contract: &contract,
         address: TextKind::Contract.address(&contract),
         has_purpose: Purpose::read(visit.service(), &contract).await?.is_some(),
-        name: &file.data_name,
+        name: &file.fields.data_name,
         problem,
         is_taken,
         column_warnings,
@@ -178,14 +178,14 @@ fn source(file: &PendingUpload) -> Result<Source> {
 /// Returns the state of the data set for which a file is meant, and how the file is to be read.
 async fn read_current(visit: &PageContext, file: &Arc<PendingUpload>) -> Result<(CurrentData, Handling), CliError> {
     provide::check_content(file.open()?, &file.name)?;
-    let name = provide::data_name(&file.name, Some(file.data_name.trim()).filter(|name| !name.is_empty()))?;
+    let name = provide::data_name(&file.name, Some(file.fields.data_name.trim()).filter(|name| !name.is_empty()))?;
     let owner = AgentOwner::new(visit.site.agent());
     let mut current = CurrentData::read(&file.contract, &name, &owner.on(visit.service())).await?;
     current.read_at = *file.first_read_at.get_or_init(|| current.read_at);
     let is_table = file.original().is_table();
     // The form has a checkbox for raw files, and shows every import before it is signed.
     let wish = match current.purpose {
-        _ if file.is_raw => Wish::Raw,
+        _ if file.fields.is_raw => Wish::Raw,
         Some(_) if is_table => Wish::Table,
         _ => Wish::Default,
     };
@@ -225,12 +225,12 @@ async fn send(
     let request = Request {
         contract,
         name,
-        is_named: !file.data_name.trim().is_empty(),
+        is_named: !file.fields.data_name.trim().is_empty(),
         store,
         key: KeyChoices { trusted_host: Some(host.is_allowed), ..KeyChoices::default() },
         job_outputs: None,
         is_replacing,
-        is_countersigned: file.is_countersigned,
+        is_countersigned: file.fields.is_countersigned,
         read_at: current.read_at,
     };
     visit

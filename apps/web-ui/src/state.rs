@@ -219,9 +219,7 @@ impl Site {
     /// Caches the actions of an unsigned proposal and returns their digest. The actions stay cached until they are
     /// signed, or evicted by newer actions from the same user.
     pub(crate) fn cache_actions(&self, text: String) -> String {
-        let person = user::current_user().map(|person| person.id.clone());
-        let mut kept = self.0.actions.lock();
-        kept.keep(person.unwrap_or_default(), text)
+        self.0.actions.lock().keep(user::current_user_id(), text)
     }
 
     /// Returns the cached action list with the given digest.

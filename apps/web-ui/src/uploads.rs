@@ -5,7 +5,7 @@ mod sealed;
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    fmt, fs, io,
+    fs, io,
     sync::{Arc, Once, OnceLock},
     time::{Duration, Instant},
 };
@@ -25,7 +25,7 @@ use crate::{
     form::check_token,
     host_permission,
     state::Site,
-    user::current_user,
+    user::current_user_id,
 };
 
 pub(crate) const MAX_FILE_BYTES: u64 = 256 << 20;
@@ -69,6 +69,8 @@ type DryRunKey = (String, u32);
 type InferredStructure = (Arc<Guess>, Option<ContractKey>);
 
 /// An uploaded file that is waiting to be signed, encrypted on disk.
+#[derive(derive_more::Debug)]
+#[debug("WaitingFile {{ name: {name:?}, .. }}")]
 pub(crate) struct PendingUpload {
     /// Unguessable ID that identifies the upload in URLs.
     pub(crate) id: String,
@@ -80,27 +82,7 @@ pub(crate) struct PendingUpload {
     /// ID of the user who uploaded the file. Empty in single-user mode.
     person: String,
     content: SealedContent,
-    /// Whether to omit values that do not match the description.
-    pub(crate) leaves_out: bool,
-    /// The ledger position at which the upload form was rendered, if the form submitted one. It is the precondition for
-    /// giving consent to the table.
-    pub(crate) read_at: Option<Precondition>,
-    /// The submitted value of the checkbox that allows trusted hosts, which is empty if the box was not ticked.
-    pub(crate) host_choice: String,
-    /// Whether the owner requires this profile's countersignature for every disclosure.
-    pub(crate) is_countersigned: bool,
-    /// Whether the owner accepts that the service will hold a key that the owner's key service has held so far.
-    pub(crate) moves_key: bool,
-    /// Whether the table gets a new key, even if its current key could open the file.
-    pub(crate) rotates_key: bool,
-    /// The name that the owner has entered for a data set, or an empty string.
-    pub(crate) data_name: String,
-    /// Whether the data set replaces a secret that was stored in another way.
-    pub(crate) is_replacing: bool,
-    /// Whether the owner provides the data set despite the warnings about its columns.
-    pub(crate) accepts_columns: bool,
-    /// Whether the file is stored as it is, although the contract would import it as a table.
-    pub(crate) is_raw: bool,
+    pub(crate) fields: UploadFields,
     /// The ledger position at which the data set was first read for this upload. A later removal or change of its grant
     /// invalidates the upload.
     pub(crate) first_read_at: OnceLock<Precondition>,
@@ -145,17 +127,28 @@ impl Drop for RunningAttempt<'_> {
 
 /// The text fields of an upload form.
 #[derive(Default)]
-struct UploadFields {
-    data_name: String,
-    is_replacing: bool,
-    accepts_columns: bool,
-    is_raw: bool,
-    leaves_out: bool,
-    moves_key: bool,
-    rotates_key: bool,
-    is_countersigned: bool,
-    host_choice: String,
-    read_at: Option<Precondition>,
+pub(crate) struct UploadFields {
+    /// Whether to omit values that do not match the description.
+    pub(crate) leaves_out: bool,
+    /// The ledger position at which the upload form was rendered, if the form submitted one. It is the precondition for
+    /// giving consent to the table.
+    pub(crate) read_at: Option<Precondition>,
+    /// The submitted value of the checkbox that allows trusted hosts, which is empty if the box was not ticked.
+    pub(crate) host_choice: String,
+    /// Whether the owner requires this profile's countersignature for every disclosure.
+    pub(crate) is_countersigned: bool,
+    /// Whether the owner accepts that the service will hold a key that the owner's key service has held so far.
+    pub(crate) moves_key: bool,
+    /// Whether the table gets a new key, even if its current key could open the file.
+    pub(crate) rotates_key: bool,
+    /// The name that the owner has entered for a data set, or an empty string.
+    pub(crate) data_name: String,
+    /// Whether the data set replaces a secret that was stored in another way.
+    pub(crate) is_replacing: bool,
+    /// Whether the owner provides the data set despite the warnings about its columns.
+    pub(crate) accepts_columns: bool,
+    /// Whether the file is stored as it is, although the contract would import it as a table.
+    pub(crate) is_raw: bool,
 }
 
 impl UploadFields {
@@ -186,16 +179,10 @@ struct ReceivedFile {
     stored: io::Result<SealedFile>,
 }
 
-impl fmt::Debug for PendingUpload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WaitingFile").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
 impl PendingUpload {
     /// Returns the words that extend the description of a signature with the choice to countersign.
     pub(crate) fn intent_suffix(&self) -> &'static str {
-        match self.is_countersigned {
+        match self.fields.is_countersigned {
             true => ", and require this machine's countersignature for good",
             false => "",
         }
@@ -306,16 +293,7 @@ impl PendingUploads {
         table: Option<&str>,
         mut form: Multipart,
     ) -> Result<Arc<PendingUpload>> {
-        let token = form
-            .next_field()
-            .await
-            .map_err(|why| incomplete_upload(&why))?
-            .filter(|field| field.name() == Some("form_token"));
-        let token = match token {
-            Some(token) => Some(token.text().await.map_err(|why| incomplete_upload(&why))?),
-            None => None,
-        };
-        check_token(site, token.as_deref())?;
+        check_leading_token(site, &mut form, incomplete_upload).await?;
         let mut fields = UploadFields::default();
         let directory = directory(site.agent())?;
         let mut files: Vec<ReceivedFile> = Vec::new();
@@ -347,16 +325,7 @@ impl PendingUploads {
             replaces: table.map(str::to_owned),
             person: current_user_id(),
             content,
-            leaves_out: fields.leaves_out,
-            read_at: fields.read_at,
-            host_choice: fields.host_choice,
-            is_countersigned: fields.is_countersigned,
-            moves_key: fields.moves_key,
-            rotates_key: fields.rotates_key,
-            data_name: fields.data_name,
-            is_replacing: fields.is_replacing,
-            accepts_columns: fields.accepts_columns,
-            is_raw: fields.is_raw,
+            fields,
             first_read_at: OnceLock::new(),
             attempt: Mutex::default(),
             guess: Mutex::default(),
@@ -364,6 +333,20 @@ impl PendingUploads {
             used: Mutex::new(Instant::now()),
         })
     }
+}
+
+/// Reads the first field of a streamed form, which must be its CSRF token. `failed` explains an error of the stream.
+pub(crate) async fn check_leading_token(
+    site: &Site,
+    form: &mut Multipart,
+    failed: fn(&MultipartError) -> Refusal,
+) -> Result<()> {
+    let first = form.next_field().await.map_err(|why| failed(&why))?;
+    let token = match first.filter(|field| field.name() == Some("form_token")) {
+        Some(token) => Some(token.text().await.map_err(|why| failed(&why))?),
+        None => None,
+    };
+    check_token(site, token.as_deref())
 }
 
 /// Checks that the received files are one file or one folder within the limits, and returns its name and content.
@@ -408,11 +391,6 @@ fn assemble(files: Vec<ReceivedFile>) -> Result<(String, SealedContent)> {
         }
     }
     Ok((folder, SealedContent::Folder(Arc::new(parts))))
-}
-
-/// Returns the current user's ID, or an empty string in single-user mode.
-fn current_user_id() -> String {
-    current_user().map(|person| person.id.clone()).unwrap_or_default()
 }
 
 /// Returns the directory for pending uploads. Files left by a previous process are deleted, because their keys no
@@ -470,17 +448,8 @@ pub(crate) mod tests {
             contract: "trial".into(),
             person: String::new(),
             content: SealedContent::File(sealed::seal(directory, receiver).unwrap()),
-            leaves_out: false,
-            read_at: None,
             replaces: None,
-            host_choice: String::new(),
-            is_countersigned: false,
-            moves_key: false,
-            rotates_key: false,
-            data_name: String::new(),
-            is_replacing: false,
-            accepts_columns: false,
-            is_raw: false,
+            fields: UploadFields::default(),
             first_read_at: OnceLock::new(),
             attempt: Mutex::default(),
             guess: Mutex::default(),

@@ -83,6 +83,11 @@ pub(crate) fn current_user() -> Option<Arc<PortalUser>> {
     CURRENT_USER.try_with(Arc::clone).ok()
 }
 
+/// Returns the current user's ID, or an empty string in a single-user web UI.
+pub(crate) fn current_user_id() -> String {
+    current_user().map(|person| person.id.clone()).unwrap_or_default()
+}
+
 /// Returns whether the current page is rendered for a second approver.
 pub(crate) fn is_approval() -> bool {
     current_user().is_some_and(|person| person.is_approval)

@@ -61,7 +61,7 @@ impl ImportFields {
                 [] => current.shares_columns() == Some(true),
                 _ => value_of(form, "share-columns").is_some(),
             },
-            is_replacing: file.is_replacing || value_of(form, "replace").is_some(),
+            is_replacing: file.fields.is_replacing || value_of(form, "replace").is_some(),
         }
     }
 
@@ -156,7 +156,7 @@ impl<'a> ImportDraft<'a> {
             return Err(refuse("The data set has changed since you chose the file."));
         }
         let mut host = HostPermission::read(visit.service(), contract).await?;
-        host.choose_for_upload(&file.host_choice).map_err(refuse)?;
+        host.choose_for_upload(&file.fields.host_choice).map_err(refuse)?;
         let mut draft = Self {
             visit,
             fields: ImportFields::new(form, &file, &current),

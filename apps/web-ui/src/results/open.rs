@@ -21,10 +21,10 @@ use workflows::{
 use super::size;
 use crate::{
     error_page::{Refusal, Result},
-    form::check_token,
     page::download,
     state::Site,
     text::attachment,
+    uploads::check_leading_token,
 };
 
 /// Maximum size of a file that is decrypted in memory.
@@ -43,13 +43,7 @@ pub(super) async fn open(
     Path((contract, id)): Path<(String, String)>,
     mut form: Multipart,
 ) -> Result {
-    let token =
-        form.next_field().await.map_err(|why| upload_error(&why))?.filter(|field| field.name() == Some("form_token"));
-    let token = match token {
-        Some(token) => Some(token.text().await.map_err(|why| upload_error(&why))?),
-        None => None,
-    };
-    check_token(&site, token.as_deref())?;
+    check_leading_token(&site, &mut form, upload_error).await?;
     let file = form.next_field().await.map_err(|why| upload_error(&why))?;
     let file =
         file.filter(|field| field.name() == Some("file") && field.file_name().is_some_and(|name| !name.is_empty()));

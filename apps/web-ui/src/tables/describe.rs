@@ -380,7 +380,7 @@ pub(super) async fn sign_for(
         name: &name,
         destination: &described.destination,
         allows_trusted_host: described.host.is_allowed,
-        is_countersigned: described.file.is_countersigned,
+        is_countersigned: described.file.fields.is_countersigned,
         read_at,
     };
     if let Err(why) = version.sign(checked, &visit).await {

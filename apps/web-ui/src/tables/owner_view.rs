@@ -157,8 +157,8 @@ impl WaitingFile {
             id: file.id.clone(),
             name: file.name.clone(),
             attempt: file.attempt(),
-            allows_trusted_host: !["", host_permission::REFUSED].contains(&file.host_choice.as_str()),
-            moves_key: file.moves_key,
+            allows_trusted_host: !["", host_permission::REFUSED].contains(&file.fields.host_choice.as_str()),
+            moves_key: file.fields.moves_key,
         }
     }
 }

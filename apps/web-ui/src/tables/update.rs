@@ -50,7 +50,7 @@ pub(super) async fn replace(
     let file = file.map_err(|why| why.with_next_step(table_url(&contract, &name), "Choose another file"))?;
     let found = found.and_then(|found| found.check_owner(&visit).map(|()| found));
     let found = found.inspect_err(|_| files.remove(&file.id))?;
-    use_file(&visit, &files, &found, &file, file.read_at).await
+    use_file(&visit, &files, &found, &file, file.fields.read_at).await
 }
 
 #[derive(Debug, Deserialize)]
@@ -89,21 +89,23 @@ async fn use_file(
         found.page(visit, files, contract, Some(problem), None)
     };
     let mut host = HostPermission::read(visit.service(), contract).await?;
-    if let Err(why) = host.choose(&file.host_choice) {
+    if let Err(why) = host.choose(&file.fields.host_choice) {
         return reject(Problem::new(why)).await;
     }
-    if own_grant(visit.service(), contract, name).await?.has_key_service && !file.moves_key {
+    if own_grant(visit.service(), contract, name).await?.has_key_service && !file.fields.moves_key {
         return reject(Problem::new(KEY_WOULD_MOVE)).await;
     }
     let changing = files.changing.lock().await;
-    let mut table = match check_file(found.0.table.clone(), file, file.leaves_out).await? {
+    let mut table = match check_file(found.0.table.clone(), file, file.fields.leaves_out).await? {
         Ok(table) => table,
         Err(problem) => return reject(problem).await,
     };
     let destination = Destination::read(visit.site.agent());
     let is_by_hand = matches!(destination, Destination::Unset);
-    table.keeps_key =
-        is_by_hand && !file.rotates_key && found.0.state() == TableState::Available && !needs_new_key(visit, name);
+    table.keeps_key = is_by_hand
+        && !file.fields.rotates_key
+        && found.0.state() == TableState::Available
+        && !needs_new_key(visit, name);
     // Giving consent requires a different role and possibly a second approver, so the portal has a separate form for it.
     table.gives_consent = crate::user::current_user().is_none();
     let report = table.report.clone();
@@ -118,7 +120,7 @@ async fn use_file(
         name,
         destination: &destination,
         allows_trusted_host: host.is_allowed,
-        is_countersigned: file.is_countersigned,
+        is_countersigned: file.fields.is_countersigned,
         read_at: read_at.unwrap_or(found.1),
     };
     let failure = new.sign(table, visit).await.err();

@@ -255,7 +255,7 @@ pub(super) async fn sign(
         name,
         destination: &draft.destination,
         allows_trusted_host: draft.host.is_allowed,
-        is_countersigned: draft.file.is_countersigned,
+        is_countersigned: draft.file.fields.is_countersigned,
         read_at: draft.read_at,
     };
     if let Err(why) = version.sign(checked, &visit).await {
