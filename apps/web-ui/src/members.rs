@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
-use client::{Change, ChangeKind, ClientError, Connection, Invitation, Member, TxId};
+use client::{Change, ChangeKind, Connection, Invitation, Member, TxId};
 use crypto::Certificate;
 use serde::Deserialize;
 use workflows::description::duties;
@@ -22,7 +22,7 @@ use crate::{
     read_marks::shown,
     routes::Routes,
 };
-use users::{UserList, UserQuery};
+use users::{UserList, UserQuery, empty_if_refused};
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
@@ -190,10 +190,7 @@ fn render_member_data(member: &Member, visit: &PageContext) -> Safe<String> {
 
 /// Maps each ID to the time of its last change. The map is empty if the caller is not allowed to list the changes.
 pub(crate) fn last_change_times(changes: client::Result<Vec<Change>>) -> client::Result<HashMap<String, i64>> {
-    let newest_first = match changes {
-        Err(ClientError::Refused { .. }) => Vec::new(),
-        changes => changes?,
-    };
+    let newest_first = empty_if_refused(changes)?;
     let mut times = HashMap::new();
     for change in newest_first {
         if let Some(time) = change.time {

@@ -181,7 +181,7 @@ async fn download_constitution(visit: PageContext) -> Result {
 
 /// Maps a refused request to `None`. The service may refuse this particular caller, or refuse everyone until it is
 /// open.
-fn if_allowed<T>(answer: client::Result<T>) -> client::Result<Option<T>> {
+pub(crate) fn if_allowed<T>(answer: client::Result<T>) -> client::Result<Option<T>> {
     match answer {
         Err(ClientError::Refused { .. }) => Ok(None),
         answer => answer.map(Some),

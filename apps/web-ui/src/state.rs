@@ -53,10 +53,7 @@ struct SiteState {
     in_the_clear: CachedValue<bool>,
     protection: CachedValue<Protection>,
     confirmed: Mutex<Option<i64>>,
-    auditor: Option<Arc<Auditor>>,
-    founder: Option<Arc<Founder>>,
-    trial: Option<Arc<AnalysisDryRun>>,
-    simulation: Option<Arc<Simulation>>,
+    tools: Tools,
     readings: ReadTracker,
     /// Tracks which of the organisation's users wrote what. Unset in single-user mode.
     colleagues: OnceLock<Arc<dyn AuthorLookup>>,
@@ -97,10 +94,7 @@ impl Site {
             in_the_clear: CachedValue::default(),
             protection: CachedValue::default(),
             confirmed: Mutex::default(),
-            auditor: tools.auditor,
-            founder: tools.founder,
-            trial: tools.trial,
-            simulation: tools.simulation,
+            tools,
             actions: Mutex::default(),
             sent: Mutex::default(),
             answers: OpenedResults::default(),
@@ -147,22 +141,22 @@ impl Site {
 
     /// Returns the audit report generator, or `None` if this program has none.
     pub(crate) fn auditor(&self) -> Option<Arc<Auditor>> {
-        self.0.auditor.clone()
+        self.0.tools.auditor.clone()
     }
 
     /// Returns the tool that starts a new service, or `None` if this program has none.
     pub(crate) fn founder(&self) -> Option<Arc<Founder>> {
-        self.0.founder.clone()
+        self.0.tools.founder.clone()
     }
 
     /// Returns the tool that test-runs analyses on synthetic rows, or `None` if this program has none.
     pub(crate) fn trial(&self) -> Option<Arc<AnalysisDryRun>> {
-        self.0.trial.clone()
+        self.0.tools.trial.clone()
     }
 
     /// Returns the local simulation that this web UI is part of, if any.
     pub(crate) fn simulation(&self) -> Option<&Simulation> {
-        self.0.simulation.as_deref()
+        self.0.tools.simulation.as_deref()
     }
 
     /// Sets the lookup that tells which of the organisation's users made a transaction. Only the first call has an

@@ -1,12 +1,12 @@
 //! Lists users, who work with contracts but have no vote, and their invitations.
 
-use client::{Change, ChangeKind, ClientError, Service, User, UserIdentity, UserInvitation};
+use client::{Change, ChangeKind, Service, User, UserIdentity, UserInvitation};
 use crypto::Certificate;
 use serde::Deserialize;
 use strict_input::json::unquoted;
 
 use super::last_change_times;
-use crate::text::segment;
+use crate::{service::if_allowed, text::segment};
 
 const PAGE_SIZE: usize = 50;
 
@@ -110,10 +110,7 @@ fn rows_with_change_times<T: Into<UserRow>>(
 
 /// Returns the list, or an empty list if the caller is not allowed to see it or the service is not open yet.
 pub(super) fn empty_if_refused<T>(list: client::Result<Vec<T>>) -> client::Result<Vec<T>> {
-    match list {
-        Err(ClientError::Refused { .. }) => Ok(Vec::new()),
-        list => list,
-    }
+    Ok(if_allowed(list)?.unwrap_or_default())
 }
 
 impl From<User> for UserRow {
