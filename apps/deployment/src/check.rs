@@ -270,9 +270,7 @@ fn report_unchecked_fields(members: &Map<String, Value>, known: &[&str], place: 
 /// Reports ports that the container group opens to the public although the contract does not allow it. `is_expected`
 /// decides whether a port entry in the template is allowed.
 fn check_ports(group: &ContainerGroup<'_>, is_expected: impl Fn(&Value) -> bool, findings: &mut Findings) {
-    let address = group.properties.get("ipAddress");
-    let ports = address.and_then(|address| address.get("ports")?.as_array());
-    for open in ports.into_iter().flatten().filter(|open| !is_expected(open)) {
+    for open in group.public_ports().iter().filter(|open| !is_expected(open)) {
         findings.wrong(
             TEMPLATE_PLACE,
             format!(

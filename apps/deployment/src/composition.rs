@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::{
     placeholders::Values,
-    specification::{Specification, name_of},
+    specification::{Specification, name_of, part_at, text_at},
     template::ContainerGroup,
     text::{from_base64, to_base64, to_spaced_json},
 };
@@ -41,15 +41,11 @@ pub(crate) struct DeploymentSettings<'a> {
 impl<'a> DeploymentSettings<'a> {
     /// Reads the settings from an existing template's container group.
     pub(crate) fn from_group(contract: &'a str, group: &ContainerGroup<'a>) -> Self {
-        let variable = |container: &str, name: &str| {
-            let container = group.container(container);
-            container.and_then(|container| container.variable(name)).unwrap_or_default()
-        };
         Self {
             contract,
-            endpoint: variable("ccr-governance", "ccrgovEndpoint"),
-            certificate: variable("ccr-governance", "serviceCert"),
-            governance_bundle: variable("ccr-proxy-ext-processor-gov", "BUNDLE_RESOURCE_PATH"),
+            endpoint: group.variable("ccr-governance", "ccrgovEndpoint"),
+            certificate: group.variable("ccr-governance", "serviceCert"),
+            governance_bundle: group.variable("ccr-proxy-ext-processor-gov", "BUNDLE_RESOURCE_PATH"),
         }
     }
 }
@@ -99,9 +95,9 @@ pub(crate) fn parts(
         [("IdentitySidecarArgsBase64", &identities), ("OtelMetricExportInterval", "5000")],
     ));
     let network = &specification.network;
-    let inbound = network.pointer("/http/inbound").filter(|traffic| !traffic.is_null());
-    let outbound = network.pointer("/http/outbound").filter(|traffic| !traffic.is_null());
-    let tcp = network.pointer("/tcp/outbound").filter(|traffic| !traffic.is_null());
+    let inbound = part_at(network, "/http/inbound");
+    let outbound = part_at(network, "/http/outbound");
+    let tcp = part_at(network, "/tcp/outbound");
     for (name, port, traffic) in [("inbound", "8282", inbound), ("outbound", "8283", outbound)] {
         if let Some(traffic) = traffic {
             parts.push(proxy_rules(name, port, traffic)?);
@@ -173,8 +169,7 @@ fn launcher(application: &Value) -> SidecarInstance {
 
 /// Returns the workload ports that are open to the public.
 pub(crate) fn open_ports(specification: &Specification) -> impl Iterator<Item = u64> {
-    let inbound = specification.network.pointer("/http/inbound");
-    let is_reachable = inbound.is_some_and(|inbound| !inbound.is_null());
+    let is_reachable = part_at(&specification.network, "/http/inbound").is_some();
     specification.applications.iter().filter(move |_| is_reachable).flat_map(ports)
 }
 
@@ -185,12 +180,10 @@ pub(crate) fn ports(application: &Value) -> impl Iterator<Item = u64> {
 
 /// Returns the Azure identities that the clean room can use.
 fn identities(specification: &Specification, contract: &str) -> Value {
-    let is_of = |identity: &&Value, kind: &str| {
-        identity.pointer("/tokenIssuer/issuerType").and_then(Value::as_str) == Some(kind)
-    };
+    let is_of = |identity: &&Value, kind: &str| text_at(identity, "/tokenIssuer/issuerType") == Some(kind);
     let client = |identity: &Value| identity.get("clientId").cloned().unwrap_or_default();
     let managed = specification.identities.iter().filter(|identity| {
-        let protocol = identity.pointer("/tokenIssuer/issuer/protocol").and_then(Value::as_str);
+        let protocol = text_at(identity, "/tokenIssuer/issuer/protocol");
         is_of(identity, "AttestationBasedTokenIssuer") && protocol == Some("AzureAD_ManagedIdentity")
     });
     let federated =
@@ -212,13 +205,11 @@ fn identities(specification: &Specification, contract: &str) -> Value {
 
 /// Builds the container that enforces the HTTP policy for one traffic direction.
 fn proxy_rules(name: &str, port: &str, traffic: &Value) -> Result<SidecarInstance, String> {
-    let policy = traffic.pointer("/policy/privacyPolicy/policy").filter(|policy| !policy.is_null());
+    let policy = part_at(traffic, "/policy/privacyPolicy/policy");
     let bundle = match policy {
         None => "",
-        Some(policy) => {
-            let url = policy.pointer("/backingResource/provider/url").and_then(Value::as_str);
-            url.ok_or_else(|| format!("network.http.{name}.policy does not specify a rule bundle"))?
-        }
+        Some(policy) => text_at(policy, "/backingResource/provider/url")
+            .ok_or_else(|| format!("network.http.{name}.policy does not specify a rule bundle"))?,
     };
     let allows_all = if policy.is_none() { "true" } else { "false" };
     Ok(SidecarInstance::new(
@@ -257,7 +248,7 @@ struct DataKeySettings {
 fn data_containers(point: &Value) -> Result<Vec<SidecarInstance>, String> {
     let name = name_of(point);
     let failed = |why: &str| format!("data {name:?}: {why}");
-    let mode = read_encoded_setting(point.pointer("/protection/configuration"), "EncryptionMode")
+    let mode = read_encoded_setting(text_at(point, "/protection/configuration"), "EncryptionMode")
         .ok_or_else(|| failed("protection.configuration must be the base64 encoding of {\"EncryptionMode\": …}"))?;
     match mode.as_str() {
         "SSE" => Ok(vec![data_container(point, name, "SSE", &DataKeySettings::default())]),
@@ -272,19 +263,17 @@ fn data_containers(point: &Value) -> Result<Vec<SidecarInstance>, String> {
 }
 
 /// Reads the string field `member` from base64-encoded JSON settings.
-fn read_encoded_setting(settings: Option<&Value>, member: &str) -> Option<String> {
-    let settings: Value = serde_json::from_str(&from_base64(settings?.as_str()?)?).ok()?;
+fn read_encoded_setting(settings: Option<&str>, member: &str) -> Option<String> {
+    let settings: Value = serde_json::from_str(&from_base64(settings?)?).ok()?;
     settings.get(member)?.as_str().map(str::to_owned)
 }
 
 fn data_keys(point: &Value) -> Result<DataKeySettings, String> {
     let part = |path: &str| {
-        let value = point.pointer(&format!("/protection/encryptionSecrets/{path}"));
-        value
-            .and_then(Value::as_str)
+        text_at(point, &format!("/protection/encryptionSecrets/{path}"))
             .ok_or_else(|| format!("encrypted data requires protection.encryptionSecrets.{path}"))
     };
-    let authority = point.pointer("/protection/encryptionSecrets/kek/secret/backingResource/provider/configuration");
+    let authority = text_at(point, "/protection/encryptionSecrets/kek/secret/backingResource/provider/configuration");
     let authority = read_encoded_setting(authority, "authority")
         .ok_or("the KEK's provider.configuration must be the base64 encoding of {\"authority\": …}")?;
     Ok(DataKeySettings {
@@ -306,7 +295,7 @@ fn host(url: &str) -> &str {
 }
 
 fn data_container(point: &Value, name: &str, mode: &str, keys: &DataKeySettings) -> SidecarInstance {
-    let text = |path: &str| point.pointer(path).and_then(Value::as_str).unwrap_or_default();
+    let text = |path: &str| text_at(point, path).unwrap_or_default();
     let kind = text("/store/type");
     let url = text("/store/provider/url");
     let given = text("/subdirectory");

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use protocol::JsonFields as _;
 use serde_json::Value;
 
 use crate::{
@@ -30,13 +31,11 @@ pub(crate) struct ResourceRequests {
 impl ResourceRequests {
     /// Totals the resources that a template requests. Values that are not known until deployment count as zero.
     pub(crate) fn from_group(group: &ContainerGroup<'_>) -> Self {
-        let list = |value: Option<&Value>| value.and_then(Value::as_array).cloned().unwrap_or_default();
-        let address = group.properties.get("ipAddress").and_then(|address| address.get("ports"));
-        let opened = list(address);
+        let ports = group.public_ports().iter().filter_map(|port| number(port.get("port")?));
         let mut needs = Self {
             containers: group.containers.len(),
-            volumes: list(group.properties.get("volumes")).len(),
-            ports: opened.iter().filter_map(|port| number(port.get("port")?)).map(|port| port as u64).collect(),
+            volumes: group.properties.list("volumes").len(),
+            ports: ports.map(|port| port as u64).collect(),
             ..Self::default()
         };
         for container in &group.containers {

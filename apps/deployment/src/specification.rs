@@ -116,6 +116,15 @@ pub(crate) fn name_of(value: &Value) -> &str {
     value.text("name").unwrap_or_default()
 }
 
+/// Returns the value at a JSON pointer, unless it is null. An optional field that the contract omits is null.
+pub(crate) fn part_at<'a>(value: &'a Value, pointer: &str) -> Option<&'a Value> {
+    value.pointer(pointer).filter(|part| !part.is_null())
+}
+
+pub(crate) fn text_at<'a>(value: &'a Value, pointer: &str) -> Option<&'a str> {
+    value.pointer(pointer)?.as_str()
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

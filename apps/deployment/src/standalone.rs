@@ -10,7 +10,8 @@ mod entry;
 use serde_json::Value;
 
 pub(crate) use containers::{
-    CleanRoomSettings, Container, EVIDENCE, SIDECAR, containers, evidence, is_small_clean_room, require_digest, sidecar,
+    CleanRoomSettings, Container, EVIDENCE, SIDECAR, containers, evidence, is_small_clean_room, reference,
+    require_digest, sidecar,
 };
 pub(crate) use entry::entry;
 
@@ -18,7 +19,7 @@ use crate::{
     container_policy, limits,
     placeholders::{Values, render_template},
     request::{GenerateInput, GeneratedDeployment},
-    specification::{Specification, SpecificationError},
+    specification::{Specification, SpecificationError, part_at},
     text::to_base64,
 };
 
@@ -61,7 +62,7 @@ pub struct Images<'a> {
 /// Returns a message that identifies the invalid contract field.
 pub fn references(data: &Value) -> Result<Vec<String>, String> {
     let specification = Specification::read(data).map_err(SpecificationError::explain)?;
-    Ok(specification.applications.iter().map(|application| containers::reference(application).to_owned()).collect())
+    Ok(specification.applications.iter().map(|application| reference(application).to_owned()).collect())
 }
 
 /// Generates a small clean room for Azure Container Instances. [`GeneratedDeployment::policy_input`] is left empty.
@@ -113,7 +114,7 @@ pub(crate) fn mistake(specification: &Specification) -> Option<String> {
     const PLACEHOLDER_IMAGE: &str = "any@sha256:0000000000000000000000000000000000000000000000000000000000000000";
     containers::check(specification).ok()?;
     let is_for_azure = |application: &Value| {
-        let is_protected = application.pointer("/image/protection").is_some_and(|protection| !protection.is_null());
+        let is_protected = part_at(application, "/image/protection").is_some();
         is_protected || application.get("startType").is_some_and(|start| start != "Auto")
     };
     if specification.applications.iter().any(is_for_azure) {

@@ -48,6 +48,16 @@ impl<'a> ContainerGroup<'a> {
         self.containers.iter().find(|container| container.name == name)
     }
 
+    /// Returns the entries of the ports that the group opens to the public.
+    pub(crate) fn public_ports(&self) -> &'a [Value] {
+        self.properties.get("ipAddress").map(|address| address.list("ports")).unwrap_or_default()
+    }
+
+    /// Returns the value of a container's environment variable, or an empty string if either is missing.
+    pub(crate) fn variable(&self, container: &str, name: &str) -> &'a str {
+        self.container(container).and_then(|container| container.variable(name)).unwrap_or_default()
+    }
+
     /// Returns the base64-encoded container policy. There can be several, because Azure treats field names as
     /// case-insensitive.
     pub(crate) fn policies(&self) -> Vec<&'a str> {

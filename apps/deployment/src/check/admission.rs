@@ -177,14 +177,9 @@ pub(super) fn check_other_evidence_kinds(
 
 /// Checks the attestation policy's requirements for the machine that runs the containers.
 pub(super) fn check_machine_claims(claims: &Map<String, Value>, findings: &mut Findings) {
-    if !forbids_debugging(claims) {
+    if !requires(claims, IS_DEBUGGABLE, false) {
         findings.wrong(PLACE, "the policy admits machines in debug mode, whose memory the host can read");
     }
-}
-
-fn forbids_debugging(claims: &Map<String, Value>) -> bool {
-    let is_false = |values: Vec<&Value>| !values.is_empty() && values.iter().all(|value| **value == Value::Bool(false));
-    claims.get(IS_DEBUGGABLE).map(values).is_some_and(is_false)
 }
 
 /// Reports the requirements of the policy `before` that `claims` drop or give another value, such as a minimum version.
@@ -219,7 +214,7 @@ pub(crate) fn report_changed_requirements(
 
 /// Checks that the policy requires the fresh evidence that a sidecar can supply, and reports it at `level` otherwise.
 pub(super) fn check_freshness(claims: &Map<String, Value>, level: Level, findings: &mut Findings) {
-    if requires_nonce(claims) {
+    if requires(claims, NONCE_BOUND, true) {
         findings.fits(PLACE, "the policy requires fresh evidence");
     } else {
         findings.add(
@@ -232,9 +227,10 @@ pub(super) fn check_freshness(claims: &Map<String, Value>, level: Level, finding
     }
 }
 
-pub(super) fn requires_nonce(claims: &Map<String, Value>) -> bool {
-    let accepted = claims.get(NONCE_BOUND).map(values).unwrap_or_default();
-    !accepted.is_empty() && accepted.iter().all(|value| **value == Value::Bool(true))
+/// Returns whether `expected` is the only value that the policy accepts for a Boolean claim.
+pub(super) fn requires(claims: &Map<String, Value>, claim: &str, expected: bool) -> bool {
+    let accepted = claims.get(claim).map(values).unwrap_or_default();
+    !accepted.is_empty() && accepted.iter().all(|value| **value == Value::Bool(expected))
 }
 
 /// Returns a claim's accepted values. The claim can be an array or a single value.

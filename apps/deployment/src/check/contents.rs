@@ -10,8 +10,8 @@ use crate::{
     finding::{Findings, TEMPLATE_PLACE, quote, quote_all, show},
     placeholders::fill,
     sidecars::{RELEASE, SIDECARS, Sidecar, mount_path},
-    specification::{Specification, SpecificationError, name_of},
-    standalone::is_small_clean_room,
+    specification::{Specification, SpecificationError, name_of, part_at, text_at},
+    standalone::{is_small_clean_room, reference},
     template::{Container, ContainerGroup, digest, image_name, is_expression, unescape},
 };
 
@@ -57,21 +57,20 @@ pub(super) fn check_contents(input: &CheckInput<'_>, group: &ContainerGroup<'_>,
 fn check_specification(specification: &Specification, findings: &mut Findings) {
     let place = "contract";
     for application in &specification.applications {
-        let image = application.pointer("/image/executable/backingResource/id").and_then(Value::as_str);
-        if digest(image.unwrap_or_default()).is_none() {
+        let image = reference(application);
+        if digest(image).is_none() {
             findings.wrong(
                 place,
                 format!(
                     "the image for {} is not pinned by digest, so its publisher can replace it at any time: {}",
                     quote(name_of(application)),
-                    quote(image.unwrap_or_default())
+                    quote(image)
                 ),
             );
         }
     }
-    let network = &specification.network;
     for path in ["/http/inbound", "/http/outbound", "/tcp/outbound", "/dns"] {
-        let Some(part) = network.pointer(path).filter(|part| !part.is_null()) else {
+        let Some(part) = part_at(&specification.network, path) else {
             continue;
         };
         let name = format!("network{}", path.replace('/', "."));
@@ -80,7 +79,7 @@ fn check_specification(specification: &Specification, findings: &mut Findings) {
                 .wrong(place, format!("{name} sets \"enabled: false\", which has no effect, so it remains enabled"));
         }
         if path.starts_with("/http") {
-            match part.pointer("/policy/privacyPolicy/policy/backingResource/provider/url").and_then(Value::as_str) {
+            match text_at(part, "/policy/privacyPolicy/policy/backingResource/provider/url") {
                 None => findings.open(place, format!("{name} has no rules, so all of this traffic is allowed")),
                 Some(bundle) if digest(bundle).is_none() => {
                     findings.wrong(

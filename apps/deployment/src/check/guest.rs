@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::admission::{
     HOST_DATA, IS_DEBUGGABLE, LAUNCH_MEASUREMENT, NO_HOST_DATA, PLACE, check_freshness, check_machine_claims,
-    check_other_evidence_kinds, list, requires_nonce, values,
+    check_other_evidence_kinds, list, requires, values,
 };
 use crate::{
     finding::{DeploymentFinding, Findings, Level, quote_all},
@@ -78,7 +78,7 @@ pub(crate) fn check_guests(
         check_host_data(policy, before, expected.bindings, &mut findings);
         check_machine_claims(policy, &mut findings);
         // The requirement would also apply to the clean rooms that are already admitted, which may be unable to meet it.
-        let can_require = Kind::Caci.part(before).is_empty() || requires_nonce(before);
+        let can_require = Kind::Caci.part(before).is_empty() || requires(before, NONCE_BOUND, true);
         let level = if expected.is_strict && can_require { Level::Wrong } else { Level::Open };
         check_freshness(policy, level, &mut findings);
         report_other_claims(policy, &mut findings);

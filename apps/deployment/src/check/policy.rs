@@ -1,6 +1,6 @@
 //! Checks whether a container policy restricts the workload, and reports the choices that it leaves to the operator.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use itertools::Itertools;
 use serde_json::Value;
@@ -173,10 +173,9 @@ pub(super) fn is_usually_unconstrained(variable: &str) -> bool {
 
 pub(super) fn report_operator_choices(group: &ContainerGroup<'_>, policy: &ContainerPolicy, findings: &mut Findings) {
     let rules = || policy.entries.iter().flat_map(|entry| &entry.env_rules);
-    let free: BTreeMap<&str, ()> =
-        rules().filter_map(|rule| rule.unconstrained_name()).map(|name| (name, ())).collect();
+    let free: BTreeSet<&str> = rules().filter_map(|rule| rule.unconstrained_name()).collect();
     for (meaning, names) in UNCONSTRAINED_VARIABLES {
-        let names: Vec<&str> = names.iter().copied().filter(|name| free.contains_key(name)).collect();
+        let names: Vec<&str> = names.iter().copied().filter(|name| free.contains(name)).collect();
         if !names.is_empty() {
             findings.open(PLACE, format!("the operator can choose {meaning} ({})", names.join(", ")));
         }

@@ -9,7 +9,7 @@ use crate::{
     container_policy::{ContainerPolicy, is_same},
     finding::{Findings, TEMPLATE_PLACE, quote},
     generate::compose,
-    request::{GenerateInput, GeneratedDeployment},
+    request::GenerateInput,
     specification::Specification,
     standalone::{self, CleanRoomSettings, Container, Images, SIDECAR, containers},
     template::{ContainerGroup, digest, image_name, unescape},
@@ -41,7 +41,8 @@ pub(super) fn check_release(
     };
     let source = format!("release {} (list SHA-256 {})", release.version, release.digest);
     let is_same = compare_with_generated_policy(&generated.container_policy, policy, &source, findings);
-    let different = differences(TEMPLATE_PLACE, &comparable(&generated), &without_policy(input.template));
+    let wanted = without_policy(&serde_json::from_str(&generated.template).unwrap_or_default());
+    let different = differences(TEMPLATE_PLACE, &wanted, &without_policy(input.template));
     if different.is_empty() {
         findings
             .fits(TEMPLATE_PLACE, format!("the template matches the one generated for this contract from {source}"));
@@ -87,10 +88,6 @@ pub(super) fn report_differences(place: &str, different: Vec<String>, findings: 
 pub(super) fn entries(policy: &str) -> Option<Value> {
     let (_, list) = policy.split_once("\ncontainers := ")?;
     serde_json::Deserializer::from_str(list).into_iter().next()?.ok()
-}
-
-fn comparable(generated: &GeneratedDeployment) -> Value {
-    without_policy(&serde_json::from_str(&generated.template).unwrap_or_default())
 }
 
 /// Returns the template without its container policy, which is compared separately.
@@ -186,15 +183,11 @@ pub(super) fn check_generated_from_images(
     findings: &mut Findings,
 ) -> bool {
     let [policy] = policies else { return false };
-    let told = |name: &str| {
-        let sidecar = group.container(SIDECAR);
-        sidecar.and_then(|container| container.variable(name)).unwrap_or_default()
-    };
-    let certificate = from_base64(told("serviceCert")).unwrap_or_default();
+    let certificate = from_base64(group.variable(SIDECAR, "serviceCert")).unwrap_or_default();
     let order = GenerateInput {
         contract: input.contract,
         data: input.data,
-        endpoint: told("ccrgovEndpoint"),
+        endpoint: group.variable(SIDECAR, "ccrgovEndpoint"),
         certificate: &certificate,
     };
     // Regenerate with the minimum version of Azure's infrastructure containers that the given policy specifies, so that

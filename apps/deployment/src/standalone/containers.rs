@@ -8,7 +8,7 @@ use crate::{
     finding::quote,
     placeholders::{Values, fill},
     sidecars::SIDECARS,
-    specification::{Specification, name_of},
+    specification::{Specification, name_of, part_at, text_at},
     template::{ContainerGroup, digest},
 };
 
@@ -36,13 +36,11 @@ impl<'a> CleanRoomSettings<'a> {
     /// Reads the settings from a template's container group. Missing settings are empty strings.
     pub(crate) fn from_group(group: &ContainerGroup<'a>) -> Self {
         let image = |name: &str| group.container(name).map(|container| container.image()).unwrap_or_default();
-        let sidecar = group.container(SIDECAR);
-        let told = |name: &str| sidecar.and_then(|sidecar| sidecar.variable(name)).unwrap_or_default();
         Self {
             sidecar: image(SIDECAR),
             evidence: image(EVIDENCE),
-            endpoint: told("ccrgovEndpoint"),
-            certificate: told("serviceCert"),
+            endpoint: group.variable(SIDECAR, "ccrgovEndpoint"),
+            certificate: group.variable(SIDECAR, "serviceCert"),
         }
     }
 }
@@ -72,7 +70,7 @@ pub(crate) struct Container {
 
 /// Returns whether a container group belongs to a small clean room.
 pub(crate) fn is_small_clean_room(group: &ContainerGroup<'_>) -> bool {
-    group.containers.iter().any(|container| container.name == SIDECAR)
+    group.container(SIDECAR).is_some()
 }
 
 /// Returns the contract's workload containers, followed by the sidecar and the attestation agent.
@@ -82,7 +80,7 @@ pub(crate) fn containers(
     references: &CleanRoomSettings<'_>,
 ) -> Result<Vec<Container>, String> {
     check(specification)?;
-    let is_reachable = specification.network.pointer("/http/inbound").is_some_and(|inbound| !inbound.is_null());
+    let is_reachable = part_at(&specification.network, "/http/inbound").is_some();
     let mut containers = Vec::new();
     for application in &specification.applications {
         let mut container = program(application)?;
@@ -144,8 +142,7 @@ pub(crate) fn check(specification: &Specification) -> Result<(), String> {
             quote(name_of(point))
         ));
     }
-    let network = &specification.network;
-    let is_there = |path: &str| network.pointer(path).is_some_and(|part| !part.is_null());
+    let is_there = |path: &str| part_at(&specification.network, path).is_some();
     for path in ["/http/inbound/policy", "/http/outbound/policy", "/tcp", "/dns"] {
         if is_there(path) {
             let field = path.replace('/', ".");
@@ -164,8 +161,8 @@ pub(crate) fn check(specification: &Specification) -> Result<(), String> {
     if specification.applications.is_empty() { Err("the contract has no applications".into()) } else { Ok(()) }
 }
 
-pub(super) fn reference(application: &Value) -> &str {
-    application.pointer("/image/executable/backingResource/id").and_then(Value::as_str).unwrap_or_default()
+pub(crate) fn reference(application: &Value) -> &str {
+    text_at(application, "/image/executable/backingResource/id").unwrap_or_default()
 }
 
 fn program(application: &Value) -> Result<Container, String> {
@@ -181,12 +178,9 @@ fn program(application: &Value) -> Result<Container, String> {
     if application.text("startType") != Some("Auto") {
         return refused("must set startType to Auto, because this kind of clean room starts workloads immediately");
     }
-    if application.pointer("/image/protection").is_some_and(|protection| !protection.is_null()) {
+    if part_at(application, "/image/protection").is_some() {
         return refused("uses a protected image, which this kind of clean room cannot decrypt");
     }
-    let texts = |value: Option<&Value>| -> Vec<String> {
-        value.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
-    };
     let variables = application.get("environmentVariables").and_then(Value::as_object);
     if let Some(name) = variables.into_iter().flat_map(Map::keys).find(|name| !is_valid_variable_name(name)) {
         return refused(&format!(
@@ -199,7 +193,7 @@ fn program(application: &Value) -> Result<Container, String> {
     Ok(Container {
         name: name.to_owned(),
         image: require_digest(&format!("the image for {}", quote(name)), reference(application))?,
-        command: texts(application.get("command")),
+        command: application.list("command").iter().filter_map(Value::as_str).map(str::to_owned).collect(),
         variables: variables.into_iter().flat_map(Map::iter).map(variable).collect(),
         ports: ports(application).collect(),
         resources: application.pointer("/runtimeSettings/resource").cloned().unwrap_or_default(),
