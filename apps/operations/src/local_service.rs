@@ -21,7 +21,7 @@ use toolkit::{
 };
 
 use crate::local_api::{self, SidecarResponse};
-use crate::nodes::init::SERVICE_CERT_FILE;
+use crate::nodes::init::{SERVICE_CERT_FILE, set_join_command};
 
 /// Genuine recorded evidence from a confidential container. Its private key is public, so it proves nothing about this
 /// machine.
@@ -142,11 +142,7 @@ impl LocalNode {
         make_directory(&directory)?;
         let certificate = directory.join(SERVICE_CERT_FILE);
         std::fs::copy(self.certificate(), &certificate).map_err(CliError::file(&certificate))?;
-        Self::run(directory, arguments, outlives, |configuration| {
-            let join = json!({ "target_rpc_address": self.address });
-            let command = json!({ "type": "Join", "service_certificate_file": SERVICE_CERT_FILE, "join": join });
-            extend(configuration, "", json!({ "command": command }));
-        })
+        Self::run(directory, arguments, outlives, |configuration| set_join_command(configuration, &self.address))
     }
 
     /// Starts a node on a free port, using the example configuration as modified by `change`.

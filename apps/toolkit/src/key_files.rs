@@ -101,18 +101,16 @@ pub fn read_share_encryption_key(file: &Path, reporter: &Reporter) -> Result<Str
 }
 
 pub fn read_signing_key(file: &Path) -> Result<SigningKey> {
-    take(file, "a member's private key", |keys| keys.signing_key(&|| client::passphrase_for(file)))
-        .map(|(key, _)| key)
-        .map_err(CliError::from)
+    let (key, _) = take(file, "a member's private key", |keys| keys.signing_key(&|| client::passphrase_for(file)))?;
+    Ok(key)
 }
 
 /// Reads the private key used to decrypt a recovery share, and returns it as PEM.
 pub fn read_share_decryption_key(file: &Path) -> Result<Zeroizing<String>> {
-    take(file, "a private key for decrypting recovery shares", |keys| {
+    let (key, _) = take(file, "a private key for decrypting recovery shares", |keys| {
         keys.decryption_key(&|| client::passphrase_for(file))
-    })
-    .map(|(key, _)| key)
-    .map_err(CliError::from)
+    })?;
+    Ok(key)
 }
 
 /// Creates a file and syncs it to disk before returning, because a service may rely on the key from then on. Removes

@@ -43,45 +43,37 @@ impl Export {
         let mut export = Self { taken: BTreeSet::from([NAME.to_owned()]), ..Self::default() };
         let people = text::with_names(&MemberDirectory::new(Vec::new()), &agreed.members)?;
         let members = agreed.members.iter().map(|member| (member.name.clone(), json!(member.id)));
-        let members: Map<String, Value> = members.collect();
+        let members = members.collect();
         let issuers = agreed.issuers.iter().map(|issuer| export.issuer(issuer)).collect();
         let contracts = agreed.contracts.iter();
         let contracts = contracts.map(|contract| export.contract(contract, &people)).collect();
         let documents = agreed.documents.iter().map(|document| export.document(document)).collect();
-        let mut document = json!({ "cgs": FORMAT_VERSION });
-        for (section, entries) in
-            [("members", members), ("jwt-issuers", issuers), ("contracts", contracts), ("documents", documents)]
-        {
-            if !entries.is_empty() {
-                files::extend(&mut document, "", json!({ section: entries }));
-            }
-        }
-        if let Some(threshold) = agreed.recovery_threshold {
-            let service = json!({ "recovery-threshold": threshold.to_string() });
-            files::extend(&mut document, "", json!({ "service": service }));
-        }
+        let section = |entries: Map<String, Value>| Some(entries).filter(|entries| !entries.is_empty());
+        let service = agreed.recovery_threshold.map(|threshold| json!({ "recovery-threshold": threshold.to_string() }));
+        let document = files::without_nulls(json!({
+            "cgs": FORMAT_VERSION,
+            "members": section(members),
+            "jwt-issuers": section(issuers),
+            "contracts": section(contracts),
+            "documents": section(documents),
+            "service": service,
+        }));
         export.files.push((NAME.to_owned(), format!("{HEAD}{}", yaml::write(&document))));
         Ok(export)
     }
 
     fn issuer(&mut self, issuer: &WantedIssuer) -> (String, Value) {
-        let mut entry = json!({});
-        if issuer.auto_refresh {
-            files::extend(&mut entry, "", json!({ "auto-refresh": true }));
-        }
-        if let Some(keys) = &issuer.keys {
-            let file = self.json_file(issuer.url.trim_start_matches("https://"), keys);
-            files::extend(&mut entry, "", json!({ "jwks": file }));
-        }
-        if let Some((name, certificates)) = &issuer.bundle {
-            let file = self.file(name, "pem", certificates.clone());
-            files::extend(&mut entry, "", json!({ "ca-bundle": file }));
-        }
+        let keys = issuer.keys.as_ref().map(|keys| self.json_file(issuer.url.trim_start_matches("https://"), keys));
+        let bundle = issuer.bundle.as_ref().map(|(name, certificates)| self.file(name, "pem", certificates.clone()));
         let audiences = issuer.audiences.as_ref().filter(|audiences| !audiences.is_empty());
-        let audience =
-            audiences.map_or_else(|| json!({ "any-audience": true }), |audiences| json!({ "audience": audiences }));
-        files::extend(&mut entry, "", audience);
-        (issuer.url.clone(), entry)
+        let entry = json!({
+            "auto-refresh": issuer.auto_refresh.then_some(true),
+            "jwks": keys,
+            "ca-bundle": bundle,
+            "audience": audiences,
+            "any-audience": audiences.is_none().then_some(true),
+        });
+        (issuer.url.clone(), files::without_nulls(entry))
     }
 
     fn contract(&mut self, contract: &WantedContract, people: &MemberDirectory) -> (String, Value) {

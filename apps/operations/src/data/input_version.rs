@@ -50,7 +50,7 @@ impl<'a> LabelledFile<'a> {
         let mut file = self.file.try_clone().map_err(self.place.error_mapper())?;
         file.rewind().map_err(self.place.error_mapper())?;
         let length = file.metadata().map_err(self.place.error_mapper())?.len();
-        let version = DataVersion::of(InterruptibleReader::new(file, work), length);
+        let version = DataVersion::of(InterruptibleReader { file, work }, length);
         work.check()?;
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
         let format = match &self.label {
@@ -79,14 +79,8 @@ pub fn grant_of_file(key: &Identity, path: &Path) -> Result<Zeroizing<String>> {
 
 /// A file reader that fails once the command is interrupted by a signal.
 struct InterruptibleReader<'a> {
-    file: std::fs::File,
+    file: File,
     work: &'a InterruptibleWork,
-}
-
-impl<'a> InterruptibleReader<'a> {
-    fn new(file: std::fs::File, work: &'a InterruptibleWork) -> Self {
-        Self { file, work }
-    }
 }
 
 impl Read for InterruptibleReader<'_> {

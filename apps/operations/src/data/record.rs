@@ -294,31 +294,15 @@ impl KeyRecord {
     /// Records a grant, replacing any previous grant for the same contract and name.
     pub fn set_granted(&mut self, contract: &str, name: &str, files: &GrantedFiles) {
         let id = grant_id(contract, name);
-        match files {
-            GrantedFiles::Since { first, is_asked } => {
-                let granted = RecordedGrant {
-                    name: first.name.clone(),
-                    since: first.number,
-                    is_asked: *is_asked,
-                    description: None,
-                    input: None,
-                };
-                self.granted.insert(id, granted);
-            }
-            GrantedFiles::Table(table) => {
-                let granted = RecordedGrant {
-                    name: table.name.clone(),
-                    since: table.since,
-                    is_asked: true,
-                    description: Some(table.description.clone()),
-                    input: None,
-                };
-                self.granted.insert(id, granted);
-            }
+        let (name, since, is_asked, description) = match files {
+            GrantedFiles::Since { first, is_asked } => (&first.name, first.number, *is_asked, None),
+            GrantedFiles::Table(table) => (&table.name, table.since, true, Some(table.description.clone())),
             _ => {
                 self.granted.remove(&id);
+                return;
             }
-        }
+        };
+        self.granted.insert(id, RecordedGrant { name: name.clone(), since, is_asked, description, input: None });
     }
 }
 

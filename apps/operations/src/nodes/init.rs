@@ -73,9 +73,11 @@ impl NewNode<'_> {
     pub fn write_founding(&self, founder: &FounderName, kind: ServiceKind) -> Result<FoundingFiles> {
         let stem = founder.file_stem();
         let mut configuration = with_founder(published_at(self.address, self.published_address), &stem);
-        if let Some(start) = configuration.pointer_mut("/command/start").and_then(Value::as_object_mut) {
-            start.insert("members_only_governance".into(), (kind != ServiceKind::Public).into());
-        }
+        files::extend(
+            &mut configuration,
+            "/command/start",
+            json!({ "members_only_governance": kind != ServiceKind::Public }),
+        );
         if kind == ServiceKind::Strict {
             make_strict(&mut configuration);
         }
@@ -114,8 +116,8 @@ impl NewNode<'_> {
         is_successor: bool,
     ) -> Result<Vec<&'static str>> {
         let mut configuration = joining_configuration(self.address, self.published_address, target);
-        if let Some(Value::Object(join)) = configuration.pointer_mut("/command/join").filter(|_| is_successor) {
-            join.insert("successor".into(), true.into());
+        if is_successor {
+            files::extend(&mut configuration, "/command/join", json!({ "successor": true }));
         }
         let text = self.render(configuration);
         let readme = JOINING_README.replace("TARGET", target);
@@ -126,8 +128,8 @@ impl NewNode<'_> {
 
     /// Adds the settings that every kind of node shares, and returns the contents of the configuration file.
     fn render(&self, mut configuration: Value) -> String {
-        if let Some(settings) = configuration.as_object_mut().filter(|_| self.require_tee) {
-            settings.insert("attestation".into(), json!({ "require_tee": true }));
+        if self.require_tee {
+            files::extend(&mut configuration, "", json!({ "attestation": { "require_tee": true } }));
         }
         format!("{configuration:#}\n")
     }
@@ -181,14 +183,15 @@ fn write_files(directory: &Path, files: &[(&str, &str)]) -> Result {
 
 fn joining_configuration(bind: &str, published: &str, target: &str) -> Value {
     let mut configuration = published_at(bind, published);
-    if let Some(members) = configuration.as_object_mut() {
-        let join = json!({ "target_rpc_address": target });
-        members.insert(
-            "command".into(),
-            json!({ "type": "Join", "service_certificate_file": SERVICE_CERT_FILE, "join": join }),
-        );
-    }
+    set_join_command(&mut configuration, target);
     configuration
+}
+
+/// Makes the node join the service at `target`, instead of creating a service.
+pub(crate) fn set_join_command(configuration: &mut Value, target: &str) {
+    let join = json!({ "target_rpc_address": target });
+    let command = json!({ "type": "Join", "service_certificate_file": SERVICE_CERT_FILE, "join": join });
+    files::extend(configuration, "", json!({ "command": command }));
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
+use toolkit::files::extend;
 
 pub const DEFAULT_FOUNDER: &str = "member0";
 
@@ -27,11 +28,12 @@ pub fn make_strict(configuration: &mut Value) -> bool {
 
 /// Sets the founding member's file names in the configuration, matching those that `cgs member keygen` writes.
 pub fn with_founder(mut configuration: Value, founder: &str) -> Value {
-    if let Some(member) = configuration.pointer_mut("/command/start/members/0").and_then(Value::as_object_mut) {
-        member.insert("certificate_file".into(), certificate_file(founder).into());
-        member.insert("encryption_public_key_file".into(), encryption_key_file(founder).into());
-        member.insert("data_json_file".into(), data_file(founder).into());
-    }
+    let files = json!({
+        "certificate_file": certificate_file(founder),
+        "encryption_public_key_file": encryption_key_file(founder),
+        "data_json_file": data_file(founder),
+    });
+    extend(&mut configuration, "/command/start/members/0", files);
     configuration
 }
 
@@ -64,23 +66,17 @@ pub fn published_at(address: &str, published: &str) -> Value {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut configuration = node::config::example(address, &names);
     let interface = "/network/rpc_interfaces/primary_rpc_interface";
-    if let Some(interface) = configuration.pointer_mut(interface).and_then(Value::as_object_mut) {
-        interface.insert("published_address".into(), published.into());
-    }
-    if let Some(network) = configuration.pointer_mut("/network").and_then(Value::as_object_mut) {
-        let port = node_port(address);
-        let at = |address: &str| format!("{}:{port}", address.rsplit_once(':').map_or(address, |(host, _)| host));
-        let published = if port == 0 { address } else { published };
-        let addresses = json!({ "bind_address": at(address), "published_address": at(published) });
-        network.insert("node_to_node_interface".into(), addresses);
-    }
+    extend(&mut configuration, interface, json!({ "published_address": published }));
+    let port = node_port(address);
+    let at = |address: &str| format!("{}:{port}", address.rsplit_once(':').map_or(address, |(host, _)| host));
+    let published = if port == 0 { address } else { published };
+    let addresses = json!({ "bind_address": at(address), "published_address": at(published) });
+    extend(&mut configuration, "/network", json!({ "node_to_node_interface": addresses }));
     if let Some(start) = configuration.pointer_mut("/command/start").and_then(Value::as_object_mut) {
         // Without `constitution_files`, the node uses the default constitution.
         start.remove("constitution_files");
     }
-    if let Some(configuration) = configuration.as_object_mut() {
-        configuration.insert("admin".into(), json!({ "bind_address": admin_address(address) }));
-    }
+    extend(&mut configuration, "", json!({ "admin": { "bind_address": admin_address(address) } }));
     configuration
 }
 

@@ -35,9 +35,9 @@ impl RecoveryDrills {
 
     /// Returns whether the members with a recent recovery drill hold enough shares to recover the service.
     pub fn are_enough(&self, now: i64) -> bool {
-        let drill = |holder: &ShareHolder| match holder.is_owner {
-            true => Some((RecoveryRole::Owner, holder.rehearsed?)),
-            false => Some((RecoveryRole::Participant, holder.rehearsed?)),
+        let drill = |holder: &ShareHolder| {
+            let role = if holder.is_owner { RecoveryRole::Owner } else { RecoveryRole::Participant };
+            Some((role, holder.rehearsed?))
         };
         let drills: Vec<_> = self.holders.iter().filter_map(drill).collect();
         enough_rehearsed_since(self.needed, &drills)

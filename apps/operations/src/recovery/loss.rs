@@ -70,8 +70,7 @@ fn format_duration(seconds: u64) -> String {
         .into_iter()
         .find(|(length, _)| seconds >= 2 * length)
         .map_or((seconds, "second"), |(length, unit)| (seconds / length, unit));
-    let plural = if number == 1 { "" } else { "s" };
-    format!("{number} {unit}{plural}")
+    pluralise(number, unit)
 }
 
 #[cfg(test)]

@@ -126,10 +126,7 @@ impl NodeSetup {
             "previous_service_identity_file": PREVIOUS_CERT_FILE,
             "initial_service_certificate_validity_days": CERTIFICATE_DAYS,
         });
-        if let Some(command) = self.text.get_mut("command").and_then(Value::as_object_mut) {
-            command.insert("type".into(), "Recover".into());
-            command.insert("recover".into(), section);
-        }
+        toolkit::files::extend(&mut self.text, "/command", json!({ "type": "Recover", "recover": section }));
     }
 }
 

@@ -312,10 +312,7 @@ impl RecoveryState {
             let certificate = |pem: &str| Certificate::from_pem(pem).ok();
             named(name).and_then(certificate).is_some_and(|named| Some(named) == certificate(pem))
         };
-        let (previous, next) = match &self.identities {
-            Some(identities) => identities,
-            None => return false,
-        };
+        let Some((previous, next)) = &self.identities else { return false };
         action.name == OPEN_ACTION && same("previous_service_identity", previous) && same("next_service_identity", next)
     }
 
