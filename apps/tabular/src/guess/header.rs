@@ -22,7 +22,7 @@ const MAX_TITLE_ROWS: usize = 5;
 const MAX_COMPARED_CELLS: usize = 2 << 20;
 
 /// Finds the separator under which most rows have the same number of fields, and the header row above those rows.
-pub(crate) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileError> {
+pub(crate) fn find(readings: &[Reading]) -> Result<Layout, FileError> {
     let mut best: Option<((usize, usize), Layout)> = None;
     for (separator, rows) in readings {
         let mut lengths: BTreeMap<usize, usize> = BTreeMap::new();
@@ -157,7 +157,7 @@ fn is_space_aligned(header: &str, rows: &[Vec<String>]) -> bool {
 }
 
 /// Rejects a layout whose header row resembles the first rows below it.
-pub(crate) fn check_layout(layout: &Layout, readings: &[(u8, Vec<Vec<String>>)]) -> Result<(), FileError> {
+pub(crate) fn check_layout(layout: &Layout, readings: &[Reading]) -> Result<(), FileError> {
     let rows = rows_below(layout, readings);
     check(&layout.headers, &super::derive_column_names(&layout.headers), &rows)
 }

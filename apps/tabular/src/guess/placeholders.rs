@@ -61,7 +61,7 @@ pub(super) struct Placeholders(BTreeMap<String, Tally>);
 impl Placeholders {
     /// Records a value if it is a placeholder, and returns whether it is.
     pub(super) fn add(&mut self, text: &str, person: Option<PersonHash>) -> bool {
-        let is_known = WORDS.iter().any(|word| word.eq_ignore_ascii_case(text)) || is_date(text);
+        let is_known = is_placeholder_word(text) || is_date(text);
         let has_room = || self.0.len() < MAX_PLACEHOLDERS || self.0.contains_key(text);
         if !is_known || !has_room() || !can_be_choice(text) {
             return false;

@@ -51,8 +51,9 @@ impl Occurrences {
 }
 
 /// What is known about a column's type before its values are read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Goal {
+    #[default]
     Any,
     Numbers,
     Decimal,
@@ -117,7 +118,7 @@ pub(super) struct Verdict {
     pub(super) normalisations: Normalisations,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Survey {
     pub(super) goal: Goal,
     pub(super) reading: ColumnChoice,
@@ -170,24 +171,8 @@ impl Survey {
             goal,
             reading: reading.merged(choice),
             agreed: agreed.map(|agreed| (agreed.kind, agreed.unit)),
-            nulls: 0,
-            declared: 0,
-            missing_words: 0,
-            filled: 0,
-            booleans: 0,
-            numbers: None,
-            times: None,
-            others: Occurrences::default(),
-            distinct_others: Vec::new(),
             are_others_words: true,
-            is_certainly_text: false,
-            trimmed: 0,
-            recomposed: 0,
-            line_breaks: 0,
-            formula_errors: 0,
-            unreadable: Occurrences::default(),
-            totals: Occurrences::default(),
-            long_numbers: Occurrences::default(),
+            ..Self::default()
         }
     }
 

@@ -48,7 +48,7 @@ pub(super) fn read(cell: Cell<'_>) -> Option<[Option<Number>; 2]> {
     }
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct NumberSurvey {
     pub(super) first: Option<Place>,
     pub(super) finite: u64,
@@ -99,27 +99,7 @@ struct FormFit {
 
 impl NumberSurvey {
     pub(super) fn new(unit: Option<Unit>) -> Self {
-        Self {
-            first: None,
-            finite: 0,
-            codes: Occurrences::default(),
-            possible_codes: 0,
-            serials: 0,
-            has_fractions: false,
-            shortened: Occurrences::default(),
-            unit,
-            other_units: Occurrences::default(),
-            currencies: 0,
-            percentages: 0,
-            parenthesised: 0,
-            plus_signs: 0,
-            trailing_minus_signs: 0,
-            negative_zeros: 0,
-            respelled: 0,
-            has_exponents: false,
-            ambiguous: Occurrences::default(),
-            fits: Default::default(),
-        }
+        Self { unit, ..Self::default() }
     }
 
     pub(super) fn add(
