@@ -274,7 +274,7 @@ pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
         DataCommand::List(args) => context.online(async |session| list::run(&args, session, context).await).await,
         DataCommand::Keygen(args) => generate(&args, context),
         DataCommand::Encrypt(args) => encrypt::run(args, context).await,
-        DataCommand::Describe(args) => run_table(TableCommand::Describe(args), context).await,
+        DataCommand::Describe(args) => table::describe(args, context).await,
         DataCommand::Decrypt(args) => decrypt::decrypt(args, context).await,
         DataCommand::Store(args) => store::run(&args, context),
         DataCommand::Upload(args) => store::upload(&args, context).await,

@@ -88,37 +88,32 @@ pub(crate) struct CreateArgs {
 }
 
 pub(crate) async fn run(verb: &InvitationCommand, context: &Context) -> Result {
-    match verb {
-        InvitationCommand::Create(args) => {
-            let only = |value: &Option<String>| value.as_ref().map(|value| [value.clone()]);
-            let claims = without_nulls(json!({
-                "preferred_username": only(&args.user_name),
-                "appid": only(&args.app_id),
-                "tid": only(&args.tenant),
-            }));
-            let action =
-                json!({ "invitationId": args.id, "type": "add", "accountType": ACCOUNT_TYPE, "claims": claims });
-            let action = Action::new("set_user_invitation_by_jwt_claims", action);
-            let propose = async |session: &Session| {
+    context
+        .online(async |session| match verb {
+            InvitationCommand::Create(args) => {
+                let only = |value: &Option<String>| value.as_ref().map(|value| [value.clone()]);
+                let claims = without_nulls(json!({
+                    "preferred_username": only(&args.user_name),
+                    "appid": only(&args.app_id),
+                    "tid": only(&args.tenant),
+                }));
+                let action =
+                    json!({ "invitationId": args.id, "type": "add", "accountType": ACCOUNT_TYPE, "claims": claims });
+                let action = Action::new("set_user_invitation_by_jwt_claims", action);
                 voting::propose_with_personal_data(session, context, action, args.publishing, args.proposing).await
-            };
-            context.online(propose).await
-        }
-        InvitationCommand::Remove { id, proposing } => {
-            let action = Action::new("remove_user_invitation_by_jwt_claims", json!({ "invitationId": id }));
-            voting::propose_action(context, action, *proposing).await
-        }
-        InvitationCommand::List => context.online(async |session| list(session, context).await).await,
-        InvitationCommand::Show { id } => context.online(async |session| show(id, session, context).await).await,
-        InvitationCommand::Accept { id } => {
-            context
-                .online(async |session| {
-                    session.accept_invitation(id).await?;
-                    show(id, session, context).await
-                })
-                .await
-        }
-    }
+            }
+            InvitationCommand::Remove { id, proposing } => {
+                let action = Action::new("remove_user_invitation_by_jwt_claims", json!({ "invitationId": id }));
+                voting::propose(session, context, &[action], *proposing).await
+            }
+            InvitationCommand::List => list(session, context).await,
+            InvitationCommand::Show { id } => show(id, session, context).await,
+            InvitationCommand::Accept { id } => {
+                session.accept_invitation(id).await?;
+                show(id, session, context).await
+            }
+        })
+        .await
 }
 
 async fn list(session: &Session, context: &Context) -> Result {

@@ -55,10 +55,43 @@ pub(crate) enum MemberCommand {
     SpareKey(spare::MemberSpareArgs),
     Recover(recover::MemberRecoverArgs),
     Rehearse(rehearse::MemberRehearseArgs),
-    #[command(alias = "witness")]
-    ConfirmRestart(confirm_restart::WitnessArgs),
-    Review(rollback::ReviewArgs),
-    Confirm(rollback::ConfirmArgs),
+    /// Confirm that a restarted service still has every transaction that you have seen
+    ///
+    /// During a restart, the host could restore an older disk or start a second copy of the service. In the
+    /// `witnessed` resume mode, the service therefore blocks key releases and application changes until
+    /// enough members to recover it have confirmed the restart. Your own data and contracts wait for you.
+    /// A member agent (`cgs agent`) confirms restarts automatically.
+    ///
+    /// This command signs only if the ledger contains the last transaction that your profile saw before the
+    /// restart. Otherwise, it reports the missing transaction and exits with code 11. You can confirm a
+    /// restart only with a profile that connected to the service before the restart. If no confirmation is
+    /// needed, the command tells you so. Your pending withdrawals are sent before the confirmation.
+    ///
+    /// Use --accept-rollback to sign without this check. None of your data is then released until you run
+    /// `cgs member review` and `cgs member confirm`.
+    ///
+    ///   cgs member confirm-restart
+    #[command(verbatim_doc_comment, alias = "witness")]
+    ConfirmRestart,
+    /// List your consents and stored secrets for review after a rollback
+    ///
+    /// A rollback can restore a consent that you withdrew, or a secret that you deleted or replaced. If you
+    /// used --accept-rollback during a recovery or to confirm a restart, none of your data is released
+    /// until you review this list and run `cgs member confirm`. Each entry includes the command that
+    /// removes it.
+    ///
+    ///   cgs member review
+    #[command(verbatim_doc_comment)]
+    Review,
+    /// Confirm your consents after a rollback, so that your data can be released again
+    ///
+    /// First run `cgs member review`, and withdraw or delete anything that should no longer be in force. If
+    /// this command finds a consent or secret that the review did not show, it exits with code 13 without
+    /// signing.
+    ///
+    ///   cgs member confirm
+    #[command(verbatim_doc_comment)]
+    Confirm,
 }
 
 pub(crate) async fn run(verb: &MemberCommand, context: &Context) -> Result {
@@ -76,9 +109,11 @@ pub(crate) async fn run(verb: &MemberCommand, context: &Context) -> Result {
         MemberCommand::SpareKey(args) => spare::run(args, context).await,
         MemberCommand::Recover(args) => recover::run(args, context).await,
         MemberCommand::Rehearse(args) => rehearse::run(args, context).await,
-        MemberCommand::ConfirmRestart(args) => confirm_restart::witness(args, context).await,
-        MemberCommand::Review(args) => rollback::review(args, context).await,
-        MemberCommand::Confirm(args) => rollback::confirm(args, context).await,
+        MemberCommand::ConfirmRestart => {
+            context.online(async |session| confirm_restart::run(session, context).await).await
+        }
+        MemberCommand::Review => context.online(async |session| rollback::review(session, context).await).await,
+        MemberCommand::Confirm => context.online(async |session| rollback::confirm(session, context).await).await,
     }
 }
 

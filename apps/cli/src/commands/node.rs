@@ -34,7 +34,11 @@ pub(crate) struct NodeArgs {
 enum NodeCommand {
     Init(init::NodeInitArgs),
     Check(cgs_node::CheckArgs),
-    List(list::NodeListArgs),
+    /// List the service's nodes with their roles and replication status
+    ///
+    ///   cgs node list
+    #[command(verbatim_doc_comment)]
+    List,
     Trust(admin::TrustArgs),
     Remove(admin::RemoveArgs),
     Replace(replace::NodeReplaceArgs),
@@ -56,7 +60,7 @@ impl NodeArgs {
 pub(crate) async fn run_online(args: &NodeArgs, context: &Context) -> Result {
     match &args.verb {
         None | Some(NodeCommand::Init(_) | NodeCommand::Check(_)) => Ok(()),
-        Some(NodeCommand::List(args)) => list::run(args, context).await,
+        Some(NodeCommand::List) => list::run(context).await,
         Some(NodeCommand::Trust(args)) => admin::trust(args, context).await,
         Some(NodeCommand::Remove(args)) => admin::remove(args, context).await,
         Some(NodeCommand::Replace(args)) => replace::run(args, context).await,

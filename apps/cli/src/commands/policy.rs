@@ -149,25 +149,13 @@ pub(crate) struct TestArgs {
     software: SignedSoftware,
 }
 
-impl PolicyCommand {
-    pub(crate) fn is_online(&self) -> bool {
-        !matches!(self, Self::Test(_))
+pub(crate) async fn run(verb: &PolicyCommand, context: &Context) -> Result {
+    if let PolicyCommand::Test(args) = verb {
+        let evidence = args.evidence.clone();
+        let verified =
+            VerifyArgs::with_policies(evidence, args.beside.clone(), args.policies.clone(), args.software.clone());
+        return attestation::verify(&verified, context);
     }
-}
-
-pub(crate) fn run(verb: &PolicyCommand, context: &Context) -> Result {
-    match verb {
-        PolicyCommand::Test(args) => {
-            let evidence = args.evidence.clone();
-            let policies = args.policies.clone();
-            let verified = VerifyArgs::with_policies(evidence, args.beside.clone(), policies, args.software.clone());
-            attestation::verify(&verified, context)
-        }
-        _ => Ok(()),
-    }
-}
-
-pub(crate) async fn run_online(verb: &PolicyCommand, context: &Context) -> Result {
     context
         .online(async |session| match verb {
             PolicyCommand::Propose(args) => propose::run(args, session, context).await,

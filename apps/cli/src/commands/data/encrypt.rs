@@ -18,6 +18,7 @@ use operations::data::{
     folder::{self, Folder},
     input_version::LabelledFile,
     record::{KeyRecord, file_time, version_now},
+    table::{to_cli_error, write as write_table},
 };
 use serde_json::json;
 use tabular::{ConversionSummary, PUBLICATION_NOTICE, PartFolder, Table};
@@ -27,11 +28,7 @@ use toolkit::{
     new_file::{InterruptibleWork, directory, refuse_existing},
 };
 
-use super::{
-    key_option::KeyOption,
-    store,
-    table::{self, Conversion},
-};
+use super::{key_option::KeyOption, store, table};
 use crate::context::Context;
 
 /// Arguments of `cgs data encrypt`.
@@ -107,8 +104,7 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     let leaves_out = args.leave_out;
     let (encrypted, version) = InterruptibleWork::run(move |work| {
         let recipients = (recipients.as_slice(), &marked);
-        let content =
-            Content { source, from: &from, table: table.as_ref().map(|table| Conversion { table, leaves_out }) };
+        let content = Content { source, from: &from, table: table.as_ref(), leaves_out };
         match &target {
             IoLocation::Stream(_) => encrypt(recipients, content, (io::stdout().lock(), &target), work),
             // The output file holds only ciphertext, so it can be world-readable.
@@ -126,14 +122,13 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     }
     let IoLocation::File(file) = to else { return Ok(()) };
     let shown = file.display();
-    let (value, size) = match &encrypted {
+    let (mut value, size) = match &encrypted {
         EncryptionSummary::Bytes(size) => (json!({ "size": size }), format!("{size} bytes of data")),
         EncryptionSummary::Table(converted) => {
             let size = format!("{}, at {}", table::summarise_counts(converted), file_time(label.number));
             (table::as_json(converted), size)
         }
     };
-    let mut value = value;
     files::extend(&mut value, "", json!({ "file": file }));
     context.show(&value, || {
         // Encrypting needs no profile, so a missing or unreadable profile is not an error.
@@ -315,7 +310,9 @@ fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) ->
 struct Content<'a> {
     source: Option<Source>,
     from: &'a IoLocation,
-    table: Option<Conversion<'a>>,
+    table: Option<&'a Table>,
+    /// Whether to omit values that do not match the description. Otherwise, such values fail the conversion.
+    leaves_out: bool,
 }
 
 enum EncryptionSummary {
@@ -339,7 +336,7 @@ fn encrypt(
     let output = VersionHasher::new(output, source_length.saturating_add(source_length >> 12));
     let mut output =
         Encryptor::labelled(recipients, &label.to_bytes(), output).map_err(|why| to.error_mapper()(why.into()))?;
-    let Content { source, from, table } = content;
+    let Content { source, from, table, leaves_out } = content;
     let encrypted = match (source, table) {
         (source, Some(table)) => {
             let rows = match source {
@@ -347,7 +344,8 @@ fn encrypt(
                 Some(Source::Parts(folder)) => tabular::Source::folder(folder),
                 _ => io::stdin().lock().into(),
             };
-            EncryptionSummary::Table(table::write(table, rows, (from, to), &mut output, work)?)
+            let converted = write_table(table, leaves_out, rows, &mut output, work);
+            EncryptionSummary::Table(converted.map_err(|why| to_cli_error(why, from, to))?)
         }
         (Some(Source::Parts(_)), None) => bail!("reading {from} as a table requires --table"),
         (None, None) => EncryptionSummary::Bytes(

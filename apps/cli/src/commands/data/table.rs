@@ -3,14 +3,14 @@
 
 use std::{
     fs::File,
-    io::{self, Read, Write},
+    io::{self, Read},
     path::{Path, PathBuf},
 };
 
 use crypto::shell_path;
 use operations::data::{
     copy::IoLocation,
-    table::{self, to_cli_error, unknown_person_error, with_progress},
+    table::{to_cli_error, unknown_person_error, with_progress},
 };
 use serde_json::{Value, json};
 use tabular::{
@@ -242,26 +242,6 @@ pub(super) fn open_folder(path: &Path, from: &IoLocation) -> Result<PartFolder> 
 pub(super) fn read(file: &Path) -> Result<Table> {
     let document: Value = files::json(file)?;
     Table::from_document(&document).map_err(|why| usage!("{}: {why}", file.display()))
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Conversion<'a> {
-    pub(super) table: &'a Table,
-    /// Whether to omit values that do not match the description. Otherwise, such values fail the conversion.
-    pub(super) leaves_out: bool,
-}
-
-/// Converts a table to the text format that clean rooms read.
-pub(super) fn write(
-    conversion: Conversion<'_>,
-    source: Source<'_>,
-    places: (&IoLocation, &IoLocation),
-    output: impl Write,
-    work: &InterruptibleWork,
-) -> Result<ConversionSummary> {
-    let (from, to) = places;
-    let converted = table::write(conversion.table, conversion.leaves_out, source, output, work);
-    converted.map_err(|why| to_cli_error(why, from, to))
 }
 
 /// Summarises how many rows were written and how many invalid values were omitted.

@@ -14,31 +14,7 @@ use crate::{
     support::restart,
 };
 
-/// Confirm that a restarted service still has every transaction that you have seen
-///
-/// During a restart, the host could restore an older disk or start a second copy of the service. In the
-/// `witnessed` resume mode, the service therefore blocks key releases and application changes until
-/// enough members to recover it have confirmed the restart. Your own data and contracts wait for you.
-/// A member agent (`cgs agent`) confirms restarts automatically.
-///
-/// This command signs only if the ledger contains the last transaction that your profile saw before the
-/// restart. Otherwise, it reports the missing transaction and exits with code 11. You can confirm a
-/// restart only with a profile that connected to the service before the restart. If no confirmation is
-/// needed, the command tells you so. Your pending withdrawals are sent before the confirmation.
-///
-/// Use --accept-rollback to sign without this check. None of your data is then released until you run
-/// `cgs member review` and `cgs member confirm`.
-///
-///   cgs member confirm-restart
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct WitnessArgs {}
-
-pub(crate) async fn witness(_: &WitnessArgs, context: &Context) -> Result {
-    context.online(async |session| confirm(session, context).await).await
-}
-
-async fn confirm(session: &Session, context: &Context) -> Result {
+pub(super) async fn run(session: &Session, context: &Context) -> Result {
     let service = &session.service;
     let me = session.require_me()?;
     let checked = service.check_resume(context.pin()).await?;

@@ -14,38 +14,7 @@ use toolkit::{
 
 use crate::context::{Context, Session};
 
-/// List your consents and stored secrets for review after a rollback
-///
-/// A rollback can restore a consent that you withdrew, or a secret that you deleted or replaced. If you
-/// used --accept-rollback during a recovery or to confirm a restart, none of your data is released
-/// until you review this list and run `cgs member confirm`. Each entry includes the command that
-/// removes it.
-///
-///   cgs member review
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct ReviewArgs {}
-
-/// Confirm your consents after a rollback, so that your data can be released again
-///
-/// First run `cgs member review`, and withdraw or delete anything that should no longer be in force. If
-/// this command finds a consent or secret that the review did not show, it exits with code 13 without
-/// signing.
-///
-///   cgs member confirm
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct ConfirmArgs {}
-
-pub(crate) async fn review(_: &ReviewArgs, context: &Context) -> Result {
-    context.online(async |session| show_review(session, context).await).await
-}
-
-pub(crate) async fn confirm(_: &ConfirmArgs, context: &Context) -> Result {
-    context.online(async |session| sign_review(session, context).await).await
-}
-
-async fn show_review(session: &Session, context: &Context) -> Result {
+pub(super) async fn review(session: &Session, context: &Context) -> Result {
     let permissions = session.permissions().await?;
     let is_held = session.awaits_consent_review().await?;
     let value = json!({ "awaitsConfirmation": is_held, "permissions": permissions });
@@ -75,7 +44,7 @@ async fn show_review(session: &Session, context: &Context) -> Result {
     Ok(())
 }
 
-async fn sign_review(session: &Session, context: &Context) -> Result {
+pub(super) async fn confirm(session: &Session, context: &Context) -> Result {
     let profiles = context.profiles()?;
     if !session.awaits_consent_review().await? {
         profiles.forget(&session.profile, REVIEWED_FILE)?;

@@ -17,14 +17,7 @@ use crate::context::Context;
 const SUCCESSORS_TIMEOUT: Duration = Duration::from_secs(1);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// List the service's nodes with their roles and replication status
-///
-///   cgs node list
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(super) struct NodeListArgs {}
-
-pub(super) async fn run(_: &NodeListArgs, context: &Context) -> Result {
+pub(super) async fn run(context: &Context) -> Result {
     context
         .online(async |session| {
             let group = ClusterStatus::read(session, ELECTION_TIMEOUT).await?;

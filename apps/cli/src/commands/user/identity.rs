@@ -88,13 +88,16 @@ pub(crate) struct AddArgs {
 }
 
 pub(crate) async fn run(verb: &UserIdentityCommand, context: &Context) -> Result {
-    match verb {
-        UserIdentityCommand::List => context.online(async |session| list(session, context).await).await,
-        UserIdentityCommand::Add(args) => context.online(async |session| add(args, session, context).await).await,
-        UserIdentityCommand::Remove { id, proposing } => {
-            voting::propose_action(context, Action::new("remove_user_identity", json!({ "id": id })), *proposing).await
-        }
-    }
+    context
+        .online(async |session| match verb {
+            UserIdentityCommand::List => list(session, context).await,
+            UserIdentityCommand::Add(args) => add(args, session, context).await,
+            UserIdentityCommand::Remove { id, proposing } => {
+                let action = Action::new("remove_user_identity", json!({ "id": id }));
+                voting::propose(session, context, &[action], *proposing).await
+            }
+        })
+        .await
 }
 
 async fn add(args: &AddArgs, session: &Session, context: &Context) -> Result {
