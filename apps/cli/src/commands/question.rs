@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 use toolkit::{
     error::{CliError, Result, argument, usage},
-    files::without_nulls,
+    files::{extend, without_nulls},
     output::{Table, one_line},
 };
 use workflows::{
@@ -164,9 +164,7 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
                 return wait(contract, question, args.review, session, context).await;
             }
             let mut value = json!(question);
-            if let Some(members) = value.as_object_mut() {
-                members.insert("charges".into(), json!(charge));
-            }
+            extend(&mut value, "", json!({ "charges": charge }));
             context.show(&value, || context.complete(&format!("{said}\nnext: {}", follow_up(contract, &question))))
         })
         .await
@@ -409,12 +407,12 @@ async fn wait(contract: &str, mut question: Question, reviews: bool, session: &S
                 let result = despite_outage(Duration::MAX, context, || session.result(contract, &question.id)).await?;
                 let is_reviewer = result.description.is_some();
                 match result.state {
-                    ResultState::Approved => return answer::show(contract, &result, session, context).await,
+                    ResultState::Approved => return answer::open(contract, &result, None, session, context).await,
                     ResultState::Pending if reviews => {
                         return review_answer(contract, &question, session, context).await;
                     }
                     ResultState::Pending if is_reviewer && !is_approved_by_caller(&result.approvals, session) => {
-                        answer::show(contract, &result, session, context).await?;
+                        answer::open(contract, &result, None, session, context).await?;
                         context.remark(&format!(
                             "next: cgs review {} {}",
                             shell_word(contract),

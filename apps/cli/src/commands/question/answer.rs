@@ -48,26 +48,22 @@ impl std::str::FromStr for ExportFile {
     }
 }
 
-/// Prints an answer. Like the other functions here, this counts as the review of a pending answer.
-pub(crate) async fn show(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let (verified, content) = read(contract, result, session, context).await?;
-    let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
-    // An answer that cannot be displayed has not been reviewed.
-    print(&asked, &content, result.state == ResultState::Pending, context)?;
-    Ok(verified.record_review(session)?)
-}
-
-/// Writes the content of an answer to a new file.
-pub(crate) async fn save(
+/// Prints an answer, or writes its content to the new file `to`. Like an export, this counts as the review of a pending
+/// answer.
+pub(crate) async fn open(
     contract: &str,
     result: &CleanRoomResult,
-    to: &Path,
+    to: Option<&Path>,
     session: &Session,
     context: &Context,
 ) -> Result {
     let (verified, content) = read(contract, result, session, context).await?;
     let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
-    write(&asked, content.trim_ascii_end(), to, context)?;
+    // An answer that cannot be displayed has not been reviewed.
+    match to {
+        Some(to) => write(&asked, content.trim_ascii_end(), to, context)?,
+        None => print(&asked, &content, result.state == ResultState::Pending, context)?,
+    }
     Ok(verified.record_review(session)?)
 }
 

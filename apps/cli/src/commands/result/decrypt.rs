@@ -76,11 +76,14 @@ pub(crate) async fn run_open(
         if !result.has_content {
             return open_inline(args, &result, is_review, session, context).await;
         }
-        return open_answer(args, &result, is_review, session, context).await;
+        // The service stores the encrypted content of an answer.
+        check_state(contract, &result, is_review)?;
+        args.to.as_deref().map_or(Ok(()), refuse_existing)?;
+        return answer::open(contract, &result, args.to.as_deref(), session, context).await;
     };
     let source = File::open(file).map_err(CliError::file(file))?;
     refuse_existing(to)?;
-    let id = &result.id.clone();
+    let id = &result.id;
     check_state(contract, &result, is_review)?;
     let unlocked = UnlockedResult::fetch(session, contract, &result).await.map_err(open_error)?;
     let verified = write_new(to, |output| {
@@ -153,25 +156,6 @@ async fn open_inline(
         verified.record_review(session)?;
     }
     Ok(())
-}
-
-/// Opens the answer to a question, whose encrypted content is stored by the service.
-async fn open_answer(
-    args: &OpenArgs,
-    result: &CleanRoomResult,
-    is_review: bool,
-    session: &Session,
-    context: &Context,
-) -> Result {
-    let OpenArgs { contract, to, .. } = args;
-    check_state(contract, result, is_review)?;
-    match to {
-        Some(to) => {
-            refuse_existing(to)?;
-            answer::save(contract, result, to, session, context).await
-        }
-        None => answer::show(contract, result, session, context).await,
-    }
 }
 
 /// Shows the clean room's other texts, because an approval releases them together with the content.
