@@ -108,7 +108,7 @@ pub(crate) struct DevArgs {
     parts: bool,
     /// Secret that a party provides; can be repeated
     #[arg(long, value_name = "OWNER/NAME=VALUE")]
-    secret: Vec<OwnedArgument<options::Value>>,
+    secret: Vec<OwnedArgument<super::secret::SecretArgument>>,
     /// Budget for the workload, in the same format as for `cgs contract create`; can be repeated
     #[arg(long, value_name = "BUDGET")]
     budget: Vec<String>,

@@ -126,7 +126,7 @@ impl PutArgs {
 
 /// A secret that was passed as an argument. Its `Debug` output omits the value.
 #[derive(Clone)]
-struct SecretArgument(Zeroizing<String>);
+pub(super) struct SecretArgument(pub(super) Zeroizing<String>);
 
 impl From<String> for SecretArgument {
     fn from(value: String) -> Self {

@@ -1,9 +1,10 @@
 //! Parses the `OWNER/NAME=VALUE` arguments that supply the parties' data and secrets.
 
-use std::{collections::BTreeSet, convert::Infallible, fmt, path::PathBuf, str::FromStr};
+use std::{collections::BTreeSet, path::PathBuf, str::FromStr};
 
-use crypto::Zeroizing;
 use toolkit::error::{Result, argument, bail};
+
+use crate::commands::secret::SecretArgument;
 
 const MAX_NAME_LEN: usize = 64;
 
@@ -15,25 +16,7 @@ pub(super) struct OwnedArgument<T> {
     pub(super) value: T,
 }
 
-/// A secret's value, which is omitted from `Debug` output.
-#[derive(Clone)]
-pub(super) struct Value(pub(super) Zeroizing<String>);
-
-impl FromStr for Value {
-    type Err = Infallible;
-
-    fn from_str(text: &str) -> Result<Self, Infallible> {
-        Ok(Self(Zeroizing::new(text.to_owned())))
-    }
-}
-
-impl fmt::Debug for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Value")
-    }
-}
-
-impl<T: FromStr<Err = Infallible>> FromStr for OwnedArgument<T> {
+impl<T: From<String>> FromStr for OwnedArgument<T> {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -47,8 +30,7 @@ impl<T: FromStr<Err = Infallible>> FromStr for OwnedArgument<T> {
                  and `-_.` characters"
             ));
         }
-        let Ok(value) = value.parse();
-        Ok(Self { owner: owner.to_owned(), name: name.to_owned(), value })
+        Ok(Self { owner: owner.to_owned(), name: name.to_owned(), value: value.to_owned().into() })
     }
 }
 
@@ -63,7 +45,7 @@ fn is_name(text: &str) -> bool {
 /// Returns the owners of the data and secrets, sorted by name, or just the default party `usual` if there are none.
 pub(super) fn parties(
     data: &[OwnedArgument<PathBuf>],
-    secrets: &[OwnedArgument<Value>],
+    secrets: &[OwnedArgument<SecretArgument>],
     usual: &str,
 ) -> Result<Vec<String>> {
     for one in data {
@@ -106,9 +88,9 @@ mod tests {
 
     #[test]
     fn secret_is_omitted_from_errors_and_debug_output() {
-        let secret: OwnedArgument<Value> = "ada/password=hunter2".parse().unwrap();
+        let secret: OwnedArgument<SecretArgument> = "ada/password=hunter2".parse().unwrap();
         assert!(!format!("{secret:?}").contains("hunter2"));
-        let refused = "ada=hunter2".parse::<OwnedArgument<Value>>().unwrap_err();
+        let refused = "ada=hunter2".parse::<OwnedArgument<SecretArgument>>().unwrap_err();
         assert!(!refused.contains("hunter2"), "{refused}");
     }
 
