@@ -8,7 +8,10 @@ use ::attestation::{
     statement::{self, Ledgers},
 };
 use serde_json::{Value, json};
-use toolkit::{error::Exit, files::extend};
+use toolkit::{
+    error::Exit,
+    files::{extend, without_nulls},
+};
 
 use super::files::EvidenceParseResult;
 
@@ -127,15 +130,14 @@ impl Verdict {
             "checks": self.checks.iter().map(check).collect::<Vec<_>>(),
             "notChecked": self.unchecked,
         });
-        let mut put = |name: &str, value: Option<Value>| {
-            if let (Some(object), Some(value)) = (json.as_object_mut(), value) {
-                object.insert(name.to_owned(), value);
-            }
-        };
-        put("processor", self.proven.as_ref().and_then(|proven| proven.snp.as_ref()).map(processor_verdict));
-        put("claims", self.proven.as_ref().map(|proven| json!(proven.claims)));
-        put("policy", self.policy.as_ref().map(|explained| json!(explained)));
-        put("key", self.key.as_ref().map(|bound| json!({"bound": bound.is_ok(), "reason": reason(bound)})));
+        let proven = self.proven.as_ref();
+        let findings = json!({
+            "processor": proven.and_then(|proven| proven.snp.as_ref()).map(processor_verdict),
+            "claims": proven.map(|proven| &proven.claims),
+            "policy": self.policy,
+            "key": self.key.as_ref().map(|bound| json!({"bound": bound.is_ok(), "reason": reason(bound)})),
+        });
+        extend(&mut json, "", without_nulls(findings));
         json
     }
 }

@@ -59,18 +59,14 @@ impl Instructions<'_> {
         let member =
             |(party, address): &(&str, SocketAddr)| json!({ "name": party, "agent": format!("http://{address}") });
         let members: Vec<Value> = self.agents.iter().map(member).collect();
-        let mut value = json!({
+        let sample = self
+            .sample_with_url()
+            .map(|(sample, url)| json!({ "contract": sample.contract, "analysis": sample.document, "url": url }));
+        files::without_nulls(json!({
             "sidecar": self.sidecar_url(), "contract": self.contract, "members": members, "profiles": self.profiles,
-            "data": self.data, "warning": WARNING,
-        });
-        if let Some((sample, url)) = self.sample_with_url() {
-            let about = json!({ "contract": sample.contract, "analysis": sample.document, "url": url });
-            files::extend(&mut value, "", json!({ "sample": about }));
-        }
-        if let Some(setup) = &self.jobs {
-            files::extend(&mut value, "", json!({ "outputs": setup.outputs }));
-        }
-        value
+            "data": self.data, "warning": WARNING, "sample": sample,
+            "outputs": self.jobs.as_ref().map(|setup| setup.outputs),
+        }))
     }
 
     fn first_steps(&self) -> String {

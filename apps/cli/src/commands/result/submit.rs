@@ -18,6 +18,7 @@ use protocol::MAX_INLINE_BYTES;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, usage},
+    files::extend,
     new_file::{ReservedFile, refuse_existing},
 };
 
@@ -63,8 +64,8 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
     let plain = Plaintext::of(source).map_err(CliError::file(file))?;
     let mut data =
         json!({ "name": name, "digest": hex::encode(plain.digest), "size": plain.size, "summary": args.summary });
-    if let (Some(location), Some(data)) = (&args.location, data.as_object_mut()) {
-        data.insert("location".into(), location.as_str().into());
+    if let Some(location) = &args.location {
+        extend(&mut data, "", json!({ "location": location }));
     }
     // Reserve disk space first, so that a result is never announced unless it can be written.
     let output = ReservedFile::new(to, streaming_aead::encrypted_length(plain.size))?;

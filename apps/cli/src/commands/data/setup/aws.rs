@@ -78,11 +78,13 @@ pub(super) fn section(store: &S3Store, allows_outputs: bool, tokens: &AcceptedTo
         words(&["--role-name", role, "--policy-name", &tokens.name]),
         words(&[&format!("{permissions:#}")])
     ));
-    section.field("providerArn", provider_arn);
-    section.field("roleArn", store.role.as_str());
-    section.field("trustPolicy", json!({ "Version": POLICY_VERSION, "Statement": [statement] }));
-    section.field("policyName", tokens.name.as_str());
-    section.field("policy", permissions);
+    section.add_fields(json!({
+        "providerArn": provider_arn,
+        "roleArn": store.role,
+        "trustPolicy": { "Version": POLICY_VERSION, "Statement": [statement] },
+        "policyName": tokens.name,
+        "policy": permissions,
+    }));
     Ok(section)
 }
 

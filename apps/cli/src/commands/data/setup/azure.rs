@@ -55,7 +55,7 @@ impl<'a> AzureSetup<'a> {
             words(&[place, vault, "--name", name]),
             words(&[&format!("{policy:#}")])
         ));
-        self.section.field("releasePolicy", policy);
+        self.section.add_fields(json!({ "releasePolicy": policy }));
 
         self.section.comment("Let the identity request the release of that key, and read the wrapped data keys.");
         for assignment in &assignments {
@@ -110,8 +110,8 @@ impl<'a> AzureSetup<'a> {
 
     /// Returns `None` if the owner uses no Azure service.
     pub(super) fn finish(mut self) -> Option<Section> {
-        self.section.field("federatedCredentials", self.credentials);
-        self.section.field("roleAssignments", self.assignments);
+        self.section
+            .add_fields(json!({ "federatedCredentials": self.credentials, "roleAssignments": self.assignments }));
         self.client_id.is_some().then_some(self.section)
     }
 

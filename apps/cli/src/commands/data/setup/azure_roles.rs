@@ -2,7 +2,7 @@
 
 use owner_services::{BlobStore, Endpoint, ReleasableKey};
 use serde_json::{Value, json};
-use toolkit::error::Result;
+use toolkit::{error::Result, files::without_nulls};
 
 use super::{
     entra::ASSIGNEE,
@@ -114,12 +114,13 @@ impl<'a> RoleAssignment<'a> {
     }
 
     pub(super) fn to_json(&self, client_id: &str) -> Value {
-        let mut value =
-            json!({ "clientId": client_id, "role": self.role, "resource": self.resource, "scope": self.scope });
-        if let (Some(fields), Some(condition)) = (value.as_object_mut(), &self.condition) {
-            fields.insert("condition".into(), json!(condition));
-        }
-        value
+        without_nulls(json!({
+            "clientId": client_id,
+            "role": self.role,
+            "resource": self.resource,
+            "scope": self.scope,
+            "condition": self.condition,
+        }))
     }
 
     fn scope_option(&self) -> String {

@@ -86,12 +86,14 @@ pub(super) fn section(
     section.comment("Restart MinIO, which applies the OpenID configuration only at startup.");
     section.command(restart(alias));
 
-    section.field("policyName", name.as_str());
-    section.field("policy", policy);
     let openid =
         json!({ "config_url": config_url, "client_id": AWS_AUDIENCE, "client_secret": "unused", "role_policy": name });
-    section.field("openid", openid);
-    section.field("roleArn", store.role.as_str());
+    section.add_fields(json!({
+        "policyName": name,
+        "policy": policy,
+        "openid": openid,
+        "roleArn": store.role,
+    }));
     Ok(section)
 }
 

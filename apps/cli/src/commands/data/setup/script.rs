@@ -54,8 +54,11 @@ impl Section {
         ));
     }
 
-    pub(super) fn field(&mut self, name: &str, value: impl Into<Value>) {
-        self.fields.insert(name.to_owned(), value.into());
+    /// Adds the fields of a JSON object to the section's JSON output.
+    pub(super) fn add_fields(&mut self, object: Value) {
+        if let Value::Object(fields) = object {
+            self.fields.extend(fields);
+        }
     }
 
     fn to_json(&self) -> (String, Value) {

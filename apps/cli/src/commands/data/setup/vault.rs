@@ -63,7 +63,7 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
         section.comment("Store the verified token signing keys. Repeat this setup after every key rotation.");
         let description = format!("-description={source}");
         section.command(words(&["vault", "auth", "tune", &description, &format!("{auth_mount}/")]));
-        section.field("keyIds", keys.ids.clone());
+        section.add_fields(json!({ "keyIds": keys.ids }));
     }
     section.command(write(&path, &config));
 
@@ -77,16 +77,18 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
     let settings = role_settings(key, &policy_name, tokens);
     section.command(write(&format!("auth/{auth_mount}/role/{role}"), &settings));
 
-    section.field("address", key.vault.base());
-    section.field("namespace", key.namespace.clone());
-    section.field("transitMount", transit_mount.as_str());
-    section.field("transitKey", key.key.as_str());
-    section.field("authMount", auth_mount.as_str());
-    section.field("authConfig", config);
-    section.field("policyName", policy_name);
-    section.field("policy", format!("{policy:#}"));
-    section.field("roleName", role.as_str());
-    section.field("role", settings);
+    section.add_fields(json!({
+        "address": key.vault.base(),
+        "namespace": key.namespace,
+        "transitMount": transit_mount,
+        "transitKey": key.key,
+        "authMount": auth_mount,
+        "authConfig": config,
+        "policyName": policy_name,
+        "policy": format!("{policy:#}"),
+        "roleName": role,
+        "role": settings,
+    }));
     section
 }
 
