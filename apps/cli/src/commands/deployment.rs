@@ -250,31 +250,24 @@ async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Re
     let other = args.container_policy.as_deref().map(|file| files::text(file).map(|text| (file, text))).transpose()?;
     let plans = deployment::plans(session, &args.contract).await?;
     let release = args.source.read(plans.iter().all(Plan::is_built_in))?;
-    let judge = |plan: Plan| -> Result<CheckedDeployment> {
-        match (&args.images, references_in(&plan.template)) {
-            (Some(directory), Some([sidecar, evidence])) => {
-                let found = MeasuredImages::read(directory, &plan.data, [&sidecar, &evidence])?;
-                let findings = plan.check_images(&found.images());
-                Ok(CheckedDeployment { plan, findings })
-            }
-            _ => {
-                let release = release.as_ref();
-                let findings = match &built_in {
-                    Some(images) => plan.check_release(release, images),
-                    None => plan.check(release),
-                };
-                Ok(CheckedDeployment { plan, findings })
-            }
+    let check_template = |plan: &Plan| -> Result<_> {
+        if let (Some(directory), Some([sidecar, evidence])) = (&args.images, references_in(&plan.template)) {
+            let found = MeasuredImages::read(directory, &plan.data, [&sidecar, &evidence])?;
+            return Ok(plan.check_images(&found.images()));
         }
+        Ok(match &built_in {
+            Some(images) => plan.check_release(release.as_ref(), images),
+            None => plan.check(release.as_ref()),
+        })
     };
     let mut judged = Vec::new();
     for plan in plans {
-        judged.push(if guests.is_empty() && !plan.admits_guests() {
-            judge(plan)?
+        let findings = if guests.is_empty() && !plan.admits_guests() {
+            check_template(&plan)?
         } else {
-            let findings = Box::pin(workflows::deployments::check_plan(&plan, &guests, session)).await?;
-            CheckedDeployment { plan, findings }
-        });
+            Box::pin(workflows::deployments::check_plan(&plan, &guests, session)).await?
+        };
+        judged.push(CheckedDeployment { plan, findings });
     }
     if let Some((file, text)) = &other {
         for judged in &mut judged {

@@ -2,11 +2,7 @@
 
 #![allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
 
-use std::{
-    collections::BTreeMap,
-    io::{self, IsTerminal as _},
-    path::PathBuf,
-};
+use std::{collections::BTreeMap, path::PathBuf};
 
 use client::{Action, TokenIssuers};
 use governance::jwt::{is_entra, is_github};
@@ -15,7 +11,7 @@ use serde_json::{Value, json};
 use toolkit::{
     error::{Result, bail},
     files,
-    output::Table,
+    output::{Table, confirmation},
 };
 
 use crate::{
@@ -150,7 +146,7 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
 fn require_audience_choice(issuer: &str, context: &Context) -> Result {
     const CHOICE: &str = "pass --audience with the `aud` claim that identifies this service, or --any-audience to also \
                           accept tokens issued for other services";
-    if io::stdin().is_terminal() && io::stderr().is_terminal() {
+    if confirmation::has_terminal() {
         bail!("no audience was specified for {issuer}: {CHOICE}");
     }
     context.note(format!("note: no audience was specified for {issuer}. To make the choice explicit, {CHOICE}"));

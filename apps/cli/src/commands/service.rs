@@ -244,11 +244,10 @@ async fn info(session: &Session, context: &Context) -> Result {
 /// Returns a warning for each certificate that expires soon, with the command that renews it (D38).
 fn expiry_warnings(service: &Certificate, node: Option<&Certificate>) -> Vec<String> {
     let now = client::now();
-    let renew = |kind: &str, command: &str| {
-        format!("the {kind} certificate {{}}. To propose renewing it, run `cgs service set {command}`")
+    let warn = |certificate: &Certificate, kind: &str, command: &str| {
+        let ends = expiry(certificate, now)?;
+        Some(format!("the {kind} certificate {ends}. To propose renewing it, run `cgs service set {command}`"))
     };
-    let warn = |certificate: &Certificate, text: String| expiry(certificate, now).map(|ends| text.replace("{}", &ends));
-    let service = warn(service, renew("service", "certificate-validity"));
-    let node = node.and_then(|node| warn(node, renew("node", "node-certificate-validity")));
-    service.into_iter().chain(node).collect()
+    let node = node.and_then(|node| warn(node, "node", "node-certificate-validity"));
+    warn(service, "service", "certificate-validity").into_iter().chain(node).collect()
 }

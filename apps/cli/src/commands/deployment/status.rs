@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::Release;
 use deployment::Level;
 use itertools::Itertools;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use toolkit::{
     error::Result,
     output::{Table, one_line, short},
@@ -112,7 +112,7 @@ pub(super) async fn run(args: &StatusArgs, session: &Session, context: &Context)
     let value = json!({
         "contractId": id,
         "state": contract.state,
-        "hasTemplate": accepted.as_ref().is_some_and(has_template),
+        "hasTemplate": accepted.as_ref().is_some_and(|judged| judged.plan.has_template()),
         "hostData": host_data,
         "info": info,
         "cleanRooms": rooms.value(),
@@ -130,13 +130,9 @@ pub(super) async fn run(args: &StatusArgs, session: &Session, context: &Context)
     })
 }
 
-fn has_template(judged: &CheckedDeployment) -> bool {
-    judged.plan.template.as_object().is_some_and(|template: &Map<String, Value>| !template.is_empty())
-}
-
 /// Summarises whether a deployment template has been accepted and whether the check found problems in it.
 fn template_status(accepted: Option<&CheckedDeployment>, contract: &str, context: &Context) -> String {
-    let Some(judged) = accepted.filter(|judged| has_template(judged)) else {
+    let Some(judged) = accepted.filter(|judged| judged.plan.has_template()) else {
         return "no template has been accepted".into();
     };
     let wrong = judged.findings.iter().filter(|finding| finding.level == Level::Wrong).count();

@@ -145,19 +145,20 @@ impl ProposedClaims {
             return Err(argument!("--chain and --collateral can only be used with --evidence"));
         }
         let source = &from.source;
+        let complete = |change: PolicyChange| Self {
+            change: PolicyChange { operation, ..change },
+            is_host_data: false,
+            note: None,
+        };
         if let (Some(file), Some(name)) = (&source.trusted_host, &from.operator) {
-            let change = PolicyChange::for_trusted_host(&read_operator(file, name)?);
-            return Ok(Self { change: PolicyChange { operation, ..change }, is_host_data: false, note: None });
+            return Ok(complete(PolicyChange::for_trusted_host(&read_operator(file, name)?)));
         }
         if let Some(file) = &source.statement {
             let change = PolicyChange::from_statement(&files::bytes(file)?);
-            let change = change.map_err(|why| usage!("{} {why}", file.display()))?;
-            return Ok(Self { change: PolicyChange { operation, ..change }, is_host_data: false, note: None });
+            return change.map(complete).map_err(|why| usage!("{} {why}", file.display()));
         }
         let (host_data, note) = match (&source.file, &source.host_data, &source.container_policy) {
-            (Some(file), ..) => {
-                return Ok(Self { change: read_claims_file(file, kind, operation)?, is_host_data: false, note: None });
-            }
+            (Some(file), ..) => return read_claims_file(file, kind, operation).map(complete),
             (None, Some(digest), _) => (parse_host_data(digest)?, None),
             (None, None, Some(file)) => container_policy_host_data(file)?,
             (None, None, None) => {
