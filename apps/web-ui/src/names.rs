@@ -3,8 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use askama::filters::Safe;
 use client::{Member, Names};
 use crypto::Certificate;
+use itertools::Itertools as _;
 use unicode_security::{GeneralSecurityProfile as _, MixedScript as _, skeleton};
 
 use crate::text::file_name;
@@ -14,6 +16,11 @@ const MAX_CHARS: usize = 64;
 
 /// Minimum number of hexadecimal digits that could be mistaken for an ID.
 const MIN_ID_DIGITS: usize = 4;
+
+/// Renders names as HTML, separated by commas.
+pub(crate) fn with_commas(names: &[impl AsRef<str>]) -> Safe<String> {
+    Safe(names.iter().map(|name| crate::text::name(name.as_ref())).join(", "))
+}
 
 /// Returns the members' display names. Ambiguous names are followed by the start of the member's ID.
 pub(crate) fn display_names(members: &[Member]) -> Names {
