@@ -46,7 +46,7 @@ impl Routes {
         H: Handler<T, Site>,
         T: 'static,
     {
-        self.with_form(path, act, |router| router.route(path, method_router(MethodFilter::POST, erase(handler))))
+        self.with_form(path, act, method_router(MethodFilter::POST, erase(handler)))
     }
 
     /// Adds a form with file uploads totalling at most `max_bytes`.
@@ -57,12 +57,12 @@ impl Routes {
     {
         let limit = DefaultBodyLimit::max(max_bytes);
         let answer = method_router(MethodFilter::POST, erase(handler)).layer(limit);
-        self.with_form(path, act, |router| router.route(path, answer))
+        self.with_form(path, act, answer)
     }
 
-    fn with_form(mut self, path: &str, act: FormPermission, add: impl FnOnce(Router<Site>) -> Router<Site>) -> Self {
+    fn with_form(mut self, path: &str, act: FormPermission, answer: MethodRouter<Site>) -> Self {
         self.forms.push((path.to_owned(), act));
-        Self { router: add(self.router), forms: self.forms }
+        Self { router: self.router.route(path, answer), forms: self.forms }
     }
 
     /// Makes a value available to all of the area's handlers as an extension.

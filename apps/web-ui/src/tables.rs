@@ -183,6 +183,12 @@ impl LoadedTable {
         Ok(Self(found, read_at))
     }
 
+    /// Like [`Self::read`], but fails with 403 unless the current member owns the table.
+    async fn read_own(visit: &PageContext, contract: &str, name: &str) -> Result<Self> {
+        let found = Self::read(visit, contract, name).await?;
+        found.check_owner(visit).map(|()| found)
+    }
+
     /// Fails with 403 unless the current member owns the table.
     fn check_owner(&self, visit: &PageContext) -> Result<()> {
         if visit.session.member_id() == Some(&self.0.owner) {

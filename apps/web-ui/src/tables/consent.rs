@@ -20,7 +20,7 @@ pub(super) async fn give(
     Path((contract, name)): Path<(String, String)>,
     Form(fields): Form<ConsentFields>,
 ) -> Result {
-    LoadedTable::read(&visit, &contract, &name).await?.check_owner(&visit)?;
+    LoadedTable::read_own(&visit, &contract, &name).await?;
     let address = table_url(&contract, &name);
     let signing = visit.session.signed(|service| async move {
         with_precondition(fields.read_at, workflows::tables::allow(&contract, &name, &service)).await

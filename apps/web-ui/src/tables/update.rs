@@ -45,10 +45,9 @@ pub(super) async fn replace(
     form: Multipart,
 ) -> Result {
     let (file, found) =
-        join(files.receive(&visit.site, &contract, Some(&name), form), LoadedTable::read(&visit, &contract, &name))
+        join(files.receive(&visit.site, &contract, Some(&name), form), LoadedTable::read_own(&visit, &contract, &name))
             .await;
     let file = file.map_err(|why| why.with_next_step(table_url(&contract, &name), "Choose another file"))?;
-    let found = found.and_then(|found| found.check_owner(&visit).map(|()| found));
     let found = found.inspect_err(|_| files.remove(&file.id))?;
     use_file(&visit, &files, &found, &file, file.fields.read_at).await
 }
@@ -67,8 +66,7 @@ pub(super) async fn retry(
     Path((contract, name)): Path<(String, String)>,
     Form(fields): Form<RetryFields>,
 ) -> Result {
-    let found = LoadedTable::read(&visit, &contract, &name).await?;
-    found.check_owner(&visit)?;
+    let found = LoadedTable::read_own(&visit, &contract, &name).await?;
     let file = files.get(&contract, Some(&name), &fields.file);
     let file = file.map_err(|why| why.with_next_step(table_url(&contract, &name), "Back to the table"))?;
     use_file(&visit, &files, &found, &file, Some(fields.read_at)).await

@@ -98,12 +98,13 @@ pub(super) async fn upload(
     form: Multipart,
 ) -> Result {
     let label = upload_label(&name);
-    let (file, found) =
-        join(files.receive(&visit.site, &contract, Some(&label), form), LoadedTable::read(&visit, &contract, &name))
-            .await;
+    let (file, found) = join(
+        files.receive(&visit.site, &contract, Some(&label), form),
+        LoadedTable::read_own(&visit, &contract, &name),
+    )
+    .await;
     let file = file.map_err(|why| why.with_next_step(table_url(&contract, &name), "Choose another file"))?;
-    let checked = found.and_then(|found| found.check_owner(&visit));
-    checked.inspect_err(|_| files.remove(&file.id))?;
+    found.inspect_err(|_| files.remove(&file.id))?;
     Ok(redirect_to(&form_url(&contract, &name, &file.id)))
 }
 
@@ -129,8 +130,7 @@ impl<'a> WiderDraft<'a> {
     ) -> Result<Self> {
         let back = |why: Refusal| why.with_next_step(table_url(contract, name), "Back to the table");
         let service = visit.service();
-        let found = LoadedTable::read(visit, contract, name).await?;
-        found.check_owner(visit)?;
+        let found = LoadedTable::read_own(visit, contract, name).await?;
         let refuse =
             |why: &str| Err(back(Refusal::new(StatusCode::CONFLICT, "The description cannot be widened here.", why)));
         if !found.0.is_allowed {
