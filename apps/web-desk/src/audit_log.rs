@@ -280,7 +280,7 @@ impl AuditLog {
     ///
     /// # Errors
     /// Returns a user-facing message with the reason.
-    pub(crate) async fn append(&self, entry: AuditEntry) -> std::result::Result<(), String> {
+    pub(crate) async fn append(&self, entry: AuditEntry) -> Result<(), String> {
         let record = self.clone();
         let writing = tokio::task::spawn_blocking(move || record.write(entry));
         let written = writing.await.unwrap_or_else(|why| Err(io::Error::other(why)));

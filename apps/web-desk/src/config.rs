@@ -232,7 +232,7 @@ impl Config {
     }
 
     /// Parses a configuration, resolving relative paths against `base`. Errors are `(setting name, reason)`.
-    fn parse(json: &[u8], base: &Path) -> std::result::Result<Self, (String, String)> {
+    fn parse(json: &[u8], base: &Path) -> Result<Self, (String, String)> {
         let document = strict_input::json::from_unique_json(json)
             .map_err(|why| ("the file".to_owned(), format!("is not valid JSON: {why}")))?;
         let mut config: Self = serde_path_to_error::deserialize(document).map_err(|why| {
@@ -259,7 +259,7 @@ impl Config {
     }
 
     /// Validates the settings, returning the name of the first invalid setting and the reason.
-    fn check(&self) -> std::result::Result<(), (&'static str, &'static str)> {
+    fn check(&self) -> Result<(), (&'static str, &'static str)> {
         let provider = self.provider.setting_checks();
         let mut faults = self.server_checks().into_iter().chain(provider).chain(self.user_checks());
         match faults.find(|(is_wrong, ..)| *is_wrong) {
@@ -487,7 +487,7 @@ mod tests {
 
     use super::*;
 
-    fn parse_modified_example(change: impl FnOnce(&mut Value)) -> std::result::Result<Config, String> {
+    fn parse_modified_example(change: impl FnOnce(&mut Value)) -> Result<Config, String> {
         let mut document: Value = serde_json::from_str(EXAMPLE).unwrap();
         change(&mut document);
         Config::parse(document.to_string().as_bytes(), Path::new("/etc/cgs"))

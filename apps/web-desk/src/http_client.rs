@@ -44,7 +44,7 @@ pub(crate) fn verification_error(why: impl Into<String>) -> ProviderError {
     ProviderError::False(why.into())
 }
 
-pub(crate) type ProviderResult<T> = std::result::Result<T, ProviderError>;
+pub(crate) type ProviderResult<T> = Result<T, ProviderError>;
 
 #[derive(Debug, Clone)]
 pub(crate) struct HttpClient(Client);

@@ -87,7 +87,7 @@ impl DeskError {
     }
 }
 
-pub type Result<T> = std::result::Result<T, DeskError>;
+pub type Result<T, E = DeskError> = std::result::Result<T, E>;
 
 #[cfg(test)]
 mod tests;

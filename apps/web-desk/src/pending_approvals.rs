@@ -243,7 +243,7 @@ impl ApprovalRequestStore {
         about: FormSummary,
         fields: Fields,
         asking: &ApprovalRequester<'_>,
-    ) -> std::result::Result<ApprovalRequest, String> {
+    ) -> Result<ApprovalRequest, String> {
         let length: usize = fields.iter().map(|(name, value)| name.len() + value.len()).sum();
         if length > MAX_FORM_BYTES {
             return Err(

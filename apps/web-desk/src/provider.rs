@@ -72,7 +72,7 @@ impl ExtraTokenFields for IdToken {}
 
 type Tokens = StandardTokenResponse<IdToken, BasicTokenType>;
 
-type TokenExchangeResult = std::result::Result<Tokens, RequestTokenError<ProviderError, BasicErrorResponse>>;
+type TokenExchangeResult = Result<Tokens, RequestTokenError<ProviderError, BasicErrorResponse>>;
 
 type Client = oauth2::Client<
     BasicErrorResponse,

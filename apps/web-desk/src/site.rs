@@ -243,7 +243,7 @@ impl Desk {
 
     /// Returns a user's roles, rechecking with the identity provider after `check_seconds`. A user without a role is
     /// rechecked every time, in case one has just been granted.
-    pub(crate) async fn current_roles(&self, session: &Session) -> std::result::Result<Roles, RevalidationFailure> {
+    pub(crate) async fn current_roles(&self, session: &Session) -> Result<Roles, RevalidationFailure> {
         let longest = self.0.config.sessions.check_interval();
         let is_new = |standing: &UserStatus| standing.roles.read && standing.at.elapsed() < longest;
         let standing = self.revalidate_session(session, is_new).await;
@@ -256,7 +256,7 @@ impl Desk {
         &self,
         session: &Session,
         time: Instant,
-    ) -> std::result::Result<Roles, RevalidationFailure> {
+    ) -> Result<Roles, RevalidationFailure> {
         let is_frequent = session.record_submission();
         let is_new =
             |standing: &UserStatus| standing.at >= time || is_frequent && standing.at.elapsed() < MAX_CONFIRMATION_AGE;
@@ -270,8 +270,8 @@ impl Desk {
     async fn close_approvals_if_removed(
         &self,
         who: &UserIdentity,
-        standing: std::result::Result<Roles, RevalidationFailure>,
-    ) -> std::result::Result<Roles, RevalidationFailure> {
+        standing: Result<Roles, RevalidationFailure>,
+    ) -> Result<Roles, RevalidationFailure> {
         if standing == Err(RevalidationFailure::Removed) {
             let others = self.revalidate_other_user(who).await;
             if others.is_none_or(|others| others == Err(RevalidationFailure::Removed)) {
@@ -283,10 +283,7 @@ impl Desk {
 
     /// Returns another user's current roles, using any of that user's sessions that the provider still confirms.
     /// Returns `None` if the user has no session, because the provider cannot be queried without one.
-    pub(crate) async fn revalidate_other_user(
-        &self,
-        who: &UserIdentity,
-    ) -> Option<std::result::Result<Roles, RevalidationFailure>> {
+    pub(crate) async fn revalidate_other_user(&self, who: &UserIdentity) -> Option<Result<Roles, RevalidationFailure>> {
         let time = Instant::now();
         let mut is_removed = false;
         // A rejected session is removed, so each iteration tries a different session.
@@ -304,7 +301,7 @@ impl Desk {
         &self,
         session: &Session,
         is_new: impl Fn(&UserStatus) -> bool,
-    ) -> std::result::Result<Roles, RevalidationFailure> {
+    ) -> Result<Roles, RevalidationFailure> {
         let known = || {
             if !self.0.sessions.is_open(session) {
                 return Some(Err(RevalidationFailure::SignedOut));

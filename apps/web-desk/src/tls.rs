@@ -164,8 +164,7 @@ impl LoadedCertificate {
         let chain = read_setting_file(of_certificate, certificate_file)?;
         let key = Zeroizing::new(read_setting_file(of_key, key_file)?);
         let digest = crypto::sha256_parts(&[&crypto::sha256(&chain), &crypto::sha256(&key)]);
-        let certificates: std::result::Result<Vec<CertificateDer<'static>>, _> =
-            CertificateDer::pem_slice_iter(&chain).collect();
+        let certificates: Result<Vec<CertificateDer<'static>>, _> = CertificateDer::pem_slice_iter(&chain).collect();
         let certificates = certificates.map_err(|why| in_certificate(&why))?;
         let first =
             certificates.first().ok_or_else(|| in_certificate(&"the file does not contain a PEM certificate"))?;

@@ -125,7 +125,7 @@ pub(super) fn verify_last_line(
     last: &[u8],
     number: u64,
     introducing: Option<&AuditEntry>,
-) -> std::result::Result<String, AuditLogFault> {
+) -> Result<String, AuditLogFault> {
     let fault = |line, why| AuditLogFault { line, why };
     let Some((entry, key)) = introducing.and_then(|entry| Some((entry, entry.key.as_ref()?))) else {
         return Err(fault(number, NOT_SIGNED.into()));
@@ -135,7 +135,7 @@ pub(super) fn verify_last_line(
 }
 
 /// Verifies the member's endorsement of a new log key. Returns the key and the member's ID.
-fn verify_log_key(key: &AuditLogKey, previous: &str) -> std::result::Result<(PublicKey, String), String> {
+fn verify_log_key(key: &AuditLogKey, previous: &str) -> Result<(PublicKey, String), String> {
     let wrong = |why: &dyn fmt::Display| format!("contains a key that the member did not sign: {why}");
     let member = Certificate::from_pem(&key.member).map_err(|why| wrong(&why))?;
     let signed = STANDARD.decode(&key.signed).map_err(|why| wrong(&why))?;
