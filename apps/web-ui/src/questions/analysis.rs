@@ -107,8 +107,8 @@ impl AnalysisHtml for Analysis {
     }
 }
 
-/// Renders an HTML input for a value in `range`. `label` is for screen reader users, who cannot see the field's position
-/// in the sentence.
+/// Renders an HTML input for a value in `range`. `label` is for screen reader users, who cannot see the field's
+/// position in the sentence.
 pub(super) fn range_field(range: &ValueRange, name: &str, label: &str, chosen: &str) -> String {
     let name = value(name).0;
     let field = |kind: &str, least: &str, most: &str| {
