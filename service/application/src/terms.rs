@@ -15,6 +15,7 @@ mod drafts;
 mod owners;
 mod release_blockers;
 pub(crate) mod spending;
+mod standing;
 
 #[cfg(test)]
 mod requests;
@@ -47,9 +48,10 @@ pub(crate) use drafts::{check_author, non_empty_terms, not_party};
 pub use drafts::{check_features, check_proposal};
 pub(crate) use owners::Owners;
 pub(crate) use release_blockers::awaiting as awaiting_confirmation;
-pub use release_blockers::{CONFIRMATIONS, RECOVERIES, check_parties_present};
+pub use release_blockers::{CONFIRMATIONS, Lapse, RECOVERIES, check_parties_present};
 pub use spending::RemainingBudget;
 pub(crate) use spending::low as low_budgets;
+pub use standing::Standing;
 
 /// How long the parties are warned about nearly exhausted limits and budgets after the last key release or charge, in
 /// seconds (30 days). The only way to resolve a warning is to vote for an increase, so warnings expire automatically.
@@ -219,7 +221,10 @@ pub(crate) fn latest(tx: &mut Tx, contract: &str) -> Result<String> {
 }
 
 /// Returns the IDs of the contracts that have replaced a contract, oldest first.
-pub(crate) fn successors(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
+///
+/// # Errors
+/// 500 if the terms of one of the contracts are invalid.
+pub fn successors(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
     let mut successors = Vec::new();
     let mut next = EffectiveTerms::read(tx, contract)?.replaced_by;
     while let Some(successor) = next.filter(|_| successors.len() < MAX_RENEWALS) {

@@ -15,13 +15,52 @@ use crate::{
     software, unconfirmed_members,
 };
 
+/// The reason why an accepted contract's terms block its key releases.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Lapse {
+    /// The parties have accepted another contract in its place.
+    Replaced { successor: String },
+    /// The clock has reached the end date.
+    Expired { end: Moment },
+    /// The clock has not reached the end date, but the date on a party's last signed request has.
+    SignedAfterEnd { end: Moment, member: String, date: Moment },
+    /// A party is not an active voting member.
+    PartyMissing { party: String },
+}
+
+impl Lapse {
+    fn into_error(self, contract: &str) -> ApiError {
+        let code = if matches!(self, Self::PartyMissing { .. }) { codes::PARTY_MISSING } else { codes::CONTRACT_ENDED };
+        let message = match self {
+            Self::Replaced { successor } => {
+                format!("Contract '{contract}' has been replaced by contract '{successor}'.")
+            }
+            Self::Expired { end } => format!(
+                "Contract '{contract}' expired at {end} (terms.validUntil), so nothing more is released. Extending \
+                 it requires the approval of all parties."
+            ),
+            Self::SignedAfterEnd { end, member, date } => format!(
+                "Contract '{contract}' is treated as expired because the last request signed by member m[{member}] \
+                 is dated {date}, and the contract expires at {end} (terms.validUntil). If the member's clock was \
+                 wrong, the member can resume the contract by running `cgs service verify` and `cgs service \
+                 acknowledge`."
+            ),
+            Self::PartyMissing { party } => format!(
+                "Nothing is released under contract '{contract}' because its party m[{party}] (terms.parties) is \
+                 not currently a voting member."
+            ),
+        };
+        ApiError::forbidden(code, message)
+    }
+}
+
 impl Lineage {
     /// Returns the error that blocks key releases under the contract, if any. The cause is either the contract's terms
     /// or a recovery or restart that a party has not confirmed. `clock` is the node's clock, in milliseconds since the
     /// Unix epoch.
     pub(crate) fn obstacle(&self, tx: &mut Tx, clock: u64) -> Result<Option<ApiError>> {
-        if let Some(why) = self.in_force.obstacle(tx, &self.contract, moment_from_clock(clock))? {
-            return Ok(Some(why));
+        if let Some(lapse) = self.in_force.lapse(tx, moment_from_clock(clock))? {
+            return Ok(Some(lapse.into_error(&self.contract)));
         }
         if let Some(why) = self.recovery_obstacle(tx)? {
             return Ok(Some(why));
@@ -33,9 +72,8 @@ impl Lineage {
 }
 
 impl EffectiveTerms {
-    /// Returns the error with which the terms block key releases at the node's time `now`, or `None` if the contract is
-    /// live.
-    fn obstacle(&self, tx: &mut Tx, contract: &str, now: Moment) -> Result<Option<ApiError>> {
+    /// Returns why the terms block key releases at the time `now`, or `None` if the contract is live.
+    pub(super) fn lapse(&self, tx: &mut Tx, now: Moment) -> Result<Option<Lapse>> {
         let Terms {
             parties,
             valid_until,
@@ -53,34 +91,19 @@ impl EffectiveTerms {
             spark: _,
         } = &self.terms;
         if let Some(successor) = &self.replaced_by {
-            let message = format!("Contract '{contract}' has been replaced by contract '{successor}'.");
-            return Ok(Some(ApiError::forbidden(codes::CONTRACT_ENDED, message)));
+            return Ok(Some(Lapse::Replaced { successor: successor.clone() }));
         }
         if let Some(end) = valid_until.filter(|end| now >= *end) {
-            let message = format!(
-                "Contract '{contract}' expired at {end} (terms.validUntil), so nothing more is released. Extending \
-                 it requires the approval of all parties."
-            );
-            return Ok(Some(ApiError::forbidden(codes::CONTRACT_ENDED, message)));
+            return Ok(Some(Lapse::Expired { end }));
         }
         if let Some(end) = *valid_until
             && let Some((member, date)) = last_signed(tx, &self.terms)?.filter(|(_, date)| *date >= end)
         {
-            let message = format!(
-                "Contract '{contract}' is treated as expired because the last request signed by member m[{member}] \
-                 is dated {date}, and the contract expires at {end} (terms.validUntil). If the member's clock was \
-                 wrong, the member can resume the contract by running `cgs service verify` and `cgs service \
-                 acknowledge`."
-            );
-            return Ok(Some(ApiError::forbidden(codes::CONTRACT_ENDED, message)));
+            return Ok(Some(Lapse::SignedAfterEnd { end, member, date }));
         }
         for party in parties.iter().flatten() {
             if !is_active_voting_member(tx, party)? {
-                let message = format!(
-                    "Nothing is released under contract '{contract}' because its party m[{party}] (terms.parties) is \
-                     not currently a voting member."
-                );
-                return Ok(Some(ApiError::forbidden(codes::PARTY_MISSING, message)));
+                return Ok(Some(Lapse::PartyMissing { party: party.clone() }));
             }
         }
         Ok(None)
@@ -179,7 +202,7 @@ impl Lineage {
     }
 
     /// Returns the parties that still have to confirm the last recovery for this contract.
-    fn unconfirmed_parties(&self, tx: &mut Tx) -> Result<Vec<String>> {
+    pub(super) fn unconfirmed_parties(&self, tx: &mut Tx) -> Result<Vec<String>> {
         let Some(last) = last_recovery(tx)? else {
             return Ok(Vec::new());
         };
