@@ -127,7 +127,7 @@ def test_texts_in_an_audit_report_are_text(consortium: Consortium, browser: Brow
     page.wait_for_selector("a[download]", timeout=60_000)
     files = page.evaluate(FILES)
     origin = consortium.page("ada-hospital").removesuffix("/ui")
-    assert len(files) == 2
+    assert len(files) == 3
     assert not [fault for file in files for fault in export(page, origin + file)]
     assert hostile.MARK in page.request.get(origin + files[0]).text()
 

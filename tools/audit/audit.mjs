@@ -19,6 +19,7 @@ import { KeyHistory } from "./key-history.mjs";
 import { readLedger } from "./ledger.mjs";
 import { Tree } from "./merkle.mjs";
 import { checkOwnerAccess } from "./owner-access.mjs";
+import { positionsOf } from "./positions.mjs";
 import { PROPOSALS_INFO, SERVICE_INFO, SIGNATURES } from "./tables.mjs";
 import { idOf, isRecoveryStep } from "./recoveries.mjs";
 import { Outside } from "./ungoverned-writes.mjs";
@@ -60,6 +61,7 @@ export class Audit {
     for (const entry of readLedger(directory)) {
       await this.#take(entry);
     }
+    this.#report.positions = positionsOf(this.#state, Date.now(), (...given) => this.#signedConsent.withdrawalOf(...given));
     this.#report.budgets = this.#charges.budgets(this.#state);
     this.#report.custody = {
       ...this.#custody.summary(this.#state),

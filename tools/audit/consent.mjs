@@ -120,7 +120,7 @@ function faultOf(contract, { analysis, item, kind, subject, time }, state, { isR
   const isOwner = (id) => isSecret && item.startsWith(`${id}_`);
   const hasPart = (id) => isParty(id) || approvers.includes(id) || isOwner(id);
   const absent = absentSinceRestart(state).find(hasPart) ?? (kind === "token" ? absentForToken(contract, subject, state) : undefined);
-  const awaited = absent ?? awaitedSinceRecovery(contract, terms ?? {}, state);
+  const awaited = absent ?? awaitedSinceRecovery(contract, terms ?? {}, state)[0];
   if (awaited !== undefined) {
     return `one before member ${awaited} had signed the state of the service`;
   }
@@ -224,7 +224,7 @@ export function checkVotelessWithdrawals(entry, state, report) {
 }
 
 // The members whose withdrawals stop a contract.
-function whoWithdrew(contract, state) {
+export function whoWithdrew(contract, state) {
   const { parties } = recordOf(CONTRACT_TERMS, binaryOf(contract), state).terms ?? {};
   const counts = ([member, , , recordedUnder]) => withdrawalCounts({ member, contract, recordedUnder, parties }, state);
   return whoDisabled(statusesOf(contract, state)).filter(counts).map(([member]) => member);
@@ -262,18 +262,18 @@ function isRegistered([id, , kind], state) {
 // ---- After a recovery ----
 
 // What was counted or withdrawn after the end of the recovered files is lost. So a contract that depends on it waits for all who
-// decide on it; a member for whom it waits, or undefined. A handover loses nothing.
-function awaitedSinceRecovery(contract, terms, state) {
+// decide on it; the members for whom it waits. A handover loses nothing.
+export function awaitedSinceRecovery(contract, terms, state) {
   const recoveries = state.entries(RECOVERIES).sort(([one], [other]) => Number(one) - Number(other));
   const created = recoveries.map(([, record]) => jsonOf(record)).findLast(({ handover }) => handover !== true)?.createTransactionId;
   if (created === undefined) {
-    return undefined;
+    return [];
   }
   const seqnoOf = (transaction) => Number(transaction?.split(".")[1]);
   // After a later handover, a confirmation specifies the handover's first transaction.
   const hasSigned = (id) => seqnoOf(recordOf(RECOVERY_CONFIRMATIONS, binaryOf(id), state).createTransactionId) >= seqnoOf(created);
-  const awaited = (terms.parties ?? membersWhoDecide(state)).find((id) => !hasSigned(id));
-  return awaited !== undefined && dependsOnEarlier(contract, terms, seqnoOf(created), state) ? awaited : undefined;
+  const awaited = (terms.parties ?? membersWhoDecide(state)).filter((id) => !hasSigned(id));
+  return awaited.length > 0 && dependsOnEarlier(contract, terms, seqnoOf(created), state) ? awaited : [];
 }
 
 // Limits and jobs end with their contract; budgets and withdrawals go on under the contract that replaces it.

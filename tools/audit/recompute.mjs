@@ -18,7 +18,8 @@
 // themselves, evidence.mjs the attestation evidence of clean rooms, protection.mjs the protection levels of nodes,
 // custody.mjs the rekeys and epochs, departures.mjs and signed-consent.mjs the later rules of consent,
 // key-history.mjs and binding.mjs the origins and limits of service keys, handovers.mjs and recovered-keys.mjs their replacement,
-// jobs.mjs the approvals and runs of jobs, countersigning.mjs the chains of disclosures, messages.mjs equivalent error texts.
+// jobs.mjs the approvals and runs of jobs, countersigning.mjs the chains of disclosures, positions.mjs the contracts'
+// present positions, messages.mjs equivalent error texts.
 
 import { statSync } from "node:fs";
 

@@ -19,7 +19,15 @@ const BELOW_BASELINE_SCOPE =
   "This audit covers only this copy of the ledger. The service's keys are bound to programs that you trust, but it has admitted " +
   `machines below the firmware baseline, whose evidence can be forged. A host can also run ${COPY_LIMIT}`;
 
+const BLOCKERS = {
+  signedAfterEnd: "signed a request that is dated after the end",
+  missing: "is a party, but is not an active voting member",
+  withdrawal: "withdrew its consent",
+  unconfirmed: "has not confirmed the service's state since a restart or recovery",
+};
+
 export class Report {
+  positions = [];
   transactions = 0;
   proposals = new Set();
   ballots = 0;
@@ -104,6 +112,7 @@ export class Report {
 
   asJson() {
     return JSON.stringify({
+      positions: this.positions,
       agrees: this.agrees(),
       transactions: this.transactions,
       proposals: this.proposals.size,
@@ -136,6 +145,7 @@ export class Report {
 
   asText() {
     return [
+      ...this.positions.map(describePosition),
       `${this.transactions} transactions, ${this.proposals.size} proposals`,
       `${this.count()} decisions recomputed: ${counted(this.decisions)}`,
       `  proposal state after each decision: ${counted(this.states)}`,
@@ -161,6 +171,18 @@ export class Report {
       this.agrees() ? "Everything agrees." : `${this.differences.length} differences.`,
     ].join("\n");
   }
+}
+
+/** @param {{ contract: string, state: string, replacedBy?: string, validUntil: ?string, blockers: any[] }} position */
+export function describePosition({ contract, state, replacedBy, validUntil, blockers }) {
+  const subject = `contract ${quoted(contract)}`;
+  if (state === "replaced") {
+    return `${subject}: replaced by ${quoted(replacedBy)}`;
+  }
+  const end = validUntil === null ? "" : `, end date ${quoted(validUntil)}`;
+  const describeBlocker = ({ cause, id, transaction }) =>
+    `; member ${quoted(String(id).slice(0, 12))} ${BLOCKERS[cause]}${transaction ? ` at ${transaction}` : ""}`;
+  return `${subject}: ${state === "inForce" ? "in force" : state}${end}${blockers.map(describeBlocker).join("")}`;
 }
 
 function counted(counts) {

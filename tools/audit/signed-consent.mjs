@@ -21,7 +21,7 @@ const STATUSES = new Map([["enable", "enabled"], ["disable", "disabled"]]);
 export class SignedConsent {
   // The digests of the messages so far.
   #used = new Set();
-  // The seqno of each member's last withdrawal, by table, key and member.
+  // The transaction of each member's last withdrawal, by table, key and member.
   #withdrawals = new Map();
 
   check(entry, state, report) {
@@ -40,10 +40,15 @@ export class SignedConsent {
       const before = statusesAt(table, key, state);
       for (const row of rowsOf(record)) {
         if (row[1] === "disabled" && row[2] !== "user" && !before.some((known) => isDeepStrictEqual(known, row))) {
-          this.#withdrawals.set(JSON.stringify([table, key, row[0]]), entry.seqno);
+          this.#withdrawals.set(JSON.stringify([table, key, row[0]]), { seqno: entry.seqno, id: `${entry.view}.${entry.seqno}` });
         }
       }
     }
+  }
+
+  // The ID of the transaction in which a member last withdrew its consent to a contract, or undefined.
+  withdrawalOf(contract, member) {
+    return this.#withdrawals.get(JSON.stringify([EXECUTION_STATUS, contract, member]))?.id;
   }
 
   #faultOf(member, record, changes, state) {
@@ -64,7 +69,7 @@ export class SignedConsent {
     if (changes.length !== 1 || !isSignedChange(change, member, message, state)) {
       return "a change other than the signed one";
     }
-    const withdrawal = this.#withdrawals.get(JSON.stringify([change.table, change.key, member]));
+    const withdrawal = this.#withdrawals.get(JSON.stringify([change.table, change.key, member]))?.seqno;
     const isOutdated = message.action.kind === "enable" && withdrawal > Number(message.readAt.split(".")[1]);
     return isOutdated ? `a consent that was signed before the member's withdrawal at ${withdrawal}` : undefined;
   }

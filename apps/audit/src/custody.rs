@@ -90,6 +90,7 @@ impl CustodyHistory {
                 transaction,
                 released: client::custody::is_released_constitution(&digest),
                 digest,
+                source: source.to_owned(),
             });
         }
     }

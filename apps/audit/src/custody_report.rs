@@ -91,6 +91,8 @@ pub struct ConstitutionSummary {
     pub digest: String,
     /// Whether a cgs version shipped this constitution.
     pub released: bool,
+    #[serde(skip)]
+    pub source: String,
 }
 
 impl CustodySummary {
@@ -137,6 +139,15 @@ impl CustodySummary {
             );
         }
         warnings
+    }
+
+    /// Lists the quorum of each epoch, oldest first.
+    pub(crate) fn describe_epochs(&self) -> String {
+        if self.complete && self.epochs.is_empty() {
+            return "no recovery shares have been issued, because the service has not opened".into();
+        }
+        let epochs = self.epochs.iter().map(|epoch| format!("from {}: {}", epoch.transaction, epoch.describe()));
+        self.unrecorded().into_iter().chain(epochs).join("\n")
     }
 
     /// Describes the transactions whose readers the epochs do not show, if there are any.

@@ -9,7 +9,7 @@ use std::{
 
 use text_diff::visible_in_json;
 
-use crate::report::{Contradiction, Kind, Signature, TimelineEntry};
+use crate::report::{Contradiction, Signature, TimelineEntry};
 
 /// Writes timeline entries to a JSON Lines file once a signature covers them.
 #[derive(Debug)]
@@ -35,9 +35,7 @@ impl TimelineExport {
     pub(crate) fn contradict(&mut self, contradiction: &Contradiction) {
         let seqno = contradiction.seqno.unwrap_or_default();
         if !self.pending.iter().any(|entry| entry.seqno == seqno) {
-            let transaction = contradiction.transaction.clone().unwrap_or_default();
-            let title = "This transaction is listed only because it contains an inconsistency.".to_owned();
-            self.pending.push(TimelineEntry::new(transaction, seqno, Kind::Other, title));
+            self.pending.push(TimelineEntry::from_contradiction(contradiction));
         }
         let entry = self.pending.iter_mut().find(|entry| entry.seqno == seqno);
         entry.into_iter().for_each(|entry| entry.contradictions.push(contradiction.clone()));

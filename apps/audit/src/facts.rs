@@ -17,7 +17,7 @@ use protocol::{JsonFields as _, SecretId, tables::EXECUTION_CONSENT};
 use serde_json::Value;
 
 use crate::{
-    AuditInput,
+    AuditInput, approvals,
     consent_changes::StatusChange,
     decision::{Decision, ReplayBase},
     findings::{
@@ -184,7 +184,7 @@ impl<'a> FactCollector<'a> {
         let signers = record.list("signedBy").iter().filter_map(Value::as_str);
         let signers: Vec<String> = signers.map(|member| members.display_name(member)).collect();
         let document = quoted(document);
-        let (answer, text) = if !signers.is_empty() && signers.len() == record.list("finalVotes").len() {
+        let (answer, text) = if approvals::is_signed(record) {
             let text = format!("the approval of user document {document} was signed by {}", signers.join(", "));
             (ChecklistAnswer::Shown, text)
         } else {

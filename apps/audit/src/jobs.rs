@@ -136,7 +136,7 @@ pub(crate) fn summarise(state: &State, scope: AuditScope<'_>, members: &Members)
     jobs.into_values().collect()
 }
 
-fn job_in(accepted: &Value) -> Option<Job> {
+pub(crate) fn job_in(accepted: &Value) -> Option<Job> {
     let job = Job::deserialize(accepted.pointer("/data/analysis/job")?).ok()?;
     // The service marks the projects that were proposed once it supported their language. No other project can run.
     (job.environment.is_none() || accepted.get("isProject").is_some()).then_some(job)
@@ -171,7 +171,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        TimeZone, page,
+        PageOptions, page,
         testing::{MockConstitution, TestConsortium},
     };
 
@@ -251,7 +251,7 @@ mod tests {
         let report = world.audit(&MockConstitution::default());
         assert_eq!(report.contradictions[0].found, "a job that not all of its approvers have signed");
         assert_eq!(report.jobs[0].describe(), "\"c.train.job-1\" (runs approved: 3, started: 2, answered: 1)");
-        let html = page(&report, "", &TimeZone::default()).unwrap();
+        let html = page(&report, "", &PageOptions::default()).unwrap();
         assert!(html.contains("<h2>Jobs</h2>") && html.contains("the code or model") && !html.contains("<b>"));
     }
 }

@@ -5,9 +5,10 @@
 //! requests under the constitution in force at the time, and compared with the recorded result. Other writes are
 //! checked against the rules that apply to them.
 //!
-//! Transactions that concern the contract are described in the timeline of the [`Report`], which [`page()`] renders as
-//! a printable HTML file. If the ledger fails verification, it is read a second time, because only then is it known
-//! which transactions valid signatures cover.
+//! The audit of a contract also covers the contracts that replaced it. The [`Report`] starts with the [`Position`] of
+//! each, lists every [`Approval`], and describes their transactions in a timeline. [`page()`] renders it as a printable
+//! HTML file. If the ledger fails verification, it is read again, because only then is it known which transactions valid
+//! signatures cover.
 //!
 //! An attacker who holds the service keys could sign a different history, but cannot forge the members' signatures,
 //! which also commit to the history. A ballot contains a proposal ID, which depends on the Merkle root before the
@@ -28,11 +29,16 @@
 //! - A forged ledger produces a report that locates the forgery. Only an unreadable ledger is an error.
 //! - Another service's certificate or directory is a wrong argument (`ledger::verify::WrongService`), not an
 //!   inconsistency. A certificate from before a recovery is accepted if the members voted for every later identity.
+//! - A position comes from the checks that block key releases, never from a second rule (D167).
+//! - The short HTML report omits only a released constitution, valid signatures and routine detail. It always shows
+//!   inconsistencies, whatever could not be verified, a custom constitution and every limit of the protection.
 //! - The audit deliberately shares its handlers with the service, and `tools/audit` is the independent implementation.
 //!   A test suite checks that both agree on which tables can change without a vote (`ungoverned_writes`).
 
 mod acknowledgement;
+mod agreement;
 mod application_writes;
+mod approvals;
 mod attested_records;
 mod charges;
 mod checklist;
@@ -48,20 +54,22 @@ mod entries;
 mod evidence;
 mod facts;
 mod findings;
-mod first_page;
 mod formatting;
 mod genesis;
 mod groups;
 mod jobs;
 mod narrative;
 mod node_protection;
+mod overview;
 mod page;
 mod people;
+mod position;
 mod protection;
 mod questions;
 mod records;
 mod recovery;
 mod rehearsals;
+mod replacements;
 mod replay;
 mod report;
 mod request;
@@ -77,6 +85,7 @@ mod summary;
 mod testing;
 #[cfg(test)]
 mod tests;
+mod time_zone;
 mod timeline;
 mod trusted_hosts;
 mod ungoverned_writes;
@@ -95,19 +104,23 @@ use ledger::{
 };
 use sandbox::Engine;
 
+use records::AuditScope;
 use walk::AuditWalk;
 
+pub use approvals::{Approval, ApprovalKind, Occasion, Party};
 pub use checklist::{Checklist, ChecklistError, MAX_BYTES as MAX_CHECKLIST_BYTES};
 pub use checklist_answers::{AnsweredRow, ChecklistAnswers};
 pub use custody_report::{ConstitutionSummary, CountersignerSummary, CustodySummary, EpochSummary, ShareHolder};
 pub use findings::{ChecklistAnswer, ChecklistFinding, CommandPaths};
-pub use page::{TimeZone, UnknownTimeZone, page};
+pub use page::{PageOptions, page};
 pub use people::{PortalAuditLog, PortalSigner};
+pub use position::{Blocker, BlockerCause, ContractState, Position};
 pub use report::{
     Budget, ConsentCounts, ContractSummary, ContractVote, Contradiction, Detail, EvidenceCounts, Fact, JobSummary,
     Kind, LedgerCoverage, Member, Remark, ReplayCounts, Report, Service, Signature, Signatures, Spender, TimelineEntry,
     TrustedHost, Verdict, VoteChoice, Witness,
 };
+pub use time_zone::{TimeZone, UnknownTimeZone};
 pub use vouched::AcknowledgedHistory;
 
 /// The ledger and contract to audit.
@@ -116,8 +129,10 @@ pub struct AuditInput<'a> {
     pub directory: &'a Path,
     /// The certificate of the service that must have signed the ledger.
     pub service: &'a Certificate,
-    /// ID of the contract to audit, or `None` to audit the whole consortium.
+    /// ID of the contract to audit together with its replacements, or `None` to audit the whole consortium.
     pub contract: Option<&'a str>,
+    /// The Unix time with which the contracts' end dates are compared.
+    pub now: i64,
     /// A directory of clean room attestation evidence, exported by a party.
     pub evidence: Option<&'a Path>,
     /// The node programs that the auditor trusts.
@@ -133,12 +148,13 @@ pub struct AuditInput<'a> {
 }
 
 impl<'a> AuditInput<'a> {
-    /// Creates the input for an audit of the whole consortium, using only the ledger.
+    /// Creates the input for an audit of the whole consortium, using only the ledger and this machine's clock.
     pub fn new(directory: &'a Path, service: &'a Certificate) -> Self {
         Self {
             directory,
             service,
             contract: None,
+            now: client::now(),
             evidence: None,
             programs: None,
             checklists: &[],
@@ -206,12 +222,15 @@ fn describe_known_contracts(known: &[String]) -> String {
 /// See [`AuditError`]. A forgery is not an error. It is reported as a contradiction, whichever service certificate is
 /// supplied.
 pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnMut(u64)) -> Result<Report, AuditError> {
-    let first = files::chunks(input.directory, Selection::default())?.first().map_or(1, |chunk| chunk.start);
+    let chunks = files::chunks(input.directory, Selection::default())?;
+    let first = chunks.first().map_or(1, |chunk| chunk.start);
     if first > 1 {
         return Err(AuditError::Incomplete { first });
     }
     let options = Options { incomplete_tail: true, ..Options::default() };
-    let mut walk = AuditWalk::new(input, engine, None)?;
+    let contracts = input.contract.map(|contract| replacements::follow(input.directory, &chunks, contract));
+    let scope = AuditScope(contracts.as_deref());
+    let mut walk = AuditWalk::new(input, scope, engine, None)?;
     let verified = verify_and_read(input.directory, options, &mut |entries| walk.take(entries, progress));
     let verified = match verified.and_then(|report| report.check_signers().map(|()| report)) {
         Ok(verified) => verified,
@@ -221,7 +240,7 @@ pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnM
         Err(fault) => {
             // A ledger that fails verification is audited again from the start, so free the memory of the first pass.
             drop(walk);
-            return walk::audit_unverified(input, fault, engine, progress);
+            return walk::audit_unverified(input, scope, fault, engine, progress);
         }
     };
     let mut report = walk.finish(input, verified.incomplete_tail)?;

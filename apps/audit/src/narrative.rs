@@ -130,10 +130,9 @@ fn headline(base: ReplayBase<'_>, decision: &Decision, actions: &str, members: &
 /// `voted on the proposal to …`.
 fn describe_earlier_request(base: ReplayBase<'_>, request: &RecordedRequest, members: &Members) -> String {
     let named = || {
-        let text = base.record(tables::PROPOSALS, request.proposal()?.as_bytes())?;
-        Some(ActionSummary::from_proposal(text, members).words)
+        let text = request.proposal().and_then(|id| base.record(tables::PROPOSALS, id.as_bytes()));
+        describe_actions(&text.map(|text| parse_actions(text)).unwrap_or_default(), members)
     };
-    let named = || named().unwrap_or_else(|| "perform actions that could not be read".into());
     match request.kind {
         MessageType::Proposal => {
             format!("proposed to {}", ActionSummary::from_proposal(&request.payload(), members).words)
@@ -224,26 +223,30 @@ pub(crate) struct ActionSummary {
 impl ActionSummary {
     /// Summarises a proposal from its raw JSON text.
     pub(crate) fn from_proposal(proposal: &[u8], members: &Members) -> Self {
-        let proposal: Value = serde_json::from_slice(proposal).unwrap_or_default();
-        let actions: Vec<Action> = proposal.list("actions").iter().map(parse_action).collect();
-        if actions.is_empty() {
-            return Self { words: "perform actions that could not be read".into(), contracts: Vec::new() };
-        }
-        let request = workflows::request_with(&actions, &|id| members.plain_name(id));
+        let actions = parse_actions(proposal);
         Self {
-            words: format_phrase(&request),
+            words: describe_actions(&actions, members),
             contracts: actions.iter().map(|action| contract_id_of(action).map(str::to_owned)).collect(),
         }
     }
 }
 
-/// Parses an action leniently, since a custom constitution can accept any shape.
-fn parse_action(action: &Value) -> Action {
-    Action { name: text(action, "name").to_owned(), args: action.get("args").cloned() }
+/// Parses a proposal's actions leniently, since a custom constitution can accept any shape.
+pub(crate) fn parse_actions(proposal: &[u8]) -> Vec<Action> {
+    let parse = |action: &Value| Action { name: text(action, "name").to_owned(), args: action.get("args").cloned() };
+    json(proposal).list("actions").iter().map(parse).collect()
+}
+
+/// Describes actions as a verb phrase.
+pub(crate) fn describe_actions(actions: &[Action], members: &Members) -> String {
+    if actions.is_empty() {
+        return "perform actions that could not be read".into();
+    }
+    format_phrase(&workflows::request_with(actions, &|id| members.plain_name(id)))
 }
 
 /// Returns the contract ID in an action's arguments. This also works for actions defined by a custom constitution.
-fn contract_id_of(action: &Action) -> Option<&str> {
+pub(crate) fn contract_id_of(action: &Action) -> Option<&str> {
     let args = action.args.as_ref()?;
     args.get("contractId").or_else(|| args.get("document")?.get("contractId"))?.as_str()
 }

@@ -1,14 +1,31 @@
 //! Renders the report as a self-contained HTML file without scripts or external resources.
 
 use askama::Template;
+use itertools::Itertools;
 
 use crate::{
+    agreement::{self, ContractSignature},
+    approvals::{Approval, ApprovalKind},
     checklist_answers::{AnsweredRow, ChecklistAnswers},
     findings::{ChecklistAnswer, ChecklistFinding},
-    first_page::{self, ContractSignature},
-    formatting::display_time,
-    report::{ContractSummary, Detail, Fact, Kind, Report, TimelineEntry},
+    position::{ContractState, Position},
+    report::{ContractSummary, Detail, Fact, Kind, Remark, Report, TimelineEntry},
+    time_zone::TimeZone,
 };
+
+/// Maximum number of results in the short report's table of approvals.
+const MAX_RESULTS: usize = 250;
+
+/// Maximum size in bytes of a proposal that the short report's timeline quotes. A released constitution is larger.
+const MAX_PROPOSAL_BYTES: usize = 8 << 10;
+
+/// How to render the HTML report.
+#[derive(Debug, Clone, Default)]
+pub struct PageOptions {
+    pub zone: TimeZone,
+    /// Whether to include released constitutions, the service signatures and every result, and to print the timeline.
+    pub full: bool,
+}
 
 /// The HTML template for a report. It escapes every interpolated string.
 #[derive(Template)]
@@ -16,54 +33,18 @@ use crate::{
 struct Page<'a> {
     report: &'a Report,
     made: &'a str,
-    zone: &'a TimeZone,
+    options: &'a PageOptions,
 }
 
-/// Renders the report as HTML, with times shown in `zone`. `made` states when the report was generated and by which
-/// software version.
+/// Renders the report as HTML. `made` states when the report was generated and by which software version.
 ///
 /// Markup is escaped, but misleading Unicode, such as bidirectional controls and invisible characters, is not. The
 /// caller must make those characters visible.
 ///
 /// # Errors
 /// Fails if the template cannot be rendered, which no report should cause.
-pub fn page(report: &Report, made: &str, zone: &TimeZone) -> Result<String, std::fmt::Error> {
-    Page { report, made, zone }.render().map_err(|_| std::fmt::Error)
-}
-
-/// The time zone in which the HTML report shows times. Defaults to UTC.
-#[derive(Debug, Clone)]
-pub struct TimeZone(jiff::tz::TimeZone);
-
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown time zone {0:?}. Use a name such as Europe/Berlin or UTC")]
-pub struct UnknownTimeZone(String);
-
-impl Default for TimeZone {
-    fn default() -> Self {
-        Self(jiff::tz::TimeZone::UTC)
-    }
-}
-
-impl TimeZone {
-    /// Looks up a time zone by its IANA name, such as `Europe/Berlin`.
-    ///
-    /// # Errors
-    /// Fails if the name is unknown.
-    pub fn named(name: &str) -> Result<Self, UnknownTimeZone> {
-        let zone = jiff::tz::TimeZone::get(name);
-        zone.map(Self).map_err(|_| UnknownTimeZone(name.to_owned()))
-    }
-
-    /// Converts a UTC time from the report, such as `2027-07-01 10:00:00 UTC`, to this time zone for display. Returns
-    /// `None` if `time` is not a UTC time.
-    pub fn shown(&self, time: &str) -> Option<String> {
-        let of_text = time.strip_suffix(" UTC").map(|time| time.replacen(' ', "T", 1) + "Z");
-        let time = of_text.as_deref().or_else(|| Some(time).filter(|time| time.ends_with('Z')))?;
-        let time: jiff::Timestamp = time.parse().ok()?;
-        let time = time.to_zoned_datetime(self.0.clone());
-        Some(time.strftime("%Y-%m-%d %H:%M:%S %Z").to_string())
-    }
+pub fn page(report: &Report, made: &str, options: &PageOptions) -> Result<String, std::fmt::Error> {
+    Page { report, made, options }.render().map_err(|_| std::fmt::Error)
 }
 
 impl TimelineEntry {
@@ -102,10 +83,9 @@ impl Fact {
     }
 }
 
-impl Detail {
-    /// Returns whether the text is so long that only its beginning appears in print.
-    fn is_long(&self) -> bool {
-        self.text.len() > 8 << 10
+impl Position {
+    fn is_in_force(&self) -> bool {
+        self.state == ContractState::InForce
     }
 }
 
@@ -118,30 +98,58 @@ struct FactEvidence<'a> {
 }
 
 impl Page<'_> {
-    /// Returns the number of contradictions, including omitted ones.
-    fn contradiction_count(&self) -> u64 {
-        self.report.contradictions.len() as u64 + self.report.more_contradictions
+    fn overview(&self) -> Vec<Fact> {
+        self.report.overview(&self.options.zone, true)
+    }
+
+    /// Returns the number of results that the table of approvals omits, which are the oldest.
+    fn omitted_results(&self) -> usize {
+        let results = self.report.approvals.iter().filter(|row| row.kind == ApprovalKind::Result);
+        if self.options.full { 0 } else { results.count().saturating_sub(MAX_RESULTS) }
+    }
+
+    fn approvals(&self) -> Vec<&Approval> {
+        let mut omitted = 0..self.omitted_results();
+        let rows = self.report.approvals.iter();
+        rows.filter(|row| row.kind != ApprovalKind::Result || omitted.next().is_none()).collect()
+    }
+
+    /// Returns the remarks and everything that could not be verified, because the timeline may not be printed.
+    fn remarks(&self) -> Vec<Remark> {
+        let unchecked = self.report.timeline.iter().flat_map(|entry| {
+            let reasons = entry.unchecked.iter();
+            reasons.map(move |text| Remark { transaction: Some(entry.transaction.clone()), text: text.clone() })
+        });
+        self.report.remarks.iter().cloned().chain(unchecked).unique().collect()
+    }
+
+    /// Returns whether the timeline quotes a text. Constitutions that took effect have their own section.
+    fn quotes(&self, entry: &TimelineEntry, detail: &Detail) -> bool {
+        match entry.kind {
+            Kind::Founding => false,
+            Kind::Proposal => self.options.full || detail.text.len() <= MAX_PROPOSAL_BYTES,
+            _ => true,
+        }
     }
 
     /// Returns a contract's terms in plain language.
     fn terms(&self, contract: &ContractSummary) -> Vec<Fact> {
-        first_page::terms(self.report, contract)
+        agreement::terms(self.report, contract)
     }
 
     /// Returns the members who signed a contract, with the time and reason for each signature.
     fn signatures(&self, contract: &ContractSummary) -> Vec<ContractSignature> {
-        first_page::signatures(self.report, contract)
+        agreement::signatures(self.report, contract)
     }
 
     /// Formats a time in the report's time zone, for example `2026-11-30 00:53:20 UTC`.
     fn when(&self, time: &Option<String>) -> String {
-        let time = time.as_deref();
-        time.map_or_else(|| "time unknown".into(), |time| self.zone.shown(time).unwrap_or_else(|| display_time(time)))
+        self.options.zone.when(time)
     }
 
     /// Returns a fact's value for display, converting times to the report's time zone.
     fn value(&self, fact: &Fact) -> String {
-        self.zone.shown(&fact.value).unwrap_or_else(|| fact.value.clone())
+        self.options.zone.shown(&fact.value).unwrap_or_else(|| fact.value.clone())
     }
 
     /// Returns whether a team portal audit log identifies the user behind any of the signatures.
@@ -266,6 +274,7 @@ mod tests {
                 transaction: "2.1".into(),
                 digest: "45".repeat(32),
                 released: false,
+                source: "export function <resolve>() {}".into(),
             }],
             ..crate::CustodySummary::default()
         }
@@ -275,14 +284,8 @@ mod tests {
         Signature { transaction: "2.9".into(), seqno: 9, time: None, root: "ef".repeat(32), good: true }
     }
 
-    fn report() -> Report {
-        let vote = TimelineEntry {
-            facts: vec![Fact::new("Proposal", "ab".repeat(32)), Fact::new("Votes for", "“Ada” (0123456789ab)")],
-            checked: vec!["Recomputed.".into()],
-            details: vec![Detail::new("Ballot", "export function vote() { return 1 < 2 }")],
-            ..entry(7, Kind::Vote, "“Ada” voted for the proposal to agree on the contract “trial”.")
-        };
-        let contract = ContractSummary {
+    fn contract() -> ContractSummary {
+        ContractSummary {
             id: "trial".into(),
             state: "Accepted".into(),
             suspended_by: Vec::new(),
@@ -291,8 +294,17 @@ mod tests {
             terms: None,
             proposal: Some("ab".repeat(32)),
             transaction: Some("2.7".into()),
-            time: vote.time.clone(),
+            time: Some("2026-11-30T00:53:20Z".into()),
             votes: vec![crate::ContractVote { name: "“Ada” (0123456789ab)".into(), value: crate::VoteChoice::For }],
+        }
+    }
+
+    fn report() -> Report {
+        let vote = TimelineEntry {
+            facts: vec![Fact::new("Proposal", "ab".repeat(32)), Fact::new("Votes for", "“Ada” (0123456789ab)")],
+            checked: vec!["Recomputed.".into()],
+            details: vec![Detail::new("Ballot", "export function vote() { return 1 < 2 }")],
+            ..entry(7, Kind::Vote, "“Ada” voted for the proposal to agree on the contract “trial”.")
         };
         let by = "2.7".into();
         let witness = Some(Witness { up_to: 5, by });
@@ -303,12 +315,36 @@ mod tests {
             since: "2.1".into(),
             witness,
         };
+        let ada = crate::Party { id: "01".repeat(32), name: "“Ada” (0123456789ab)".into() };
+        let accepted = Approval {
+            contract: "trial".into(),
+            kind: ApprovalKind::Contract,
+            occasion: crate::Occasion { transaction: "2.7".into(), time: vote.time.clone() },
+            approved_by: vec![ada.clone()],
+            ..Approval::default()
+        };
+        let result = Approval {
+            kind: ApprovalKind::Result,
+            subject: "<r1>".into(),
+            state: Some("Approved".into()),
+            received_by: vec![ada],
+            ..accepted.clone()
+        };
+        let position = Position {
+            contract: "trial".into(),
+            state: ContractState::InForce,
+            valid_until: None,
+            decision: Some(accepted.clone()),
+            blockers: Vec::new(),
+        };
         Report {
+            positions: vec![position],
+            approvals: vec![accepted, result],
             verdict: Verdict::Agrees,
             agrees: true,
             contradictions: Vec::new(),
             more_contradictions: 0,
-            contract: Some(contract),
+            contract: Some(contract()),
             jobs: Vec::new(),
             trusted_hosts: Vec::new(),
             evidence: Some(EvidenceCounts { verified: 1, records: 3, without: 2 }),
@@ -350,19 +386,52 @@ mod tests {
 
     /// Renders the report and returns only the HTML body, since the head never changes.
     fn body(report: &Report) -> String {
-        let page = page(report, "made today", &TimeZone::default()).unwrap();
+        let page = page(report, "made today", &PageOptions::default()).unwrap();
         page.split_once("<body>\n").unwrap().1.to_owned()
     }
 
+    fn full_page(report: &Report) -> String {
+        page(report, "", &PageOptions { full: true, ..PageOptions::default() }).unwrap()
+    }
+
     #[test]
-    fn times_are_shown_in_chosen_time_zone() {
-        let berlin = TimeZone::named("Europe/Berlin").unwrap();
-        for time in ["2027-07-01T10:00:00Z", "2027-07-01 10:00:00 UTC"] {
-            assert_eq!(berlin.shown(time).as_deref(), Some("2027-07-01 12:00:00 CEST"));
-            assert_eq!(TimeZone::default().shown(time).as_deref(), Some("2027-07-01 10:00:00 UTC"));
+    fn released_constitution_and_signatures_appear_only_on_request() {
+        let mut report = report();
+        report.custody.constitutions[0].released = true;
+        let founding = vec![Detail::new("Constitution", report.custody.constitutions[0].source.clone())];
+        report.timeline[0].details = founding;
+        let upgrade = vec![Detail::new("Proposal", "upgraded();".repeat(1000))];
+        report.timeline.push(TimelineEntry { details: upgrade, ..entry(8, Kind::Proposal, "An upgrade.") });
+        let short = body(&report);
+        let full = full_page(&report);
+        let root = signature().root;
+        for text in ["resolve", "upgraded();", root.as_str(), "<details open>"] {
+            assert!(full.contains(text) && !short.contains(text), "{text}");
         }
-        assert_eq!(berlin.shown("2027, UTC"), None);
-        assert!(TimeZone::named("Europe/Atlantis").unwrap_err().to_string().contains("Europe/Berlin"));
+        assert!(short.contains(&"45".repeat(32)) && short.contains("1 of 1"));
+    }
+
+    #[test]
+    fn short_report_prints_custom_constitution_and_unverified_steps() {
+        let mut report = report();
+        report.timeline[1].unchecked = vec!["The share is not stored.".into()];
+        let body = body(&report);
+        let (before, timeline) = body.split_once("<details").unwrap();
+        let printed = format!("{before}{}", timeline.split_once("</details>").unwrap().1);
+        for text in ["&#60;resolve&#62;", "The share is not stored.", "a machine without a TEE", "Cedar alone"] {
+            assert!(printed.contains(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn short_report_lists_the_latest_results() {
+        let mut report = report();
+        let result = report.approvals.pop().unwrap();
+        let results = (0..MAX_RESULTS + 2).map(|number| Approval { subject: format!("r{number}"), ..result.clone() });
+        report.approvals.extend(results);
+        let short = body(&report);
+        assert!(short.contains("omits the 2 oldest results") && short.contains("<td>Contract"));
+        assert!(!short.contains("“r1”") && short.contains("“r2”") && full_page(&report).contains("“r0”"));
     }
 
     #[test]
@@ -376,9 +445,8 @@ mod tests {
             let mut report = report();
             change(&mut report);
             let body = body(&report);
-            // Start at the verdict, because the report's first page has its own `<dl>` lists.
             let verdict = &body[body.find("<div class=\"verdict").unwrap()..];
-            verdict[..verdict.find("<dl>").unwrap()].to_owned()
+            verdict[..verdict.find("</header>").unwrap()].to_owned()
         };
         let contradiction = Contradiction {
             transaction: Some("2.7".into()),

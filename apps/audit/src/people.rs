@@ -24,7 +24,7 @@ const MAX_FINDINGS: usize = 100;
 /// Maximum number of transaction IDs listed in one finding.
 const MAX_TRANSACTIONS: usize = 10;
 
-/// Label for the signing user in the timeline and on the report's first page.
+/// Label for the signing user in the timeline and among the contract's signatures.
 pub(crate) const PERSON: &str = "Person (portal audit log)";
 
 /// A verified audit log from a team portal.

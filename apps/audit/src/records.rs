@@ -3,7 +3,7 @@
 
 use application::{
     software::CURRENT,
-    terms::{BUDGETS, CONFIRMATIONS, RECOVERIES, SIGNED_TIME, VOTELESS_WITHDRAWALS},
+    terms::{BUDGETS, CONFIRMATIONS, EffectiveTerms, RECOVERIES, SIGNED_TIME, VOTELESS_WITHDRAWALS},
     user_proposals,
 };
 use bytes::Bytes;
@@ -15,13 +15,13 @@ use governance::{
     resume::{RESUME_WITNESSES, RESUMES},
     running_time::RUNNING_TIME,
 };
-use kv::{State, WriteSet};
+use kv::{State, Tx, WriteSet};
 use ledger::{entry::Entry, tables};
 pub(crate) use protocol::tables::{
     ACCEPTED_USER_DOCUMENTS as ANALYSES, DELEGATES, DOCUMENT_CONSENT, EVENTS, EXECUTION_CONSENT as EXECUTION,
 };
 use protocol::{
-    JsonFields as _,
+    JsonFields as _, ResultTerms,
     tables::{
         AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, HANDOVER, HANDOVER_NODES, KEY_APPROVALS,
         MEMBER_CONFIRMATIONS, ORIGINS,
@@ -38,9 +38,9 @@ pub(crate) const DOCUMENTS: [(&str, &str); 2] = [
     ("public:user_documents", "public:cgs.authors.user_documents"),
 ];
 
-/// The contract that an audit covers, or `None` for all contracts.
+/// The audited contract and its replacements, oldest first, or `None` for all contracts.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct AuditScope<'a>(pub(crate) Option<&'a str>);
+pub(crate) struct AuditScope<'a>(pub(crate) Option<&'a [String]>);
 
 /// Tables in which a contract's records (consent and current software versions) also apply to the contracts that
 /// replace it.
@@ -80,7 +80,7 @@ const UNUSED: [&str; 2] = [tables::COSE_SIGNATURES, tables::TREE];
 impl AuditScope<'_> {
     /// Returns whether the audit covers `contract`.
     pub(crate) fn has(self, contract: &str) -> bool {
-        self.0.is_none_or(|own| own == contract)
+        self.0.is_none_or(|audited| audited.iter().any(|id| id == contract))
     }
 
     /// Returns whether the audit covers a proposal whose actions concern `contracts`. Only proposals that solely
@@ -90,7 +90,7 @@ impl AuditScope<'_> {
     }
 
     /// Filters a write set down to the records needed to check later transactions: governance records and the audited
-    /// contract's records.
+    /// contracts' records.
     pub(crate) fn retained_writes(self, writes: &WriteSet) -> WriteSet {
         let mut kept = WriteSet::default();
         for (table, entries) in writes.maps() {
@@ -148,6 +148,10 @@ pub(crate) fn is_member_key_table(table: &str) -> bool {
 pub(crate) fn is_active(state: &State, member: &str) -> bool {
     let record = state.get(tables::MEMBERS_INFO, member.as_bytes());
     record.is_some_and(|record| text(&json(&record.value), "status") == "Active")
+}
+
+pub(crate) fn result_terms(state: &State, contract: &str) -> Option<ResultTerms> {
+    EffectiveTerms::read(&mut Tx::new(state.clone()), contract).ok()?.terms.results
 }
 
 /// Parses a record as JSON, returning `null` if it is invalid.
@@ -209,7 +213,8 @@ mod tests {
     #[test]
     fn contract_scope_includes_general_governance() {
         let contracts = |names: &[Option<&str>]| names.iter().map(|name| name.map(str::to_owned)).collect::<Vec<_>>();
-        let scope = AuditScope(Some("c"));
+        let audited = ["c".to_owned()];
+        let scope = AuditScope(Some(audited.as_slice()));
         assert!(scope.has_any(&contracts(&[None])) && scope.has_any(&contracts(&[Some("d"), Some("c")])));
         assert!(!scope.has_any(&contracts(&[Some("d")])) && AuditScope(None).has_any(&contracts(&[Some("d")])));
     }
@@ -220,7 +225,7 @@ mod tests {
         for (id, contract) in [("a", "c"), ("b", "d")] {
             writes.put("public:documents", id, format!(r#"{{"contractId":"{contract}","data":1}}"#));
         }
-        let kept = AuditScope(Some("c")).retained_writes(&writes);
+        let kept = AuditScope(Some(["c".to_owned()].as_slice())).retained_writes(&writes);
         assert!(kept.get("public:documents", b"a").is_some() && kept.get("public:documents", b"b").is_none());
     }
 
@@ -232,7 +237,7 @@ mod tests {
             writes.put(table, "c", "x");
             writes.put(table, "d", "x");
         }
-        let kept = AuditScope(Some("c")).retained_writes(&writes);
+        let kept = AuditScope(Some(["c".to_owned()].as_slice())).retained_writes(&writes);
         let count = |table: &str| kept.map(table).map_or(0, std::collections::BTreeMap::len);
         assert_eq!((count(application::CONTRACTS), count(tables::MEMBERS_INFO), kept.maps().count()), (1, 2, 2));
     }

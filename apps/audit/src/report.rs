@@ -3,11 +3,15 @@
 use client::protection::ServiceProtection;
 use serde::Serialize;
 
-use crate::{checklist_answers::ChecklistAnswers, custody_report::CustodySummary};
+use crate::{
+    approvals::Approval, checklist_answers::ChecklistAnswers, custody_report::CustodySummary, position::Position,
+};
 
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
+    /// The position of the audited contract and then of each replacement, or of every accepted contract.
+    pub positions: Vec<Position>,
     pub verdict: Verdict,
     /// Whether everything was checked and no contradiction was found.
     pub agrees: bool,
@@ -17,10 +21,12 @@ pub struct Report {
     pub more_contradictions: u64,
     /// The audited contract, or `None` for an audit of the whole consortium.
     pub contract: Option<ContractSummary>,
-    /// The budgets of the audited contract, or of all contracts.
+    /// Who approved and who received what under the contracts in `positions`, in ledger order.
+    pub approvals: Vec<Approval>,
+    /// The budgets of the contracts in `positions`, starting with the audited contract.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub budgets: Vec<Budget>,
-    /// The approved jobs of the audited contract, or of all contracts.
+    /// The approved jobs of the contracts in `positions`, starting with the audited contract.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<JobSummary>,
     /// Statistics on the clean room attestation evidence, if any was supplied.
@@ -38,7 +44,7 @@ pub struct Report {
     pub protection: ServiceProtection,
     /// Who could decrypt the ledger, and which constitutions were in force.
     pub custody: CustodySummary,
-    /// Counts of the consent changes and deletions of secrets under the audited contract, or under all contracts.
+    /// Counts of the consent changes and deletions of secrets under the contracts in `positions`.
     pub consent_changes: ConsentCounts,
     /// The length of the ledger, and how much of it the service's signatures cover.
     pub ledger: LedgerCoverage,
@@ -83,7 +89,7 @@ pub struct Contradiction {
 }
 
 /// A limitation of the audit, or another note for the report's reader.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Remark {
     /// ID of the transaction that the remark concerns, if any.
@@ -116,14 +122,6 @@ pub struct ContractSummary {
     pub time: Option<String>,
     /// Each member's vote on the contract.
     pub votes: Vec<ContractVote>,
-}
-
-impl ContractSummary {
-    /// Says who has suspended the contract, or returns `None` if nobody has.
-    pub fn describe_suspension(&self) -> Option<String> {
-        (!self.suspended_by.is_empty())
-            .then(|| format!("withdrawn by {}, so the contract is suspended", self.suspended_by.join(", ")))
-    }
 }
 
 /// A member's final vote on a contract.
@@ -473,6 +471,13 @@ impl Report {
 impl TimelineEntry {
     pub(crate) fn new(transaction: String, seqno: u64, kind: Kind, title: String) -> Self {
         Self { transaction, seqno, kind, title, ..Self::default() }
+    }
+
+    /// Creates the entry for a transaction that the timeline would otherwise omit.
+    pub(crate) fn from_contradiction(contradiction: &Contradiction) -> Self {
+        let title = "This transaction is listed only because it contains an inconsistency.".to_owned();
+        let transaction = contradiction.transaction.clone().unwrap_or_default();
+        Self::new(transaction, contradiction.seqno.unwrap_or_default(), Kind::Other, title)
     }
 }
 

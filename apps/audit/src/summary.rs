@@ -18,8 +18,8 @@ use crate::{
     narrative::Members,
     records::{digest, json},
     report::{
-        ConsentCounts, ContractSummary, ContractVote, Contradiction, Kind, LedgerCoverage, Remark, ReplayCounts,
-        Report, Service, Signature, Signatures, TimelineEntry, Verdict, VoteChoice,
+        ConsentCounts, ContractSummary, ContractVote, Contradiction, LedgerCoverage, Remark, ReplayCounts, Report,
+        Service, Signature, Signatures, TimelineEntry, Verdict, VoteChoice,
     },
     timeline::{Description, Timeline},
 };
@@ -140,18 +140,6 @@ impl ReportBuilder {
         self.signatures.listed.retain(|signature| covering.contains(signature.transaction.as_str()));
     }
 
-    /// Returns the names of the members whose withdrawal of consent is in force at the end of the ledger.
-    fn suspended_by(&mut self, contract: &str, state: &State, members: &Members) -> Vec<String> {
-        match application::suspended_by(&mut Tx::new(state.clone()), contract) {
-            Ok(ids) => ids.iter().map(|id| members.display_name(id)).collect(),
-            Err(error) => {
-                let reason = error.message;
-                self.remark(None, format!("It is unknown whether the contract is suspended: {reason}"));
-                Vec::new()
-            }
-        }
-    }
-
     pub(crate) fn into_report(
         mut self,
         input: &AuditInput<'_>,
@@ -171,10 +159,7 @@ impl ReportBuilder {
         let mut timeline = std::mem::take(&mut self.timeline).into_entries();
         self.add_verification_error(&timeline);
         self.link_contradictions(&mut timeline);
-        let contract = input.contract.and_then(|id| {
-            let suspended_by = self.suspended_by(id, state, &members);
-            contract_summary(id, state, &members, &timeline, suspended_by)
-        });
+        let contract = input.contract.and_then(|id| contract_summary(id, state, &members, &timeline));
         let ledger = self.ledger_coverage(state.tx_id());
         self.add_final_remarks(&ledger, incomplete_tail);
         let service = Service { id: input.service.id(), name: input.service.subject().to_owned(), application };
@@ -184,6 +169,8 @@ impl ReportBuilder {
             (true, _) => Verdict::NotFullyChecked,
         };
         Ok(Report {
+            positions: Vec::new(),
+            approvals: Vec::new(),
             verdict,
             agrees: verdict == Verdict::Agrees,
             contradictions: self.contradictions,
@@ -230,9 +217,7 @@ impl ReportBuilder {
             let Some(seqno) = contradiction.seqno else { continue };
             let at = timeline.partition_point(|entry| entry.seqno < seqno);
             if timeline.get(at).is_none_or(|entry| entry.seqno != seqno) {
-                let title = "This transaction is listed only because it contains an inconsistency.".to_owned();
-                let transaction = contradiction.transaction.clone().unwrap_or_default();
-                timeline.insert(at, TimelineEntry::new(transaction, seqno, Kind::Other, title));
+                timeline.insert(at, TimelineEntry::from_contradiction(contradiction));
             }
             if let Some(entry) = timeline.get_mut(at) {
                 entry.contradictions.push(contradiction.clone());
@@ -288,13 +273,7 @@ fn terms_in_force(id: &str, state: &State) -> Option<Value> {
 }
 
 /// Summarises a contract as of the end of the ledger.
-fn contract_summary(
-    id: &str,
-    state: &State,
-    members: &Members,
-    timeline: &[TimelineEntry],
-    suspended_by: Vec<String>,
-) -> Option<ContractSummary> {
+fn contract_summary(id: &str, state: &State, members: &Members, timeline: &[TimelineEntry]) -> Option<ContractSummary> {
     let accepted = state.get(ACCEPTED_CONTRACTS, id.as_bytes());
     let stored = accepted.or_else(|| state.get(CONTRACTS, id.as_bytes()))?;
     let record = json(&stored.value);
@@ -305,10 +284,12 @@ fn contract_summary(
     };
     let transaction = accepted.map(|accepted| accepted.written.to_string());
     let when = timeline.iter().find(|entry| Some(&entry.transaction) == transaction.as_ref());
+    // The contract's position reports a failure to read its consent.
+    let withdrawn = application::suspended_by(&mut Tx::new(state.clone()), id).unwrap_or_default();
     Some(ContractSummary {
         id: id.to_owned(),
         state: if accepted.is_some() { "Accepted" } else { "Draft" }.to_owned(),
-        suspended_by,
+        suspended_by: withdrawn.iter().map(|id| members.display_name(id)).collect(),
         text: readable(&data),
         digest: digest(&data),
         terms: terms_in_force(id, state).or_else(|| record.get("terms").cloned()).map(|terms| readable(&terms)),

@@ -99,6 +99,7 @@ fn encryption_keys() -> &'static (String, String) {
 /// The optional inputs to a test audit, in addition to the ledger.
 #[derive(Default)]
 pub(crate) struct AuditExtras<'a> {
+    pub(crate) contract: Option<&'a str>,
     pub(crate) checklists: &'a [Checklist],
     pub(crate) desk_records: &'a [PortalAuditLog],
     pub(crate) entries: Option<&'a Path>,
@@ -310,6 +311,13 @@ impl TestConsortium {
         self.sign(true);
     }
 
+    /// Appends a signed transaction that writes one record.
+    pub(crate) fn write_record(&mut self, table: &str, key: &str, record: &Value) {
+        let mut writes = WriteSet::default();
+        writes.put(table, key.to_owned(), record.to_string());
+        self.write_application(&writes);
+    }
+
     /// Returns the ID of the last transaction.
     pub(crate) fn last(&self) -> TxId {
         self.state.tx_id()
@@ -320,7 +328,7 @@ impl TestConsortium {
         self.propose_text(rules, r#"{"actions":[]}"#)
     }
 
-    fn propose_text(&mut self, rules: &MockConstitution, proposal: &str) -> String {
+    pub(crate) fn propose_text(&mut self, rules: &MockConstitution, proposal: &str) -> String {
         let signed = self.request(MessageType::Proposal, None, proposal);
         let root = self.tree.root();
         let decided = self.decide(rules, |tx, scripts, context| {
@@ -352,6 +360,8 @@ impl TestConsortium {
         let directory = tempfile::tempdir().unwrap();
         self.write(directory.path());
         let input = AuditInput {
+            contract: audited.contract,
+            now: NOW,
             checklists: audited.checklists,
             desk_records: audited.desk_records,
             entries: audited.entries,

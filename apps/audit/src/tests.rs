@@ -10,7 +10,7 @@ use ledger::tables;
 use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 
 use crate::{
-    Kind, Report, TimeZone, Verdict, page,
+    Kind, PageOptions, Report, Verdict, page,
     testing::{GenesisChange, MockConstitution, TestConsortium},
 };
 
@@ -34,7 +34,7 @@ fn genuine_ledger_passes_audit() {
     assert_eq!((report.recomputed.proposals, report.recomputed.ballots, report.recomputed.failed), (1, 1, 0));
     let (checked, unchecked) = vote_checks(&report);
     assert!(checked.contains("Replaying the decision under") && unchecked.is_empty());
-    assert!(page(&report, "", &TimeZone::default()).unwrap().contains("No inconsistencies found.</strong>"));
+    assert!(page(&report, "", &PageOptions::default()).unwrap().contains("No inconsistencies found.</strong>"));
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn starved_replay_is_retried_then_reported_as_unchecked() {
         assert_eq!((report.verdict, report.agrees), (Verdict::NotFullyChecked, false));
         assert_eq!((report.recomputed.failed, witness(&report).as_str()), (1, "2.5"), "{function}");
         assert!(report.timeline.iter().any(|entry| entry.unchecked.concat().contains("too busy")));
-        let page = page(&report, "", &TimeZone::default()).unwrap();
+        let page = page(&report, "", &PageOptions::default()).unwrap();
         assert!(page.contains("Not fully verified.") && !page.contains("No inconsistencies found.</strong>"));
     }
 }
@@ -125,7 +125,7 @@ fn recorded_limit_failures_are_reported_as_unverified() {
     assert!(!checked.contains("Replaying the decision under"), "{checked}");
     assert!(unchecked.starts_with("Not verified, because the ledger records that a script exceeded"), "{unchecked}");
     assert!(
-        page(&report, "", &TimeZone::default())
+        page(&report, "", &PageOptions::default())
             .unwrap()
             .contains("No inconsistencies found, but some decisions could only be partly verified.")
     );

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use application::{ACCEPTED_CONTRACTS, CHARGES, CONTRACTS, RELEASES};
+use application::{ACCEPTED_CONTRACTS, CHARGES, CONTRACTS, RELEASES, terms::Moment};
 use client::protection::{Protection, ProtectionLimit};
 use crypto::{Digest, cose::Sign1};
 use governance::envelope::MessageType;
@@ -21,6 +21,7 @@ use crate::{
     AuditError, AuditInput,
     acknowledgement::{self, SignedRoots},
     application_writes,
+    approvals::ApprovalLog,
     compare::Difference,
     custody::{self, CustodyHistory},
     decision::{Decision, DecisionTrigger, ReplayBase},
@@ -33,6 +34,7 @@ use crate::{
     genesis, jobs,
     narrative::{self, ActionSummary, Members},
     node_protection::{self, NodeHistory},
+    position::{LedgerEnd, WithdrawalLog},
     records::{AuditScope, utf8},
     recovery::{self, RecoveryStep},
     rehearsals,
@@ -61,22 +63,36 @@ impl<'a> AuditWalk<'a> {
     /// pass failed.
     pub(crate) fn new(
         input: &AuditInput<'a>,
+        scope: AuditScope<'a>,
         engine: &'a dyn Engine,
         fault: Option<VerifyError>,
     ) -> Result<Self, AuditError> {
-        let scope = AuditScope(input.contract);
         let lines = input.entries.map(TimelineExport::create).transpose();
         let lines = lines.map_err(AuditError::Entries)?;
-        Ok(Self {
-            history: ReplayState::new(scope),
-            audit: AuditState {
-                evidence: input.evidence.map(EvidenceChecker::new),
-                facts: FactCollector::new(input),
-                nodes: NodeHistory::new(input.programs),
-                ..AuditState::new(scope, engine, ReportBuilder::new(fault, lines))
-            },
-            bytes: 0,
-        })
+        let audit = AuditState {
+            scope,
+            engine,
+            roots: SignedRoots::default(),
+            members: Members::default(),
+            recomputed: ReplayCounts::default(),
+            contracts: BTreeSet::new(),
+            application: None,
+            lacks_attestation: false,
+            verified_ids: BTreeSet::new(),
+            restarts: Vec::new(),
+            spending: BudgetSpending::default(),
+            trusted_hosts: TrustedHosts::default(),
+            evidence: input.evidence.map(EvidenceChecker::new),
+            earlier_rules: LegacyRuleRemarks::default(),
+            facts: FactCollector::new(input),
+            nodes: NodeHistory::new(input.programs),
+            custody: CustodyHistory::default(),
+            consent: ConsentSignatures::default(),
+            approvals: ApprovalLog::default(),
+            withdrawals: WithdrawalLog::default(),
+            report: ReportBuilder::new(fault, lines),
+        };
+        Ok(Self { history: ReplayState::new(scope), audit, bytes: 0 })
     }
 
     /// Audits the next transactions. `progress` is called with the total number of bytes processed so far.
@@ -101,11 +117,12 @@ impl<'a> AuditWalk<'a> {
 /// Audits as much as can be read of a ledger that failed verification.
 pub(crate) fn audit_unverified(
     input: &AuditInput<'_>,
+    scope: AuditScope<'_>,
     fault: VerifyError,
     engine: &dyn Engine,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Report, AuditError> {
-    let mut walk = AuditWalk::new(input, engine, Some(fault))?;
+    let mut walk = AuditWalk::new(input, scope, engine, Some(fault))?;
     for name in files::chunks(input.directory, Selection::default())? {
         let mut reader = files::open(input.directory, name)?;
         loop {
@@ -149,34 +166,12 @@ struct AuditState<'a> {
     nodes: NodeHistory,
     custody: CustodyHistory,
     consent: ConsentSignatures,
+    approvals: ApprovalLog,
+    withdrawals: WithdrawalLog,
     report: ReportBuilder,
 }
 
-impl<'a> AuditState<'a> {
-    fn new(scope: AuditScope<'a>, engine: &'a dyn Engine, report: ReportBuilder) -> Self {
-        Self {
-            scope,
-            engine,
-            roots: SignedRoots::default(),
-            members: Members::default(),
-            recomputed: ReplayCounts::default(),
-            contracts: BTreeSet::new(),
-            application: None,
-            lacks_attestation: false,
-            verified_ids: BTreeSet::new(),
-            restarts: Vec::new(),
-            spending: BudgetSpending::default(),
-            trusted_hosts: TrustedHosts::default(),
-            evidence: None,
-            earlier_rules: LegacyRuleRemarks::default(),
-            facts: FactCollector::default(),
-            nodes: NodeHistory::default(),
-            custody: CustodyHistory::default(),
-            consent: ConsentSignatures::default(),
-            report,
-        }
-    }
-
+impl AuditState<'_> {
     fn take(&mut self, step: &WalkStep<'_>, decision: Option<steps::RecomputedDecision>) {
         let entry = step.entry;
         self.members.update(entry.tx_id, &entry.public);
@@ -211,6 +206,8 @@ impl<'a> AuditState<'a> {
         let signature =
             Signature { transaction: entry.tx_id.to_string(), seqno: entry.tx_id.seqno, time, good, root: signed };
         self.facts.record_signature(&signature);
+        self.approvals.record_signature(&signature);
+        self.withdrawals.record_signature(&signature);
         self.report.add_signature(signature, &hex::encode(root));
     }
 
@@ -218,6 +215,8 @@ impl<'a> AuditState<'a> {
         let entry = step.entry;
         let base = ReplayBase { state: &step.state, root: &step.root, engine: self.engine };
         self.facts.record_transaction(base, entry, self.scope, &self.members);
+        self.approvals.record_transaction(base.state, entry, self.scope, &self.members);
+        self.withdrawals.record_transaction(base, entry);
         let descriptions = if step.is_first {
             Ok(self.audit_genesis(entry))
         } else if let Some(decision) = decision {
@@ -307,8 +306,9 @@ impl<'a> AuditState<'a> {
                 .contracts;
         if self.scope.has_any(&contracts) {
             self.facts.record_decision(base, entry, &decision, &self.members);
-            let accepted = |id: &str| entry.public.get(ACCEPTED_CONTRACTS, id.as_bytes()).is_some();
-            let is_important = self.scope.0.is_some_and(accepted);
+            self.approvals.record_decision(base, entry, &decision.proposal, self.scope, &self.members);
+            let mut audited = self.scope.0.into_iter().flatten();
+            let is_important = audited.any(|id| entry.public.get(ACCEPTED_CONTRACTS, id.as_bytes()).is_some());
             return vec![Description {
                 is_important,
                 ..narrative::describe_decision(base, entry, &decision, &self.members)
@@ -399,8 +399,18 @@ impl<'a> AuditState<'a> {
         let (mut protection, protected) = self.nodes.finish(state);
         let shown = self.facts.into_evidence(state, protected, &members, input.names);
         let application = self.application;
-        let budgets = self.spending.into_budgets(state, self.scope);
-        let jobs = jobs::summarise(state, self.scope, &members);
+        let approvals = self.approvals.rows;
+        let now = Moment(input.now);
+        let end = LedgerEnd { state, now, members: &members, approvals: &approvals, withdrawals: &self.withdrawals };
+        let positions = match self.scope.0 {
+            Some(audited) => audited.iter().map(|id| end.position(id)).collect(),
+            None => state.iter(ACCEPTED_CONTRACTS).map(|(id, _)| end.position(&utf8(id))).collect(),
+        };
+        // Scripts that audit one contract expect its own budgets and jobs first.
+        let mut budgets = self.spending.into_budgets(state, self.scope);
+        budgets.sort_by_key(|budget| input.contract != Some(budget.contract.as_str()));
+        let mut jobs = jobs::summarise(state, self.scope, &members);
+        jobs.sort_by_key(|job| input.contract != Some(job.contract.as_str()));
         let trusted_hosts = self.trusted_hosts.into_report(state, self.scope);
         let evidence = self.evidence.map(EvidenceChecker::into_checked);
         let keys = service_keys::history(state, &input.programs.cloned().unwrap_or_default());
@@ -414,6 +424,8 @@ impl<'a> AuditState<'a> {
         let caveats = node_protection::caveats(&protection).into_iter();
         report.remarks.extend(caveats.map(|text| Remark { transaction: None, text }));
         let report = Report {
+            positions,
+            approvals,
             protection,
             budgets,
             jobs,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ::audit::{Report, TimeZone};
+use ::audit::{PageOptions, Report};
 use sandbox::Pool;
 
 use crate::{
@@ -25,10 +25,10 @@ pub fn json(report: &Report) -> Result<String> {
     Ok(visible_in_json(&serde_json::to_string_pretty(report).map_err(std::io::Error::from)?).into_owned())
 }
 
-/// Renders a report as an HTML page, with times in `zone`.
-pub fn html(report: &Report, zone: &TimeZone) -> Result<String> {
+/// Renders a report as an HTML page.
+pub fn html(report: &Report, options: &PageOptions) -> Result<String> {
     let now = format!("{} UTC", crate::output::format_now());
-    let made = format!("generated {} by cgs {}", zone.shown(&now).unwrap_or(now), env!("CARGO_PKG_VERSION"));
-    let page = ::audit::page(report, &made, zone).map_err(|why| CliError::Audit(why.to_string()))?;
+    let made = format!("generated {} by cgs {}", options.zone.shown(&now).unwrap_or(now), env!("CARGO_PKG_VERSION"));
+    let page = ::audit::page(report, &made, options).map_err(|why| CliError::Audit(why.to_string()))?;
     Ok(visible(&page).into_owned())
 }

@@ -2,10 +2,14 @@
 
 use std::path::Path;
 
-use ::audit::{AuditInput, Report, TimeZone, Verdict};
+pub use ::audit::Verdict as AuditVerdict;
+use ::audit::{AuditInput, PageOptions, Report, TimeZone};
 use client::protection::TrustedPrograms;
 use crypto::Certificate;
-use toolkit::audit_report::{self, PoolOptions};
+use toolkit::{
+    audit_report::{self, PoolOptions},
+    output::visible,
+};
 
 /// Runs audits in this process. The ledger's scripts run in separate processes.
 #[derive(Debug)]
@@ -35,56 +39,30 @@ impl Auditor {
         let pool = audit_report::script_pool(self.script_hosts.clone())?;
         let input =
             AuditInput { contract: Some(contract), programs: Some(programs), ..AuditInput::new(ledger, service) };
-        let report = ::audit::audit(&input, &pool, progress).map_err(|why| why.to_string())?;
-        let html = audit_report::html(&report, &TimeZone::default()).map_err(|why| why.to_string())?;
-        let json = audit_report::json(&report).map_err(|why| why.to_string())?;
-        Ok(to_web_report(&report, html, json))
+        let findings = ::audit::audit(&input, &pool, progress).map_err(|why| why.to_string())?;
+        let html = |full| {
+            let options = PageOptions { full, ..PageOptions::default() };
+            audit_report::html(&findings, &options).map_err(|why| why.to_string())
+        };
+        let json = audit_report::json(&findings).map_err(|why| why.to_string())?;
+        Ok(AuditReport { html: html(false)?, full_html: html(true)?, json, findings })
     }
 }
 
-/// The overall result of a ledger audit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AuditVerdict {
-    /// No inconsistencies were found.
-    Agrees,
-    /// No inconsistencies were found, but part of the ledger could not be checked.
-    NotFullyChecked,
-    /// The ledger is inconsistent and cannot be genuine.
-    Contradicts,
-}
-
+/// A finished audit, and the files that a member can download.
 #[derive(Debug, Clone)]
 pub struct AuditReport {
-    pub verdict: AuditVerdict,
-    /// Number of inconsistencies found.
-    pub contradictions: u64,
-    /// ID of the last transaction covered by valid signatures.
-    pub covered: Option<String>,
-    /// Number of proposals whose outcome was replayed.
-    pub proposals: u64,
-    /// Number of signed votes on the replayed proposals.
-    pub ballots: u64,
-    /// Number of proposal decisions that the audit could not fully replay because a script hit a resource limit. For
-    /// these, the audit partly trusts what the ledger recorded.
-    pub limited: u64,
-    /// The report as an HTML page.
+    pub findings: Report,
     pub html: String,
+    /// The HTML report with the released constitution, the service signatures and the printed timeline.
+    pub full_html: String,
     pub json: String,
 }
 
-fn to_web_report(report: &Report, html: String, json: String) -> AuditReport {
-    AuditReport {
-        verdict: match report.verdict {
-            Verdict::Agrees => AuditVerdict::Agrees,
-            Verdict::NotFullyChecked => AuditVerdict::NotFullyChecked,
-            Verdict::Contradicts => AuditVerdict::Contradicts,
-        },
-        contradictions: report.more_contradictions + report.contradictions.len() as u64,
-        covered: report.ledger.covered.clone(),
-        proposals: report.recomputed.proposals,
-        ballots: report.recomputed.ballots,
-        limited: report.recomputed.limited,
-        html,
-        json,
+impl AuditReport {
+    /// States the position of the contract and of each replacement.
+    pub(crate) fn positions(&self) -> Vec<String> {
+        let positions = self.findings.positions.iter();
+        positions.map(|position| visible(&position.describe(&TimeZone::default())).into_owned()).collect()
     }
 }

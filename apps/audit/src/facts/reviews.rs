@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use application::terms::EffectiveTerms;
-use kv::{State, Tx, TxId};
-use protocol::{Principal, ResultTerms};
+use kv::{State, TxId};
+use protocol::Principal;
 use serde_json::Value;
 
 use crate::{
     findings::{ChecklistAnswer, FindingList, TableFinding, TransactionTally, pluralise},
     formatting::quoted,
     narrative::Members,
-    records::text,
+    records::{result_terms, text},
 };
 
 /// Table names in the form that `cgs ledger show --table` accepts.
@@ -90,9 +89,4 @@ impl ResultReviews {
         }
         self.findings
     }
-}
-
-fn result_terms(state: &State, contract: &str) -> Option<ResultTerms> {
-    let in_force = EffectiveTerms::read(&mut Tx::new(state.clone()), contract).ok()?;
-    in_force.terms.results
 }

@@ -83,7 +83,8 @@ struct TestLedger {
 
 impl TestLedger {
     fn new(contract: &'static str) -> Self {
-        Self { reader: ActionReader::default(), state: State::default(), scope: AuditScope(Some(contract)) }
+        let audited: &'static [String] = vec![contract.to_owned()].leak();
+        Self { reader: ActionReader::default(), state: State::default(), scope: AuditScope(Some(audited)) }
     }
 
     fn write(&mut self, records: &[(&str, &[u8], Value)], has_private: bool) -> Option<Action> {

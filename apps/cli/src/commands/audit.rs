@@ -11,10 +11,9 @@ use std::{
 
 use ::audit::{
     AnsweredRow, AuditError, AuditInput, Budget, Checklist, ChecklistAnswer, ChecklistAnswers, CommandPaths,
-    Contradiction, CustodySummary, MAX_CHECKLIST_BYTES, Report, TimeZone, Verdict,
+    Contradiction, MAX_CHECKLIST_BYTES, PageOptions, Report, TimeZone, Verdict,
 };
 use cgs_node::script_hosts;
-use client::protection::{Protection, ServiceProtection};
 use crypto::shell_path;
 use itertools::Itertools;
 use serde_json::json;
@@ -22,7 +21,7 @@ use toolkit::{
     audit_report,
     error::{CliError, Exit, Result, bail},
     files,
-    output::{ProgressLine, Table, one_line, pluralise, short},
+    output::{ProgressLine, Table, one_line, pluralise},
 };
 
 use crate::{context::Context, support::expected_programs::ProgramArgs};
@@ -33,7 +32,7 @@ pub(crate) enum AuditCommand {
     Report(ReportArgs),
 }
 
-/// Audit a ledger and report the history of a contract
+/// Audit a ledger and report the position and history of a contract
 ///
 /// The audit verifies every signature and replays each decision under the constitution that was in
 /// force at the time. It needs only the service certificate and a ledger directory, which can be a
@@ -42,9 +41,10 @@ pub(crate) enum AuditCommand {
 ///
 ///   cgs audit report --contract trial -o report.html
 ///
-/// The report lists proposals, signed votes, key releases and events, in HTML or JSON. Any
-/// inconsistencies appear at the top, with their transaction IDs. Without --contract, the report covers
-/// the whole consortium. The entire ledger is always checked, but the report lists only the first and
+/// The report starts with the position of the contract and of each contract that replaced it: in force,
+/// replaced, expired or suspended, and by whom. Any inconsistencies follow, with their transaction IDs,
+/// and then a table of who approved and who received what. Without --contract, the report covers the
+/// whole consortium. The entire ledger is always checked, but the timeline lists only the first and
 /// last 250 entries of each kind.
 ///
 ///   cgs audit report my-service/ledger --service-cert service_cert.pem \
@@ -69,7 +69,7 @@ pub(crate) enum AuditCommand {
 /// An audit covers only the copy of the ledger that it reads. Unless it reports the service's keys as
 /// bound, the founder may have given them to another program in another copy.
 ///
-/// Use --for to start the report with a compliance checklist. For each requirement, the checklist
+/// Use --for to add a compliance checklist to the report. For each requirement, the checklist
 /// states what the ledger shows, what it does not show, and what a person must confirm. The built-in
 /// checklists are `ehds` (secure processing environments for health data), `c5` (cloud services) and
 /// `part11` (electronic signatures). To write your own, see "File formats" in the manual.
@@ -91,7 +91,7 @@ pub(crate) struct ReportArgs {
     /// certificate in your profile]
     #[arg(long, value_name = "PEM")]
     service_cert: Option<PathBuf>,
-    /// The contract to report on [default: the whole consortium]
+    /// The contract to report on, together with its replacements [default: the whole consortium]
     #[arg(long, value_name = "ID")]
     contract: Option<String>,
     /// Also verify the clean room evidence in this directory, as saved by `cgs contract evidence`
@@ -99,14 +99,18 @@ pub(crate) struct ReportArgs {
     evidence: Option<PathBuf>,
     #[command(flatten)]
     programs: ProgramArgs,
-    /// Start the report with a checklist: ehds, c5, part11, or the path to your own (can be repeated)
+    /// Add a checklist to the report: ehds, c5, part11, or the path to your own (can be repeated)
     #[arg(long = "for", value_name = "LIST", value_parser = checklist)]
     lists: Vec<Checklist>,
     /// Use a portal's audit log to identify the person behind each action (can be repeated)
     #[cfg(feature = "web")]
     #[arg(long = "record", value_name = "JSONL")]
     records: Vec<PathBuf>,
-    /// The time zone for the HTML report, such as Europe/Berlin [default: UTC]
+    /// Include the released constitution, the service signatures and every result in the HTML report, and print its
+    /// timeline
+    #[arg(long)]
+    full: bool,
+    /// The time zone for the summary and the HTML report, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE", value_parser = TimeZone::named)]
     time_zone: Option<TimeZone>,
     /// Write the report to a .html or .json file, or write every entry to a .jsonl file (can be repeated)
@@ -202,14 +206,14 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     if let Some(entries) = &entries {
         entries.finish()?;
     }
-    let zone = args.time_zone.clone().unwrap_or_default();
+    let options = PageOptions { zone: args.time_zone.clone().unwrap_or_default(), full: args.full };
     for file in args.reports() {
-        save(file, &report, &zone)?;
+        save(file, &report, &options)?;
     }
     if context.output.is_json() && args.reports().next().is_none() {
         context.output.json(&report)?;
     } else {
-        context.show(&summary(&report, args), || text(&report, args, context.verbose))?;
+        context.show(&summary(&report, args), || text(&report, args, &options.zone, context.verbose))?;
     }
     match report.verdict {
         Verdict::Agrees => Ok(()),
@@ -251,9 +255,9 @@ impl Drop for EntriesFile<'_> {
 }
 
 /// Writes the report as HTML or JSON, depending on the file extension.
-fn save(file: &Path, report: &Report, zone: &TimeZone) -> Result {
+fn save(file: &Path, report: &Report, options: &PageOptions) -> Result {
     let text =
-        if has_extension(file, "json") { audit_report::json(report)? } else { audit_report::html(report, zone)? };
+        if has_extension(file, "json") { audit_report::json(report)? } else { audit_report::html(report, options)? };
     files::save(file, &text)
 }
 
@@ -264,59 +268,40 @@ fn summary(report: &Report, args: &ReportArgs) -> serde_json::Value {
         "vouched": report.vouched(), "file": args.files.first(), "files": args.files,
         "checklists": report.checklists, "protection": report.protection.level, "nodes": report.protection.nodes,
         "protectionLimits": report.protection.limits, "trustedHosts": report.trusted_hosts, "jobs": report.jobs,
-        "custody": report.custody, "consentChanges": report.consent_changes,
+        "custody": report.custody, "consentChanges": report.consent_changes, "positions": report.positions,
+        "approvals": report.approvals,
     })
 }
 
 /// Maximum number of inconsistencies printed to the terminal. The report lists more.
 const MAX_PRINTED_INCONSISTENCIES: usize = 10;
 
-fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
+fn text(report: &Report, args: &ReportArgs, zone: &TimeZone, verbose: bool) -> String {
     let mut table = Table::pairs();
-    table.pair("verdict", verdict(report));
-    add_problems(report, &mut table);
-    match &report.contract {
-        Some(contract) => table.pair("contract", format!("{}, {}", contract.id, contract.state)),
-        None => table.pair("contract", "all (whole consortium)"),
+    for position in &report.positions {
+        table.pair(if report.agrees { "position" } else { "unverified position" }, position.describe(zone));
     }
-    if let Some(suspension) = report.contract.as_ref().and_then(|contract| contract.describe_suspension()) {
-        table.pair("consent", suspension);
+    let verdict = report.describe_verdict();
+    table.pair("verdict", if report.agrees { verdict.to_owned() } else { verdict.to_uppercase() });
+    for contradiction in report.contradictions.iter().take(MAX_PRINTED_INCONSISTENCIES) {
+        table.pair("INCONSISTENCY", describe(contradiction));
     }
-    let covered = report.ledger.covered.as_deref().unwrap_or("none");
-    table.pair("ledger", format!("covered by valid signatures up to transaction {covered}"));
-    table.pair("signed by members", describe_member_coverage(report.vouched(), report.transactions()));
-    table.pair("protection", describe_protection(&report.protection, verbose));
-    table.pair("can decrypt", describe_epochs(&report.custody));
-    for key in report.custody.describe_keys() {
-        table.pair("service key", key);
+    let more = report.contradiction_count().saturating_sub(MAX_PRINTED_INCONSISTENCIES as u64);
+    if more > 0 {
+        table.pair("INCONSISTENCIES", format!("{more} more, which may be caused by the first"));
     }
-    for signer in &report.custody.countersigners {
-        table.pair("countersigning", signer.describe());
+    for warning in report.warnings() {
+        table.pair("WARNING", warning);
     }
-    table.pair("scope", report.custody.scope());
-    if let Some(changes) = report.consent_changes.describe() {
-        table.pair("consent changes", changes);
-    }
-    for host in &report.trusted_hosts {
-        table.pair("trusted host", host.describe());
+    for fact in report.overview(zone, verbose) {
+        table.pair(&fact.name, fact.value);
     }
     for budget in &report.budgets {
-        table.pair("budget", describe_budget(budget, report.contract.is_none()));
+        table.pair("budget", describe_budget(budget));
     }
     for job in &report.jobs {
         table.pair("job", job.describe());
     }
-    if let Some(evidence) = &report.evidence {
-        let text = format!(
-            "{} verified (key releases and charges: {} with evidence, {} without)",
-            pluralise(evidence.verified, "document"),
-            evidence.records,
-            evidence.without
-        );
-        table.pair("evidence", text);
-    }
-    let again = &report.recomputed;
-    table.pair("replayed", format!("{}, {}", pluralise(again.proposals, "proposal"), pluralise(again.ballots, "vote")));
     if verbose || report.left_out > 0 {
         let listed = pluralise(report.timeline.len() as u64, "transaction");
         let omitted = match report.left_out {
@@ -335,82 +320,11 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
     table.to_string()
 }
 
-/// Describes the service's level. Each node's level is listed too if it helps the auditor to reach a higher level.
-fn describe_protection(protection: &ServiceProtection, verbose: bool) -> String {
-    let mut lines = vec![protection.level.to_string()];
-    if verbose
-        || protection.level == Protection::MemoryEncrypted
-        || protection.nodes.iter().any(|node| node.level > protection.level)
-    {
-        for node in &protection.nodes {
-            let id = one_line(short(&node.node_id));
-            lines.push(format!("node {id}: {}, because {}", node.level, node.reason));
-        }
-        lines.extend(protection.limits.iter().map(|limit| limit.reason.clone()));
-    }
-    lines.join("\n")
-}
-
-/// Lists the quorum of each epoch, oldest first.
-fn describe_epochs(custody: &CustodySummary) -> String {
-    let epochs = custody.epochs.iter();
-    let epochs = epochs.map(|epoch| format!("from {}: {}", epoch.transaction, one_line(&epoch.describe())));
-    let lines: Vec<String> = custody.unrecorded().into_iter().chain(epochs).collect();
-    if lines.is_empty() {
-        "no recovery shares have been issued, because the service has not opened".into()
-    } else {
-        lines.join("\n")
-    }
-}
-
-/// Describes how much of a ledger is covered by members' acknowledgements, votes and restart confirmations.
-fn describe_member_coverage(signed: u64, last: u64) -> String {
-    match signed {
-        0 => "none, so only the service vouches for this ledger".into(),
-        _ => format!(
-            "transactions 1 to {signed} of {last}, counting votes and acknowledgements. Only the service vouches for \
-             the rest"
-        ),
-    }
-}
-
-/// Adds the inconsistencies and warnings of a report to a table.
-fn add_problems(report: &Report, table: &mut Table) {
-    for contradiction in report.contradictions.iter().take(MAX_PRINTED_INCONSISTENCIES) {
-        table.pair("INCONSISTENCY", describe(contradiction));
-    }
-    let more =
-        report.more_contradictions + report.contradictions.len().saturating_sub(MAX_PRINTED_INCONSISTENCIES) as u64;
-    if more > 0 {
-        table.pair("INCONSISTENCIES", format!("{more} more, which may be caused by the first"));
-    }
-    if report.ledger.uncovered > 0 {
-        let tail = pluralise(report.ledger.uncovered, "transaction");
-        table.pair("WARNING", format!("no valid signature covers the last {tail}"));
-    }
-    for warning in report.custody.warnings() {
-        table.pair("WARNING", warning);
-    }
-    let again = &report.recomputed;
-    if again.limited > 0 {
-        let decisions = pluralise(again.limited, "decision");
-        table.pair(
-            "WARNING",
-            format!("for {decisions}, the audit relies on the ledger's claim that a script hit a resource limit"),
-        );
-    }
-    if again.failed > 0 {
-        let decisions = pluralise(again.failed, "decision");
-        table.pair("WARNING", format!("{decisions} could not be replayed. Try again when this machine is less busy"));
-    }
-}
-
-/// Describes a budget, such as `privacy: 3.5 of 9 spent, 5.5 left (2 charges)`.
-fn describe_budget(budget: &Budget, has_others: bool) -> String {
+/// Describes a budget, such as `privacy of trial: 3.5 of 9 spent, 5.5 left (2 charges)`.
+fn describe_budget(budget: &Budget) -> String {
     let Budget { contract, name, agreed, spent, left, charges, .. } = budget;
-    let of = if has_others { format!(" of {contract}") } else { String::new() };
     format!(
-        "{name}{of}: {} of {} spent, {} left ({})",
+        "{name} of {contract}: {} of {} spent, {} left ({})",
         budget.describe(spent).amount,
         budget.describe(agreed),
         budget.describe(left).amount,
@@ -425,17 +339,6 @@ fn format_checklist(list: &ChecklistAnswers) -> String {
     let rows = rows.map(|answered| one_line(&row(answered)).into_owned() + "\n");
     let counts = ChecklistAnswer::ALL.map(|answer| format!("{} {}", list.count(&answer), answer.label()));
     format!("{}\n{}{}", one_line(&list.title), rows.collect::<String>(), counts.join(", "))
-}
-
-fn verdict(report: &Report) -> &'static str {
-    match report.verdict {
-        Verdict::Agrees if report.recomputed.limited > 0 => {
-            "no inconsistencies found, but some decisions could not be fully checked"
-        }
-        Verdict::Agrees => "no inconsistencies found",
-        Verdict::NotFullyChecked => "NOT FULLY CHECKED: no inconsistencies found in the part that was checked",
-        Verdict::Contradicts => "THE LEDGER CONTAINS INCONSISTENCIES",
-    }
 }
 
 fn describe(Contradiction { transaction, what, expected, found, .. }: &Contradiction) -> String {

@@ -53,7 +53,7 @@ impl AuditStage {
         match self {
             Self::Copying(_) => "Downloading the ledger…",
             Self::Checking(_) => "Verifying signatures and rechecking decisions…",
-            Self::Ready(ready) => match ready.report.verdict {
+            Self::Ready(ready) => match ready.report.findings.verdict {
                 AuditVerdict::Agrees => "All votes and decisions were verified, and no inconsistencies were found.",
                 AuditVerdict::NotFullyChecked => {
                     r#"<span class="unsure">Parts of the ledger could not be verified.</span> No inconsistencies were found in the rest."#
@@ -204,6 +204,7 @@ pub(super) async fn download(
     };
     let (kind, content) = match form.as_str() {
         "report.html" => ("text/html; charset=utf-8", ready.report.html.clone()),
+        "full-report.html" => ("text/html; charset=utf-8", ready.report.full_html.clone()),
         "report.json" => ("application/json", ready.report.json.clone()),
         _ => return Err(missing()),
     };

@@ -163,7 +163,7 @@ fn audit_report_says_who_has_suspended_the_contract() {
         let report: serde_json::Value = serde_json::from_str(&read("report.json")).unwrap();
         let names = report["contract"]["suspendedBy"].as_array().cloned().unwrap_or_default();
         for text in [printed, read("report.html")] {
-            assert_eq!(text.contains("the contract is suspended"), !names.is_empty(), "{text}");
+            assert_eq!(text.contains("” is suspended. "), !names.is_empty(), "{text}");
         }
         names
     };

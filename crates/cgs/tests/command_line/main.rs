@@ -2,6 +2,7 @@
 
 mod application;
 mod attestation;
+mod audit_position;
 mod azure_node;
 mod backup;
 mod checklist;

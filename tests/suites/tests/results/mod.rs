@@ -252,6 +252,7 @@ async fn assert_audits_verify_steps(stage: &mut ResultsFixture) -> Result<()> {
     {
         assert!(titles.contains(step), "{step}");
     }
+    assert_first_result_is_listed(&report, stage);
     let recomputed = recompute(&ledger, &["--json"])?.expect_success("recompute.mjs")?;
     job::assert_run_is_listed(&serde_json::from_str(&recomputed)?, stage);
     forger::rewrite(&ledger, &forged, Some(&keys), &forge_approval)?;
@@ -273,6 +274,17 @@ fn forge_approval(tables: &mut Tables, _: &mut Option<[u8; 32]>) -> Option<()> {
     *request = format!("{}AAAA", &text[..text.len() - 4]).into();
     *value = Some(record.to_string().into_bytes());
     Some(())
+}
+
+/// Checks that the table of approvals lists the hospital and the owner, which both read and approved the first result.
+fn assert_first_result_is_listed(report: &Value, stage: &ResultsFixture) {
+    let mut rows = report["approvals"].as_array().into_iter().flatten();
+    let row = rows.find(|row| row["kind"] == "result").unwrap_or(&Value::Null);
+    let expected = json!([stage.consortium.members[0].id, stage.consortium.members[1].id]);
+    for field in ["approvedBy", "receivedBy"] {
+        let ids: Value = row[field].as_array().into_iter().flatten().map(|party| party["id"].clone()).collect();
+        assert_eq!(ids, expected, "{field}: {row}");
+    }
 }
 
 fn audit(stage: &ResultsFixture, ledger: &Path) -> Result<(i32, Value)> {

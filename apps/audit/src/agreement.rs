@@ -1,11 +1,10 @@
-//! The first page of an audit report, which shows what was agreed: the contract text, its terms in plain language, and
-//! who signed what and when.
+//! What the parties agreed: the audited contract's terms in plain language, and who signed it and when.
 
 use client::Names;
 use itertools::Itertools;
 use protocol::terms::TermsDocument;
 use strict_input::visible::shorten;
-use workflows::Phrase;
+use workflows::{Phrase, terms::label};
 
 use crate::{
     formatting::{format_phrase, short_id},
@@ -69,6 +68,10 @@ fn facts(terms: &TermsDocument, members: &[Member]) -> Vec<Fact> {
     let names = Names::chosen(names.collect());
     let facts = workflows::terms::facts(terms, None, &names).into_iter();
     let fact = facts.map(|fact| {
+        // The usual wording says that the contract remains in force, which only its position can say.
+        if fact.label == label::END && terms.expiry_text().is_none() {
+            return Fact::new(label::END, "No end date.");
+        }
         let sentences = fact.phrases.into_iter().map(sentence).join(" ");
         // Show terms from a newer software version verbatim rather than omitting them.
         Fact::new(&fact.label, fact.value.unwrap_or(sentences))
