@@ -1,7 +1,7 @@
 // Ballots on user documents, such as analyses and table descriptions.
 //
 // A member's ballot can carry a signature over the contract, the document, the proposal, the digest of the document's data
-// and the choice, and over the reason for rejecting a job. The accepted document lists the signers in `signedBy`. A ballot
+// and the choice, and over the reason for a rejection. The accepted document lists the signers in `signedBy`. A ballot
 // without a signature is valid, but only the service vouches for it.
 
 import { createHash } from "node:crypto";

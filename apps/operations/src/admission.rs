@@ -13,7 +13,7 @@ use toolkit::{
 };
 use workflows::{check::check_actions, join_request::RequestCode};
 
-use crate::{member_entry::MemberEntry, proposals::failure_reason};
+use crate::member_entry::MemberEntry;
 
 /// A request file, as `cgs join --name` and the web UI write it.
 #[derive(Debug)]
@@ -130,7 +130,7 @@ pub async fn admit(requests: &[&JoinRequest], service: &Service, reporter: &Repo
         if proposal.is_open() {
             open.push(proposal);
         } else if proposal.state != "Accepted" {
-            let why = proposal.failure.as_ref().map_or(proposal.state, failure_reason);
+            let why = proposal.failure.as_ref().map_or(proposal.state, workflows::decisions::failure_reason);
             bail!("the admission failed: {why}. See `cgs proposal show {}`", short(&proposal.id));
         }
     }

@@ -71,7 +71,7 @@ impl AnalysisDryRun {
     /// # Errors
     /// Fails if the program produces no response.
     pub fn answer(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
-        run(&cached_or_find(&self.for_trials, find_installed)?, "try", request, TEST_RUN_TIMEOUT)
+        run(&cached_or_find(&self.for_trials, python_with_duckdb)?, "try", request, TEST_RUN_TIMEOUT)
     }
 
     /// Returns the margins of error that every answer to an analysis will have, as the clean room computes them. This
@@ -83,7 +83,7 @@ impl AnalysisDryRun {
     /// # Errors
     /// Fails if the program produces no response.
     pub fn accuracy(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
-        run(&cached_or_find(&self.for_accuracy, with_any_python)?, "accuracy", request, ACCURACY_TIMEOUT)
+        run(&cached_or_find(&self.for_accuracy, any_python)?, "accuracy", request, ACCURACY_TIMEOUT)
     }
 
     /// Sends a request from [`workflows::analyses::SqlQuery::request`] to the translator. This call blocks.
@@ -97,12 +97,26 @@ impl AnalysisDryRun {
                 let unavailable = |why| AnalysisDryRunError::Unavailable(format!("SQL cannot be translated: {why}."));
                 *known = SqlTranslator::find().map_err(unavailable)?;
             }
-            known.clone().ok_or(AnalysisDryRunError::TranslatorMissing)?
+            known.clone().ok_or(AnalysisDryRunError::LibrariesMissing)?
         };
         exchange(&mut translator.command(), &translator.engine, request, TEST_RUN_TIMEOUT)
     }
 
-    /// Starts to install the translator's libraries, unless that is under way, and describes the progress.
+    /// Like [`Self::translate`], but first installs the libraries if they are missing.
+    pub async fn install_and_translate(
+        &self,
+        request: &Value,
+        reporter: &Reporter,
+    ) -> crate::error::Result<Result<Value, AnalysisDryRunError>> {
+        let response = self.translate(request);
+        if response != Err(AnalysisDryRunError::LibrariesMissing) {
+            return Ok(response);
+        }
+        SqlTranslator::install(reporter).await?;
+        Ok(self.translate(request))
+    }
+
+    /// Starts to install the libraries of the translator and the test runs, unless that is under way, and describes the progress.
     ///
     /// # Errors
     /// Says why the previous attempt failed. The next call tries again.
@@ -111,43 +125,30 @@ impl AnalysisDryRun {
     }
 }
 
-/// Returns the cached engine, calling `find` if none is cached or its sources were deleted.
+/// Returns the cached engine. If none is cached or its sources were deleted, sets it up for the Python that `find` returns.
 fn cached_or_find(
     known: &Mutex<Option<PythonWorkload>>,
-    find: fn() -> Result<PythonWorkload, String>,
+    find: fn() -> Result<PathBuf, AnalysisDryRunError>,
 ) -> Result<PythonWorkload, AnalysisDryRunError> {
     let mut program = known.lock();
     Ok(match &*program {
         Some(answers) if answers.is_complete() => answers.clone(),
-        _ => program.insert(find().map_err(AnalysisDryRunError::Unavailable)?).clone(),
+        _ => program.insert(QUERY_ENGINE.write_shared(find()?).map_err(unavailable)?).clone(),
     })
 }
 
-/// Sets up the engine for commands that need no libraries, provided that Python 3.10 or later is installed.
-fn with_any_python() -> Result<PythonWorkload, String> {
+fn any_python() -> Result<PathBuf, AnalysisDryRunError> {
     let python = QUERY_ENGINE.libraries.base_python();
-    let python = python.map_err(|_| "Python 3.10 or later must be installed on this machine as python3.")?;
-    write_to_data_folder(python)
+    python.map_err(|_| unavailable("Python 3.10 or later must be installed on this machine as python3."))
 }
 
-/// Sets up the engine, provided that DuckDB is installed on this machine. A test run adds no noise.
-fn find_installed() -> Result<PythonWorkload, String> {
-    let found = analyst::find_duckdb(OLDEST_FOR_QUERIES).map_err(|why| why.to_string())?;
-    write_to_data_folder(found.ok_or_else(installation_advice)?)
+/// A test run adds no noise, so it needs no other library.
+fn python_with_duckdb() -> Result<PathBuf, AnalysisDryRunError> {
+    analyst::find_duckdb(OLDEST_FOR_QUERIES).map_err(unavailable)?.ok_or(AnalysisDryRunError::LibrariesMissing)
 }
 
-fn write_to_data_folder(python: PathBuf) -> Result<PythonWorkload, String> {
-    QUERY_ENGINE.write_shared(python).map_err(|why| why.to_string())
-}
-
-/// Says how to install DuckDB, at the version that [`find_installed`] accepts.
-fn installation_advice() -> String {
-    format!(
-        "The preview needs DuckDB on the machine that runs this web UI. Run `python3 -m pip install duckdb=={}` \
-         there and reload this page. If pip refuses to change the system's Python, install DuckDB in a virtual \
-         environment, activate it, and restart the web UI.",
-        analyst::duckdb(OLDEST_FOR_QUERIES).pinned_versions().concat()
-    )
+fn unavailable(why: impl std::fmt::Display) -> AnalysisDryRunError {
+    AnalysisDryRunError::Unavailable(why.to_string())
 }
 
 fn run(

@@ -10,6 +10,7 @@ use client::{ClientError, Profiles, backup::BackupError};
 use ledger::{LedgerError, receipt::ReceiptError, verify::VerifyError};
 use process::report::with_advice;
 use sidecar::SidecarError;
+use workflows::decisions::SignError;
 
 pub type Result<T = (), E = CliError> = std::result::Result<T, E>;
 
@@ -147,6 +148,18 @@ impl From<CommandError> for CliError {
             CommandError::File { path, source } => Self::File { path, source },
             CommandError::Io(source) => Self::Io(source),
             CommandError::Interrupted => Self::Interrupted,
+        }
+    }
+}
+
+impl From<SignError> for CliError {
+    fn from(error: SignError) -> Self {
+        let message = format!("nothing was signed, because {}", text_diff::one_line(&error.to_string()));
+        match error {
+            SignError::Client(source) => Self::Client(source),
+            SignError::NotAsExpected(_) => Self::NotAsExpected(message),
+            SignError::Changed(_) => Self::Conflict(message),
+            SignError::Invalid(_) => Self::Usage(message),
         }
     }
 }

@@ -1,12 +1,11 @@
 //! Looks up a service's members by ID and by name, and handles the data that the consortium stores about them.
 
-use client::{Member, Names, Removal};
+use client::{Member, Names};
 use serde_json::{Map, Value};
 
 use crate::{
     error::{Result, argument, did_you_mean, usage},
     output::{cut, one_line, short},
-    time_format::format_minute,
 };
 
 const MIN_ID_PREFIX: usize = 4;
@@ -29,22 +28,16 @@ impl MemberDirectory {
         self.members.iter()
     }
 
+    pub fn members(&self) -> &[Member] {
+        &self.members
+    }
+
     pub fn names(&self) -> &Names {
         &self.names
     }
 
     pub fn name<'a>(&'a self, id: &'a str) -> &'a str {
         self.names.of(id)
-    }
-
-    /// Describes a pending removal that all other members have voted for, including when it takes effect.
-    pub fn describe_removal(&self, id: &str, removal: &Removal) -> String {
-        format!(
-            "all other members have voted to remove {}. The removal takes effect on {} unless the member signs any \
-             request before then",
-            self.name(id),
-            format_minute(removal.until)
-        )
     }
 
     /// Replaces member IDs in `text` with names, even where an ID is part of a longer one such as `ID_data-key`. Names

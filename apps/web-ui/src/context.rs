@@ -6,11 +6,11 @@ use agent::Session;
 use axum::extract::FromRequestParts;
 use client::{Inbox, InboxItem, Member, Names, Service};
 use http::{StatusCode, request::Parts};
+use workflows::decisions::Viewer;
 
 use crate::{
     error_page::{Refusal, Result},
     page::{PageFooter, PageLayout, Section},
-    proposals::Electorate,
     simulation::Guidance,
     state::Site,
     text::segment,
@@ -39,9 +39,19 @@ impl PartContext {
         self.session.service()
     }
 
-    /// Returns the members that vote on proposals.
-    pub(crate) fn electorate(&self) -> Electorate<'_> {
-        Electorate::new(self.session.service(), &self.members)
+    /// Returns the viewer, for a page that has no [`PageContext`].
+    pub(crate) async fn fetch_viewer(&self) -> client::Result<Viewer<'_>> {
+        Ok(self.viewer_under(self.site.has_default_constitution(self.service()).await?))
+    }
+
+    fn viewer_under(&self, has_shipped_rules: bool) -> Viewer<'_> {
+        Viewer {
+            service: self.service(),
+            me: self.session.member_id(),
+            members: &self.members,
+            names: &self.names,
+            has_shipped_rules,
+        }
     }
 
     /// Looks up a member by ID.
@@ -94,6 +104,10 @@ impl Deref for PageContext {
 }
 
 impl PageContext {
+    pub(crate) fn viewer(&self) -> Viewer<'_> {
+        self.viewer_under(self.has_shipped_rules)
+    }
+
     /// Builds the shared layout for a page in `section`.
     pub(crate) fn frame(&self, section: Section) -> PageLayout {
         PageLayout {

@@ -1,22 +1,22 @@
 //! Renders a document as a "sheet" of numbered clauses, and shows word-level differences between two versions.
 
 mod clauses;
+mod emphasis;
 mod full_page;
 mod json;
 mod language;
 mod typeset;
 mod word_diff;
 
-use std::time::{Duration, Instant};
-
 use askama::filters::Safe;
 use serde_json::Value;
+pub(crate) use text_diff::{TimeLimit, identities};
 
 use crate::{
     signatures::{self, Signature},
     text::escape,
 };
-pub(crate) use clauses::{MarkedDocument, identities, mark_new_clauses};
+pub(crate) use clauses::{MarkedDocument, mark_new_clauses};
 pub(crate) use full_page::{
     ClauseAnnotations, ComparisonBaseline, DocumentView, clause_id, format_change_count, headings,
 };
@@ -74,30 +74,6 @@ fn with_signatures(Safe(text): Safe<String>, signatures: &[Signature]) -> Safe<S
     Safe(format!(r#"<div class="sheet">{text}{}</div>"#, signatures::html(signatures).0))
 }
 
-/// Time budget shared by all diffs on one page. Once it expires, diffs are still correct but may be longer than
-/// necessary.
-const PAGE_TIMEOUT: Duration = Duration::from_millis(400);
-
-/// Deadline shared by all diffs on one page.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct TimeLimit(Instant);
-
-impl TimeLimit {
-    /// Starts the time budget for a page's diffs.
-    pub(crate) fn new() -> Self {
-        Self(Instant::now() + PAGE_TIMEOUT)
-    }
-
-    /// Returns the deadline for a single diff: `time` from now, or the page deadline if that is sooner.
-    fn within(self, time: Duration) -> Instant {
-        self.0.min(Instant::now() + time)
-    }
-
-    fn is_expired(self) -> bool {
-        self.0 <= Instant::now()
-    }
-}
-
 /// Diffs two documents. `None` represents a document that does not exist.
 pub(crate) fn difference(before: Option<&Value>, after: Option<&Value>, limit: TimeLimit) -> Difference {
     match (before, after) {
@@ -130,6 +106,8 @@ pub(crate) fn changed_list(before: &[String], now: &[String]) -> Safe<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::{Duration, Instant};
+
     use serde_json::json;
 
     use super::*;
@@ -146,8 +124,8 @@ mod tests {
         assert_eq!(compares_words(TimeLimit(Instant::now() + hour)), [true; 2]);
         // No diff starts a time limit of its own after previous diffs have used up the page's limit.
         assert_eq!(compares_words(TimeLimit(Instant::now())), [false; 2]);
-        let limit = TimeLimit::new();
-        assert!(limit.0 <= Instant::now() + PAGE_TIMEOUT);
+        let limit = TimeLimit::start();
+        assert!(limit.0 <= Instant::now() + Duration::from_millis(400));
         assert_eq!(limit.within(hour), limit.0);
         assert_eq!(words("a b c", "a b d", TimeLimit(Instant::now())).0, "<del>a b c</del> <ins>a b d</ins>");
     }

@@ -1,14 +1,16 @@
 //! The list of documents attached to contracts, and the page for each document.
 
-use std::sync::Arc;
-
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
 use client::{Approver, ApproverKind, ContractState, EarlierDraft, Names, Service, UserBallot, UserProposal};
 use futures_util::future::join_all;
 use http::StatusCode;
 use serde::Deserialize;
-use workflows::{CurrentText, TextKind, jobs::is_job};
+use workflows::{
+    CurrentText, TextKind,
+    decisions::{Caller, DocumentBallot, SignError},
+    jobs::is_job,
+};
 
 use crate::{
     FormPermission,
@@ -98,6 +100,8 @@ struct DocumentPage<'a> {
     unsigned: Safe<String>,
     /// The document's most recent proposal, if it was not accepted.
     ended: Option<UnsuccessfulProposal>,
+    /// Who has rejected this version of a query, and why.
+    rejection: Option<(&'a str, Option<&'a str>)>,
     /// The document's digest, present if the viewer can vote on it from this page.
     decides: Option<String>,
     next: FormSection,
@@ -188,6 +192,8 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
     let awaits_me = signatures.iter().any(|signature| signature.is_me && signature.vote.is_none());
     let author = TransactionAuthors::draft_author(&visit, draft.as_ref()).await;
     let next = drafts::render_next_steps(&now, &visit, None).await?;
+    let is_draft = kind == TextKind::UserDocument && now.state == ContractState::Draft;
+    let rejection = if is_draft { service.job_rejection(&id).await? } else { None };
     Ok(approval_page(
         StatusCode::OK,
         &DocumentPage {
@@ -198,6 +204,7 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
             whole: read.render_text(&now, &ClauseAnnotations::default(), &signatures),
             unsigned: first_names(&unsigned, "/ui/members"),
             ended: read.ended,
+            rejection: rejection.as_ref().map(|rejection| (visit.names.of(&rejection.by), rejection.reason.as_deref())),
             decides: (now.state == ContractState::Proposed && awaits_me).then(|| seen(&now.signed())),
             next,
             now: &now,
@@ -244,7 +251,7 @@ struct SignedDecision {
     /// Digest of the document as the page showed it.
     seen: String,
     vote: String,
-    /// Why a job is rejected.
+    /// Why a job or a query is rejected.
     #[serde(default)]
     reason: String,
 }
@@ -270,16 +277,14 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
         }
     };
     let reason = Some(signed.reason.trim()).filter(|reason| !reason.is_empty());
-    if reason.is_some() && !(ballot == UserBallot::Rejected && is_job(&now.data)) {
-        return Err(Refusal::invalid("Nothing was signed.", "Only the rejection of a job can have a reason."));
-    }
-    match &now.user_document {
-        Some(document) if is_job(&document.data) => jobs::approval::decide(&visit, document, ballot, reason).await?,
-        Some(document) => {
-            let vote = |service: Arc<Service>| async move { service.decide_user_document(document, ballot).await };
-            visit.session.signed(vote).await?;
-        }
-        None => {}
+    if let Some(document) = &now.user_document {
+        let ballot = match DocumentBallot::check(document, (ballot, reason), Caller::Review, service).await {
+            Err(SignError::Client(why)) => return Err(why.into()),
+            checked => {
+                checked.map_err(|why| Refusal::invalid("Nothing was signed.", text_diff::sentence(&why.to_string())))?
+            }
+        };
+        visit.session.signed(|service| async move { ballot.sign(&service).await }).await?;
     }
     Ok(redirect_to(&now.address()))
 }

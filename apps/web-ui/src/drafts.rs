@@ -30,7 +30,9 @@ use http::StatusCode;
 use itertools::Itertools;
 use protocol::terms::key;
 use serde::Deserialize;
-use workflows::{CurrentText, Seal, TextKind, check::ProposalFinding, terms::comparison::Replacement};
+use workflows::{
+    CurrentText, Seal, TextKind, check::ProposalFinding, decisions::required_approvers, terms::comparison::Replacement,
+};
 
 use crate::{
     FormPermission,
@@ -38,7 +40,6 @@ use crate::{
     error_page::{Refusal, Result},
     form::{Form, MultipartForm, seen},
     page::redirect_to,
-    proposals::deciders,
     rich_text::RichText,
     routes::Routes,
     text_pages::{TextPage as _, TextPages as _},
@@ -176,14 +177,15 @@ impl ProposalObstacle {
 /// Returns the IDs of the parties whose signatures an accepted contract or document needed, or `None` if all members at
 /// the time decided.
 pub(crate) async fn signers(now: &CurrentText, visit: &PageContext) -> client::Result<Option<Vec<String>>> {
-    let electorate = visit.electorate();
     let has_parties = now.terms.as_ref().is_some_and(|terms| terms.get(key::PARTIES).is_some());
     match (now.state, now.kind, &now.contract) {
         _ if !visit.has_shipped_rules => Ok(None),
         (ContractState::Accepted, TextKind::Contract, _) if has_parties => {
-            deciders::required_approvers(now.action().as_slice(), &electorate).await.map(Some)
+            required_approvers(now.action().as_slice(), visit.viewer()).await.map(Some)
         }
-        (ContractState::Accepted, TextKind::Document, Some(contract)) => electorate.parties_of(contract).await,
+        (ContractState::Accepted, TextKind::Document, Some(contract)) => {
+            visit.service().parties_in_force(contract).await
+        }
         _ => Ok(None),
     }
 }
@@ -212,7 +214,7 @@ async fn voters_sentence(now: &CurrentText, visit: &PageContext) -> client::Resu
         Some(_) if !visit.has_shipped_rules => {
             return Ok(RichText::from_text("This service's custom rules determine who must vote."));
         }
-        Some(action) => deciders::required_approvers(&[action], &visit.electorate()).await?,
+        Some(action) => required_approvers(&[action], visit.viewer()).await?,
         None => approvers(now, visit).await?.into_iter().map(|approver| approver.id).collect(),
     };
     let mut names = visit.names_of(&ids);
@@ -254,8 +256,8 @@ pub(crate) async fn render_next_steps(
 /// Warns of each term that a draft drops from the contract that it replaces, because its proposer also votes for it.
 async fn removed_terms(now: &CurrentText, visit: &PageContext) -> client::Result<Vec<ProposalFinding>> {
     let Some(terms) = &now.terms else { return Ok(Vec::new()) };
-    let Some(Replacement { replaced, changes }) =
-        Replacement::fetch(visit.service(), terms, now.stated_purpose(), &visit.names).await?
+    let Some(Replacement { replaced, changes, texts, .. }) =
+        Replacement::fetch(visit.service(), terms, &now.stated_text(), &visit.names).await?
     else {
         return Ok(Vec::new());
     };
@@ -267,7 +269,10 @@ async fn removed_terms(now: &CurrentText, visit: &PageContext) -> client::Result
             change.label, removed
         ))
     });
-    Ok(warnings.collect())
+    let text = texts
+        .filter(|[before, after]| before != after)
+        .map(|_| ProposalFinding::warning(format!("this draft changes the text of {replaced}")));
+    Ok(text.into_iter().chain(warnings).collect())
 }
 
 /// Returns the reason, if any, why a contract draft cannot be proposed now, so that the page can show it before the

@@ -14,6 +14,7 @@ use jiff::civil::Date;
 use protocol::terms::key::REPLACES;
 use serde::Deserialize;
 use serde_json::Value;
+use workflows::decisions::ProposalDetails;
 use workflows::{
     decisions::Subject,
     tasks::{Agenda, ListedTask, is_notice},
@@ -28,8 +29,7 @@ use crate::{
     proposals::{
         self,
         change::{self, ChangeSection, proposal_url},
-        details::ProposalDetails,
-        outlook::lead,
+        lead,
         show::headline,
         vote_form::{VoteDraft, VoteForm},
     },
@@ -205,16 +205,10 @@ impl InboxLists {
             .filter(|proposal| Some(proposal.proposer_id.as_str()) == me && proposal.state == "Accepted")
             .map(|proposal| proposal.id.clone())
             .collect();
-        let electorate = context.electorate();
         let more_mine = open.len().saturating_sub(MAX_OWN_PROPOSALS);
         open.truncate(MAX_OWN_PROPOSALS);
         closed.truncate(MAX_ROWS);
-        let loaded = open
-            .into_iter()
-            .chain(closed)
-            .map(|proposal| ProposalDetails::from_listed(&context.site, &electorate, proposal))
-            .collect::<Vec<_>>();
-        let loaded = join_all(loaded).await.into_iter().collect::<Result<Vec<ProposalDetails>, _>>()?;
+        let loaded = proposals::load_details([open, closed].concat(), context.fetch_viewer().await?).await?;
         let (open, closed): (Vec<ProposalDetails>, Vec<ProposalDetails>) =
             loaded.into_iter().partition(|details| details.proposal.is_open());
         let others: Vec<&InboxItem> = items
@@ -473,32 +467,36 @@ impl FeaturedProposal {
             return Ok(None);
         };
         let service = visit.service();
-        let details = ProposalDetails::load(&visit.site, &visit.electorate(), &item.id).await?;
+        let decision = proposals::load_decision(&item.id, visit).await?;
+        let details = &decision.details;
         if !details.proposal.is_open() {
             return Ok(None);
         }
-        let (parts, stop) = tokio::join!(change::parts(&details, visit), stoppable_contract(&details, service));
+        let (parts, stop) = tokio::join!(change::parts(&decision, visit), stoppable_contract(details, service));
         let parts = parts?;
         let stop = stop?;
         let risks = VoteRisks::read(service, &details.actions).await?;
-        let is_short = change::is_short(&parts) && details.personal.is_empty() && risks.is_empty();
+        let is_short = change::is_short(&parts)
+            && details.personal.is_empty()
+            && decision.missing_copy.is_none()
+            && risks.is_empty();
         if is_short {
-            change::mark_shown(&details, &parts, visit);
+            change::mark_shown(&decision, &parts, visit);
         }
         let answer = visit
             .my_record()
             .filter(|_| is_short)
-            .and_then(|me| VoteForm::new(&details, visit, me, &VoteDraft::default()));
+            .and_then(|me| VoteForm::new(&decision, visit, me, &VoteDraft::default()));
         Ok(Some(Self {
             address: proposal_url(&details.proposal.id),
-            headline: headline(&details, visit).html(),
-            lead: Safe(lead(&details, visit.into())),
+            headline: headline(details, visit).html(),
+            lead: Safe(lead(details, visit.viewer())),
             answer_by: visit.site.agent().answer_by(item),
             parts,
             is_short,
             answer,
             stop,
-            details,
+            details: decision.details,
         }))
     }
 }

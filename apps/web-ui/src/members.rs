@@ -183,7 +183,7 @@ fn render_member_data(member: &Member, visit: &PageContext) -> Safe<String> {
     let data = &member.member_data;
     let thing = format!("member/{}", member.id);
     match shown::track_recent_change(visit.site.agent(), visit.service(), &thing, data) {
-        Some(before) => document_view::difference(Some(&before), Some(data), TimeLimit::new()).changed,
+        Some(before) => document_view::difference(Some(&before), Some(data), TimeLimit::start()).changed,
         None => document_view::document(data),
     }
 }

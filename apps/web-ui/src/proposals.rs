@@ -2,9 +2,6 @@
 
 pub(crate) mod change;
 pub(crate) mod create;
-pub(crate) mod deciders;
-pub(crate) mod details;
-pub(crate) mod outlook;
 pub(crate) mod show;
 pub(crate) mod vote_form;
 
@@ -16,11 +13,13 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use client::{
-    Action, Ballot, ChangeKind, Names, Proposal, Service,
+    Action, ChangeKind, Names, Proposal, Service,
     custody::{Acceptance, with_gate},
+    with_shared_reads,
 };
 use futures_util::future::join_all;
 use serde::Deserialize;
+use workflows::decisions::{OwnFiles, ProposalBallot, ProposalDecision, ProposalDetails, Viewer, Voter};
 
 use crate::{
     FormPermission,
@@ -28,14 +27,12 @@ use crate::{
     error_page::Result,
     page::{PageLayout, Section, page as respond},
     polling::{self, PollQuery},
+    read_marks::shown,
     routes::Routes,
     signatures::{self, Signature},
     text::{self, list, name, phrase},
 };
 use change::proposal_url;
-pub(crate) use deciders::Electorate;
-use details::ProposalDetails;
-use outlook::ProposalViewer;
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
@@ -45,6 +42,8 @@ pub(crate) fn routes() -> Routes {
         .page("/ui/proposals/{id}/votes", poll_votes)
         .page("/ui/proposals/{id}/vote", show::redirect_to_proposal)
         .form("/ui/proposals/{id}/vote", FormPermission::Votes, show::vote)
+        .page("/ui/proposals/{id}/copy", show::redirect_to_proposal)
+        .upload("/ui/proposals/{id}/copy", FormPermission::Prepare, show::MAX_COPY_BYTES, show::supply_copy)
         .page("/ui/proposals/{id}/withdraw", show::redirect_to_proposal)
         .form("/ui/proposals/{id}/withdraw", FormPermission::Proposals, show::withdraw)
 }
@@ -88,15 +87,8 @@ async fn page(visit: PageContext, Query(wanted): Query<PageQuery>) -> Result {
     let number = wanted.page.min(count.saturating_sub(1) / PER_PAGE);
     let first = number * PER_PAGE;
     let shown: Vec<Proposal> = proposals.into_iter().skip(first).take(PER_PAGE).collect();
-    let electorate = visit.electorate();
-    let loaded = join_all(
-        shown
-            .into_iter()
-            .map(|proposal| ProposalDetails::from_listed(&visit.site, &electorate, proposal))
-            .collect::<Vec<_>>(),
-    )
-    .await;
-    let rows = loaded.into_iter().map(|details| Ok(row(&details?, &visit))).collect::<Result<Vec<ProposalRow>>>()?;
+    let rows: Vec<ProposalRow> =
+        load_details(shown, visit.viewer()).await?.iter().map(|details| row(details, &visit)).collect();
     Ok(respond(&ProposalsPage {
         frame: visit.frame(Section::Inbox),
         first: first + 1,
@@ -129,23 +121,35 @@ pub(crate) fn raw_actions_response(actions: &[Action]) -> Response {
     text_diff::visible(&text.join("\n")).into_owned().into_response()
 }
 
-/// Submits a ballot, including the reason if it is not empty.
-pub(crate) async fn vote(
-    service: &Service,
-    proposal: &str,
-    ballot: &Ballot,
-    reason: &str,
+/// Loads the details of listed proposals, and fetches each contract's parties only once.
+pub(crate) async fn load_details(proposals: Vec<Proposal>, viewer: Viewer<'_>) -> client::Result<Vec<ProposalDetails>> {
+    let loading: Vec<_> =
+        proposals.into_iter().map(|proposal| ProposalDetails::from_listed(proposal, viewer)).collect();
+    with_shared_reads(join_all(loading)).await.into_iter().collect()
+}
+
+/// Loads a proposal's description, and compares its PDF file with the copy that the viewer has last supplied for it.
+pub(crate) async fn load_decision(id: &str, visit: &PageContext) -> client::Result<ProposalDecision> {
+    let copy: Option<String> = shown::last(visit.site.agent(), visit.service(), &copy_note(id));
+    Box::pin(ProposalDecision::load(id, OwnFiles { images: &[], copies: copy.as_slice() }, visit.viewer())).await
+}
+
+fn copy_note(proposal: &str) -> String {
+    format!("copy/{proposal}")
+}
+
+/// Signs a ballot with the risks that the page has shown and the viewer has accepted.
+pub(crate) async fn sign(
+    context: &PartContext,
+    ballot: &ProposalBallot,
     acceptance: Acceptance,
-) -> client::Result<Proposal> {
-    let voting = async {
-        if reason.is_empty() {
-            service.vote(proposal, ballot).await
-        } else {
-            service.vote_with_reason(proposal, ballot, reason).await
-        }
-    };
-    // The page has already shown the warnings.
-    with_gate(acceptance, voting).await.0
+) -> std::result::Result<Proposal, agent::Failure> {
+    context.session.signed(|service| async move { with_gate(acceptance, ballot.sign(&service)).await.0 }).await
+}
+
+/// Returns HTML that explains what a proposal still needs, or how it ended.
+pub(crate) fn lead(details: &ProposalDetails, viewer: Viewer<'_>) -> String {
+    details.outlook(viewer).map_or_else(|| summary(details, viewer.names) + ".", |outlook| phrase(&outlook).0)
 }
 
 /// Returns all proposals, most recently changed first.
@@ -170,16 +174,11 @@ struct VotesFragment {
 
 /// Serves the votes fragment to a page that is polling for updates.
 async fn poll_votes(context: PartContext, Path(id): Path<String>, Query(known): Query<PollQuery>) -> Result {
-    let electorate = context.electorate();
-    let (details, rules) = tokio::join!(
-        ProposalDetails::load(&context.site, &electorate, &id),
-        context.site.has_default_constitution(context.service())
-    );
-    let details = details?;
-    let reader = ProposalViewer::new(&context, rules?);
+    let reader = context.fetch_viewer().await?;
+    let details = ProposalDetails::load(&id, reader).await?;
     // The sentence that explains the proposal's status lies outside the votes fragment, so update it with an htmx
     // out-of-band swap.
-    let lead = outlook::lead(&details, reader);
+    let lead = lead(&details, reader);
     let beside = format!("<p id=\"outlook\" hx-swap-oob=\"innerHTML\">{lead}</p>");
     let part = polling::LiveFragment::new(&votes_url(&id), &votes(&details, reader.names, reader.me))?;
     Ok(part.with_out_of_band(beside).respond(&known))
@@ -195,7 +194,7 @@ fn votes_url(id: &str) -> String {
 }
 
 fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> VotesFragment {
-    let signature = |voter: details::Voter| Signature {
+    let signature = |voter: Voter| Signature {
         name: names.of(&voter.id).to_owned(),
         is_me: me == Some(voter.id.as_str()),
         vote: voter.vote,
@@ -258,6 +257,19 @@ pub(crate) fn summary(details: &ProposalDetails, names: &Names) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    pub(super) fn open_proposal() -> ProposalDetails {
+        let proposal = serde_json::json!({"proposalId": "p", "proposalState": "Open", "proposerId": "a"});
+        let proposal = serde_json::from_value(proposal).unwrap();
+        ProposalDetails {
+            proposal,
+            actions: Vec::new(),
+            effect: None,
+            deciders: None,
+            log: Vec::new(),
+            personal: Vec::new(),
+        }
+    }
 
     #[test]
     fn viewer_is_listed_last() {

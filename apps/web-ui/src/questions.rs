@@ -25,6 +25,7 @@ mod propose;
 mod reference;
 mod selection;
 mod sql_names;
+mod sql_view;
 mod stages;
 mod templates;
 mod title;

@@ -96,6 +96,13 @@ pub(crate) fn name(name: &str) -> String {
     format!("<bdi>{}</bdi>", escape(name))
 }
 
+/// Wraps the old HTML in `<del>` and the new HTML in `<ins>`.
+pub(crate) fn mark_change(before: Option<&str>, after: Option<&str>) -> String {
+    let before = before.map(|before| format!("<del>{before}</del>"));
+    let after = after.map(|after| format!("<ins>{after}</ins>"));
+    before.into_iter().chain(after).collect::<Vec<_>>().join(" ")
+}
+
 /// Joins HTML or plain-text items into an English list: `a`, `a and b`, or `a, b and c`.
 pub(crate) fn list(parts: &[String]) -> String {
     match parts {

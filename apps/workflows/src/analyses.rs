@@ -4,7 +4,7 @@
 //! 2. An [`SqlQuery`] becomes a [`Translation`] into the query language.
 //! 3. [`AvailableTables::compose`] turns a [`Draft`] into an [`Analysis`], with its pinned descriptions and charges.
 //! 4. [`Accuracy`] and [`DryRun`] say what the analysis counts, or what is wrong with it.
-//! 5. [`NewAnalysis`] stores the analysis and proposes it.
+//! 5. [`NewAnalysis`] stores the analysis and proposes it. Its approvers translate its [`SqlSource`] again.
 //!
 //! The translator and the query engine are Python programs. This module builds their requests and reads their
 //! responses, and the `toolkit` crate runs them.
@@ -18,6 +18,7 @@ pub mod parameter_uses;
 mod parameters;
 mod proposal;
 mod sql;
+mod sql_source;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ pub use analysis::{Analysis, MAX_TITLE_CHARS, clean_title};
 pub use draft::{DEFAULT_SMALLEST_GROUP, Draft, default_amount};
 pub use dry_run::{AnalysisMistake, DryRun, engine_request};
 pub use parameters::{ValueRange, parse_parameters};
-pub use proposal::{NewAnalysis, ProposedAnalysis};
+pub use proposal::NewAnalysis;
 pub use sql::{Bound, BoundKind, SqlQuery, Translation, is_sql};
+pub use sql_source::{CheckedSql, SQL_LABEL, SqlSource};
 pub use tables::{AvailableTables, DescribedTable, as_pinned, supports_people_3};

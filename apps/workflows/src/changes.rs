@@ -1,8 +1,9 @@
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use client::{Effect, Names, Write};
 use strict_input::json::unquoted;
-use text_diff::one_line;
+
+use crate::Phrase;
 
 /// Maps governance table names, without their prefix, to a readable name for their records.
 const RECORDS: [(&str, &str); 39] = [
@@ -53,7 +54,7 @@ const PREFIXED_RECORDS: [(&str, &str); 2] =
     [("policies.cleanroom-", "policy claim"), ("user_invitations-", "invitation claim")];
 
 /// Describes a proposal's side effect, as opposed to a table write.
-pub fn describe_effect(name: &str) -> &str {
+pub(crate) fn describe_effect(name: &str) -> &str {
     match name {
         "transitionServiceToOpen" => "the service opens and recovery shares are issued",
         "rekeyLedger" => "a new ledger secret and new recovery shares are issued",
@@ -67,24 +68,9 @@ pub fn describe_effect(name: &str) -> &str {
     }
 }
 
-/// A readable description of one changed record. It is displayed on one line, together with its table name.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RecordChange<'a> {
-    /// The kind of change: `new`, `removed` or `changed`.
-    pub change: &'static str,
-    /// The kind of record, such as `certificate of member`.
-    pub kind: &'static str,
-    /// The record's key, or `None` for a single-value table.
-    pub key: Option<String>,
-    /// Name of the member to which the record belongs, if any.
-    pub member: Option<String>,
-    pub table: &'a str,
-}
-
 /// Describes the changed records in a proposal's preview.
 #[derive(Debug)]
-pub struct RecordDescriber<'a> {
+pub(crate) struct RecordDescriber<'a> {
     names: &'a Names,
     /// Names of the members that the proposal adds, by member ID.
     new: BTreeMap<&'a str, &'a str>,
@@ -92,7 +78,7 @@ pub struct RecordDescriber<'a> {
 
 impl<'a> RecordDescriber<'a> {
     /// Creates a describer that knows the names of the current members and of any members that `effect` adds.
-    pub fn new(names: &'a Names, effect: &'a Effect) -> Self {
+    pub(crate) fn new(names: &'a Names, effect: &'a Effect) -> Self {
         let members = effect.writes.iter().filter(|write| write.table == "public:ccf.gov.members.info");
         let name = |write: &'a Write| {
             let name = protocol::given_name(write.after.as_ref()?.get("member_data")?)?;
@@ -101,12 +87,12 @@ impl<'a> RecordDescriber<'a> {
         Self { names, new: members.filter_map(name).collect() }
     }
 
-    /// Describes the change that one write makes.
-    pub fn describe<'w>(&self, write: &'w Write) -> RecordChange<'w> {
+    /// Describes the change that one write makes, such as `Changed: member ada`.
+    pub(crate) fn describe(&self, write: &Write) -> Phrase {
         let change = match (&write.before, &write.after) {
-            (None, _) => "new",
-            (_, None) => "removed",
-            _ => "changed",
+            (None, _) => "New",
+            (_, None) => "Removed",
+            _ => "Changed",
         };
         let short = write.table.strip_prefix("public:ccf.gov.").unwrap_or_default();
         let key = write.key.as_ref().map(unquoted);
@@ -117,15 +103,8 @@ impl<'a> RecordDescriber<'a> {
             Some((kind, whole)) => (kind, key.map(|key| format!("{key} of {whole}"))),
             None => (RECORDS.iter().find(|(table, _)| *table == short).map_or("record", |(_, words)| words), key),
         };
-        RecordChange { change, kind, key, member, table: &write.table }
-    }
-}
-
-impl fmt::Display for RecordChange<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { change, kind, key, member, table } = self;
-        let words: String = [member, key].into_iter().flatten().map(|word| format!(" {word}")).collect();
-        f.write_str(&one_line(&format!("{change}: {kind}{words} ({table})")))
+        let title = Phrase::default().text(&format!("{change}: {kind}"));
+        member.or(key).into_iter().fold(title, |title, subject| title.text(" ").quote(subject))
     }
 }
 
@@ -157,10 +136,10 @@ mod tests {
         assert_eq!(
             effect.writes.iter().map(|write| records.describe(write).to_string()).collect::<Vec<_>>(),
             [
-                "new: certificate for member cedar cccc (public:ccf.gov.members.certs)",
-                "new: member cedar cccc (public:ccf.gov.members.info)",
-                r#"new: record {"base64":"/w=="} (public:other)"#,
-                "new: policy claim sub of trial (public:ccf.gov.policies.cleanroom-trial)",
+                "New: certificate for member cedar",
+                "New: member cedar",
+                r#"New: record {"base64":"/w=="}"#,
+                "New: policy claim sub of trial",
             ]
         );
     }

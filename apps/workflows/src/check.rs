@@ -103,6 +103,10 @@ impl ProposalFinding {
         Self { severity, text: one_line(text.as_ref()).into_owned() }
     }
 
+    pub(crate) fn note(text: impl AsRef<str>) -> Self {
+        Self::new(Severity::Note, text)
+    }
+
     /// Creates a warning.
     pub fn warning(text: impl AsRef<str>) -> Self {
         Self::new(Severity::Warning, text)

@@ -1,16 +1,34 @@
-//! What a member approves or rejects, described once for the terminal and the web UI.
+//! The one path from a subject to a signature, for the terminal and the web UI (D166).
 //!
-//! A job is described by [`crate::jobs::ApprovalFacts`], and a result by its content ([`crate::results`]).
+//! | Subject | Loaded and described by | Checked and signed by |
+//! |---|---|---|
+//! | A proposal | [`ProposalDecision`], as [`Section`]s | [`ProposalBallot`] |
+//! | A query or another user document | [`DocumentDecision`] | [`DocumentBallot`] |
+//! | A job | [`crate::jobs::ApprovalFacts`] | [`DocumentBallot`] |
+//! | A result | Its content ([`crate::results`]) | [`crate::results::ResultVerdict`] |
 
+pub mod departures;
+mod details;
 mod document;
+mod outlook;
+mod policies;
 mod proposal;
+mod records;
+mod section;
+mod signing;
+mod text;
 
 use client::{InboxItem, InboxKind, UserDocument};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-pub use document::DocumentDecision;
-pub use proposal::{ProposalChanges, ProposalDecision, ProposedContract};
+pub use details::{ProposalDetails, Viewer, Voter, required_approvers};
+pub use document::{DocumentDecision, takes_reason};
+pub use outlook::failure_reason;
+pub use proposal::{OwnFiles, ProposalDecision, describe_changes};
+pub use section::{ChangedRecord, Content, Section};
+pub use signing::{Caller, DocumentBallot, ProposalBallot, SignError};
+pub use text::{ProposedText, SignedPdf};
 
 /// Length of an abbreviated proposal ID.
 const SHORT_ID_CHARS: usize = 12;

@@ -19,11 +19,11 @@
 //! | `check` | Errors and warnings for a proposal's actions, before they are signed |
 //! | `deployments` | Checks the template or guest image that a policy admits, on request and before a vote |
 //! | `tasks` | The open tasks of each contract and of the caller, and who can do them |
-//! | `decisions` | What a member approves or rejects, and what it must know about that |
+//! | `decisions` | Loads, checks, describes and signs what a member approves or rejects |
 //! | `risks` | The three questions about who else could get an owner's data |
 //! | `log` | Service log entries in plain language, for lists and for the web UI |
 //! | `consortium` | Compares a consortium file with a running service |
-//! | `policy_change`, `policy_lint` | Clean room policy changes, and checks for mistakes in policies |
+//! | `policy_change`, `policy_description`, `policy_lint` | Clean room policies: changes, plain language and mistakes |
 //!
 //! ```
 //! use client::{Action, Names};
@@ -39,6 +39,7 @@
 //!
 //! # Invariants
 //!
+//! - Front ends sign no ballot themselves. They render a decision, and pass the answer back to [`decisions`].
 //! - `cgs apply` votes for a proposal only if its effect exactly matches an entry in the file. A partial match is not
 //!   enough, because a subset of the actions can grant more than the full set.
 //! - `cgs plan` keeps no copy of the service's rules. The node evaluates each entry with the real handlers, in a
@@ -69,6 +70,7 @@ pub mod parties;
 mod phrase;
 pub mod pods;
 pub mod policy_change;
+pub mod policy_description;
 pub mod policy_lint;
 pub mod privacy;
 pub mod purpose;
@@ -86,10 +88,10 @@ pub use absent::{if_available, if_found};
 pub use actions::{
     contract_of, ends_with_rejection, needs_one_party, replace_same_value, replaced_value, request, request_with,
 };
-pub use changes::{RecordChange, RecordDescriber, describe_effect};
 pub use consequences::{Consequences, consequences};
 pub use phrase::{Part, Phrase};
-pub use remarks::{Departure, PODS_AFTER_RENEWAL, departing_voters, field_of, remarks, unverified_value_message};
+pub use remarks::PODS_AFTER_RENEWAL;
+use remarks::{Departure, departing_voters, field_of, remarks, unverified_value_message};
 use strict_input::amount::Amount;
 pub use text::{CurrentText, DraftDetails, Seal, TextKind, title};
 
@@ -97,6 +99,13 @@ pub use text::{CurrentText, DraftDetails, Seal, TextKind, title};
 pub fn format_date(seconds: i64) -> String {
     let date = time::OffsetDateTime::from_unix_timestamp(seconds).map(time::OffsetDateTime::date);
     date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
+}
+
+/// Formats a Unix time as `YYYY-MM-DD HH:MM` in UTC.
+pub fn format_minute(seconds: i64) -> String {
+    let form = time::macros::format_description!("[year]-[month]-[day] [hour]:[minute]");
+    let time = time::OffsetDateTime::from_unix_timestamp(seconds).ok();
+    time.and_then(|time| time.format(&form).ok()).unwrap_or_else(|| "-".into())
 }
 
 /// Formats a byte count in kB, MB or GB.

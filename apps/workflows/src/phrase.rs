@@ -50,9 +50,10 @@ impl Phrase {
         self
     }
 
-    /// Creates a phrase from party-supplied text that must not be shortened.
-    pub(crate) fn verbatim(text: String) -> Self {
-        Self(vec![Part::Name(text)])
+    /// Appends party-supplied text that must not be shortened.
+    pub(crate) fn quote(mut self, text: String) -> Self {
+        self.0.push(Part::Name(text));
+        self
     }
 
     pub(crate) fn name(mut self, name: &str) -> Self {

@@ -30,13 +30,8 @@ pub enum MissingTerm {
     Budget,
 }
 
-/// A contract's purpose, as far as the caller can read it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StatedPurpose {
-    Readable(Option<Purpose>),
-    /// The purpose is part of a sealed text that the caller cannot open, or that the service no longer keeps.
-    Sealed,
-}
+/// A contract's text and purpose, as far as the caller can read them.
+pub type StatedText = Option<(Value, Option<Purpose>)>;
 
 impl Purpose {
     pub const ALL: [Self; 2] = [Self::Jobs, Self::Queries];
@@ -44,7 +39,7 @@ impl Purpose {
     /// Returns the purpose that a contract or its draft states, or `None` if its text is sealed from the caller.
     pub async fn read(service: &Service, contract: &str) -> client::Result<Option<Self>> {
         let recorded = service.contract(contract).await?.data;
-        Ok(StatedPurpose::open(service, contract, &recorded).await?.known())
+        Ok(open(service, contract, &recorded).await?.and_then(|(_, purpose)| purpose))
     }
 
     /// Returns the value of `--for` that selects this purpose.
@@ -102,33 +97,22 @@ pub fn as_line(purpose: Option<Purpose>) -> String {
     format!("{}\n", purpose.map_or("none", Purpose::name))
 }
 
-impl StatedPurpose {
-    /// Reads the purpose from a contract's data as the ledger records it, for example in a proposal. Sends a request
-    /// only if the text is sealed.
-    pub async fn read(service: &Service, contract: &str, recorded: &Value) -> client::Result<Self> {
-        match Self::open(service, contract, recorded).await {
-            // The draft has changed since the proposal, and the service keeps only its latest text.
-            Err(ClientError::Malformed { .. }) => Ok(Self::Sealed),
-            purpose => purpose,
-        }
+/// Reads a contract's data as the ledger records it, for example in a proposal. Sends a request only if the text is sealed.
+pub async fn read_recorded(service: &Service, contract: &str, recorded: &Value) -> client::Result<StatedText> {
+    match open(service, contract, recorded).await {
+        // The draft has changed since the proposal, and the service keeps only its latest text.
+        Err(ClientError::Malformed { .. }) => Ok(None),
+        text => text,
     }
+}
 
-    async fn open(service: &Service, contract: &str, recorded: &Value) -> client::Result<Self> {
-        if sealed_commitment(recorded).is_none() {
-            return Ok(Self::Readable(split(recorded).1));
-        }
-        match service.sealed_text(contract).await {
-            Err(ClientError::Refused { status: 401 | 403 | 404, .. } | ClientError::Name { .. }) => Ok(Self::Sealed),
-            text => Ok(Self::Readable(split(&text?.open(contract, recorded)?.data).1)),
-        }
+async fn open(service: &Service, contract: &str, recorded: &Value) -> client::Result<StatedText> {
+    if sealed_commitment(recorded).is_none() {
+        return Ok(Some(split(recorded)));
     }
-
-    /// Returns the purpose, if there is one and the caller can read it.
-    pub fn known(self) -> Option<Purpose> {
-        match self {
-            Self::Readable(purpose) => purpose,
-            Self::Sealed => None,
-        }
+    match service.sealed_text(contract).await {
+        Err(ClientError::Refused { status: 401 | 403 | 404, .. } | ClientError::Name { .. }) => Ok(None),
+        text => Ok(Some(split(&text?.open(contract, recorded)?.data))),
     }
 }
 

@@ -17,7 +17,7 @@ pub const PODS_AFTER_RENEWAL: &str = "pods whose init data contains the current 
      with the new digest";
 
 /// Returns one-line remarks on a changed record, covering facts and mistakes that its diff does not show.
-pub fn remarks(write: &Write) -> Vec<String> {
+pub(crate) fn remarks(write: &Write) -> Vec<String> {
     [
         placeholder_remarks(write),
         certificate_remarks(write),
@@ -132,13 +132,13 @@ fn member(write: &Write, record: Option<&Value>) -> Option<Member> {
 // Remarks on personal data, such as user names, which a proposal's actions contain only as digests.
 
 /// Returns a label for the field that holds a personal value, such as `preferred_username of invitation analyst`.
-pub fn field_of(value: &PersonalValue) -> String {
+pub(crate) fn field_of(value: &PersonalValue) -> String {
     format!("{} of {} {}", value.field, value.kind, value.id)
 }
 
 /// Explains why members cannot vote for a proposal with these personal values. Returns `None` if the service returned
 /// every value that the proposer signed.
-pub fn unverified_value_message(values: &[PersonalValue]) -> Option<String> {
+pub(crate) fn unverified_value_message(values: &[PersonalValue]) -> Option<String> {
     let unknown = values.iter().find(|value| value.state != PersonalValueState::Verified)?;
     let name = field_of(unknown);
     Some(match unknown.state {
@@ -156,17 +156,17 @@ const MAX_NAMED: usize = 20;
 
 /// A member that is being removed or is losing its vote.
 #[derive(Debug, Clone, Copy)]
-pub struct Departure<'a> {
-    pub name: &'a str,
+pub(crate) struct Departure<'a> {
+    pub(crate) name: &'a str,
     /// The contracts to which the member is a party.
-    pub contracts: &'a MemberContracts,
+    pub(crate) contracts: &'a MemberContracts,
     /// Whether the member is being removed, rather than only losing its vote.
-    pub removed: bool,
+    pub(crate) removed: bool,
 }
 
 impl Departure<'_> {
     /// Describes the consequences of the departure, one per line. Contracts that are certain to stop come first.
-    pub fn lines(self) -> Vec<String> {
+    pub(crate) fn lines(self) -> Vec<String> {
         let Self { name, contracts, removed } = self;
         let mut lines = Vec::new();
         if !contracts.named.is_empty() {
@@ -198,7 +198,7 @@ fn list(contracts: &[String]) -> String {
 }
 
 /// Returns the IDs of the voting members that a proposal would remove or make non-voting.
-pub fn departing_voters<'a>(actions: &[Action], members: impl Iterator<Item = &'a Member>) -> Vec<&'a str> {
+pub(crate) fn departing_voters<'a>(actions: &[Action], members: impl Iterator<Item = &'a Member>) -> Vec<&'a str> {
     let leaves = |member: &&Member| member.is_counted() && actions.iter().any(|action| ends_vote(action, member));
     members.filter(leaves).map(|member| member.id.as_str()).collect()
 }

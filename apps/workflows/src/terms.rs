@@ -117,7 +117,8 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
     }
     facts.extend(document.in_original_order(additional));
     if let Some(replaced) = replaces {
-        let phrase = Phrase::default().text("the contract ").name(replaced).text(REPLACED);
+        let ending = if status.is_some() { WAS_REPLACED } else { REPLACED };
+        let phrase = Phrase::default().text("the contract ").name(replaced).text(ending);
         facts.push(TermDescription::new(label::REPLACES, vec![phrase]));
     }
     facts
@@ -149,18 +150,21 @@ pub fn parties(parties: &[String], names: &Names) -> Phrase {
 }
 
 /// Explains what happens to a contract that is being replaced. Worded to follow that contract's name.
-pub const REPLACED: &str = ", which ends when this contract is accepted. Its secrets and keys carry over, as does the \
+const REPLACED: &str = ", which ends when this contract is accepted. Its secrets and keys carry over, as does the \
+    spending against budgets with the same name";
+
+const WAS_REPLACED: &str = ", which ended when this contract was accepted. Its secrets and keys carried over, as did the \
     spending against budgets with the same name";
 
 /// Describes a contract text that is sealed.
-pub const SEALED: &str = "sealed, so only the parties and their clean rooms can read it";
+const SEALED: &str = "sealed, so only the parties and their clean rooms can read it";
 
 /// Describes the term that allows private outputs.
-pub const PRIVATE_OUTPUTS: &str = "allowed, so a job can give one party a file that the other reviewers cannot read, \
+const PRIVATE_OUTPUTS: &str = "allowed, so a job can give one party a file that the other reviewers cannot read, \
     if the owner of every input signs that job";
 
 /// Describes the term that allows jobs on Spark.
-pub const SPARK: &str = "allowed, so a job can run on several machines if the owner of every input signs it. Hosts and \
+const SPARK: &str = "allowed, so a job can run on several machines if the owner of every input signs it. Hosts and \
     storage providers then see which parts of the data are read and how much traffic flows, so a malicious script can \
     signal rows to them without any review";
 

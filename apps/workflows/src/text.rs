@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
-    purpose::{self, Purpose, StatedPurpose},
+    purpose::{self, Purpose, StatedText},
     terms::is_sealed,
 };
 
@@ -248,11 +248,8 @@ impl CurrentText {
         Ok(())
     }
 
-    pub fn stated_purpose(&self) -> StatedPurpose {
-        match self.seal {
-            Seal::Closed => StatedPurpose::Sealed,
-            Seal::None | Seal::Open => StatedPurpose::Readable(self.purpose),
-        }
+    pub fn stated_text(&self) -> StatedText {
+        (self.seal != Seal::Closed).then(|| (self.data.clone(), self.purpose))
     }
 
     /// Returns the title, or `None` if there is no title or the text is sealed from the caller.

@@ -25,6 +25,11 @@ impl Clause<'_> {
     pub fn own_number(&self) -> Option<&str> {
         (!self.mark.is_empty()).then_some(self.number.as_str())
     }
+
+    /// Returns the width of the whitespace in front of the clause's own number.
+    pub fn indent(&self) -> usize {
+        crate::outline::indent(self.mark)
+    }
 }
 
 /// Splits a document into clauses at blank lines and at lines that start with a number. If the document has neither,

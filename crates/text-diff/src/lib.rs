@@ -12,14 +12,18 @@
 
 mod clauses;
 mod combine;
+mod comparison;
 mod diff;
 mod outline;
 mod prose;
 pub mod text_table;
+mod words;
 
 pub use clauses::{Clause, clauses};
 pub use combine::{Conflict, Decision, MergeOutcome, combine, has_markers, merge};
+pub use comparison::{ClausePair, TimeLimit, identities, pair_clauses};
 pub use diff::{changes, changes_within, documents, editable, lines, texts};
-pub use outline::{Mark, Role, first_line, mark, roles, title};
+pub use outline::{Mark, Role, first_line, heading_mark, mark, roles, title};
 pub use prose::sentence;
 pub use strict_input::visible::{indent_continuation_lines, is_right_to_left, one_line, visible, visible_in_json};
+pub use words::{DiffSegment, diff_segments, mark_clauses, mark_words};

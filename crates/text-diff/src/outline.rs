@@ -19,7 +19,8 @@ pub enum Role {
     Title,
     /// The clause's first line is a heading. A heading with a higher level is nested under the preceding heading.
     Heading {
-        /// Number of components in the heading's number (2 for `4.1`), or 0 if it is unnumbered.
+        /// Number of components in the heading's number (2 for `4.1`), or 0 if it is unnumbered. A Markdown heading
+        /// has one level less than it has `#` signs, because a single sign marks the title.
         level: usize,
     },
     Clause,
@@ -50,7 +51,10 @@ pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
                 Some(Role::Heading { level: below }) => below > level,
                 Some(Role::Title) | None => false,
             };
-        if is_marked && is_headline(clause.text) && mark(clause.text).is_none_or(|mark| mark.level == 0) {
+        if let Some((signs, _)) = heading_mark(clause.text) {
+            *role = Role::Heading { level: signs - 1 };
+            next = Some(*role);
+        } else if is_marked && is_headline(clause.text) && mark(clause.text).is_none_or(|mark| mark.level == 0) {
             // Track this clause as a heading even if no text follows it, so that a list item does not count as body
             // text for the preceding item.
             let found = Role::Heading { level };
@@ -71,6 +75,20 @@ pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
 /// Returns the first line of a clause, which is the heading if the clause has one.
 pub fn first_line(text: &str) -> &str {
     text.lines().next().unwrap_or_default().trim()
+}
+
+/// Returns the number of `#` signs that start a Markdown heading, and the length of the whole mark. Words in lower case
+/// are no heading, because YAML and scripts write their comments like that.
+pub fn heading_mark(line: &str) -> Option<(usize, usize)> {
+    let rest = line.trim_start_matches('#');
+    let signs = line.len() - rest.len();
+    let words = rest.strip_prefix(' ')?.trim_start_matches(' ');
+    let is_heading = (1..=6).contains(&signs) && words.starts_with(|c: char| !c.is_lowercase() && !c.is_whitespace());
+    is_heading.then_some((signs, line.len() - words.len()))
+}
+
+pub(crate) fn indent(line: &str) -> usize {
+    line.chars().take_while(|c| c.is_whitespace()).map(|c| if c == '\t' { 4 } else { 1 }).sum()
 }
 
 fn is_title(first: &Clause<'_>) -> bool {
@@ -118,7 +136,7 @@ fn level(clause: &Clause<'_>) -> usize {
 pub struct Mark {
     /// Length of the marker in bytes, including the whitespace after it.
     pub length: usize,
-    /// Nesting level: 0 for sections such as `1.1`, 1 for `(a)`, `2)` and `–`, and 2 for `(iv)`.
+    /// Nesting level: 0 for sections such as `1.1`, 1 for `(a)`, `2)` and `–`, and 2 for `(iv)` and indented bullets.
     pub level: usize,
 }
 
@@ -141,9 +159,10 @@ pub fn mark(line: &str) -> Option<Mark> {
     let level = if is_section(sign) && !words.starts_with(char::is_lowercase) {
         0
     } else if sign.chars().count() == 1 && sign.starts_with(BULLETS) {
-        1
+        1 + usize::from(start > 1)
     } else {
-        let number = sign.strip_suffix(')')?;
+        // Without indentation, `a.` is more likely the end of a sentence.
+        let number = sign.strip_suffix(')').or(sign.strip_suffix('.').filter(|_| start > 1))?;
         let number = number.strip_prefix('(').unwrap_or(number);
         let is_short = (1..=MAX_MARK_CHARS).contains(&number.len());
         let is_roman = number.chars().all(|c| "ivx".contains(c));
@@ -209,6 +228,11 @@ mod tests {
         assert_eq!(headings(text), [(1, "Definitions"), (2, "1.1 Data"), (1, "Law"), (0, "ANNEX")]);
         assert_eq!(headings("Article 1 – Purpose\n\nWe train.\n"), [(1, "Article 1 – Purpose")]);
         assert_eq!(headings("Lease\n\nPurpose\n\nWe train.\n"), [(0, "Purpose")]);
+        assert_eq!(
+            headings("# Lease\n\n## Data.\n\n1. They stay.\n\n### Fields\n"),
+            [(1, "## Data."), (2, "### Fields")]
+        );
+        assert!(headings("a: 1\n\n# network: none\n\n#1 is us.\n").is_empty());
         // Neither list items nor clauses that are full sentences count as headings.
         assert!(headings("1. Apples\n2. Pears").is_empty() && headings("1. Purpose.\n\n2. Data.\n").is_empty());
     }
@@ -224,6 +248,9 @@ mod tests {
             ("(iv) the law", Some((5, 2))),
             ("– the end", Some(("– ".len(), 1))),
             ("(see above) the end", None),
+            ("    a. the data", Some((7, 1))),
+            ("  - the end", Some((4, 2))),
+            ("a. The end", None),
             ("(a)", None),
             ("The end", None),
         ] {

@@ -11,14 +11,6 @@ pub fn cells(line: &str) -> Option<Vec<&str>> {
     Some(inner.split(" | ").collect())
 }
 
-/// Splits a row into cells that keep their leading bars, so that no character of the line is lost.
-pub fn with_bars(line: &str) -> Vec<&str> {
-    let bars = line.match_indices(" | ").map(|(at, _)| at + 1);
-    let starts: Vec<usize> = std::iter::once(0).chain(bars).collect();
-    let ends = starts.iter().skip(1).copied().chain([line.len()]);
-    starts.iter().zip(ends).filter_map(|(start, end)| line.get(*start..end)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -235,7 +235,7 @@ pub struct DraftedUserDocument {
     proposal_id: String,
     /// Always empty.
     proposer_id: String,
-    /// Present if the document is a job, and an owner has rejected this version of the draft.
+    /// Present if the document is a job or a query, and an approver has rejected this version of the draft.
     #[serde(skip_serializing_if = "Option::is_none")]
     rejection: Option<JobRejection>,
 }

@@ -316,6 +316,10 @@ impl Proposal {
         UserProposalRecord::new(&self.info)
     }
 
+    fn is_analysis(&self) -> bool {
+        DocumentRecord::new(self.document()).data.get("analysis").is_some()
+    }
+
     fn is_job(&self, tx: &mut Tx) -> bool {
         jobs::has_project_mark(&self.info) || jobs::is_script_job(tx, DocumentRecord::new(self.document()).data)
     }

@@ -5,7 +5,7 @@ pub(crate) mod options;
 pub(crate) mod review;
 mod text;
 
-use client::{ContractState, UserBallot};
+use client::ContractState;
 use crypto::shell_word;
 use serde_json::json;
 use toolkit::{
@@ -14,7 +14,7 @@ use toolkit::{
 };
 use workflows::{
     analyses::{Analysis, NewAnalysis},
-    decisions::DocumentDecision,
+    answers::warnings_for_approvers,
     jobs::list_members,
 };
 
@@ -39,7 +39,7 @@ pub(crate) enum AnalysisCommand {
     Check(AnalysisArgs),
     /// Check a query and propose it to the owners of its privacy budgets
     ///
-    /// SQL is not stored: the approvers sign its translation into the query language.
+    /// The approvers read the SQL, which is stored with its comments, and sign its translation.
     ///
     ///   cgs analysis propose study wards.sql --title "Patients by ward" --parameter youngest=18..70
     #[command(verbatim_doc_comment)]
@@ -78,23 +78,6 @@ pub(crate) async fn propose(args: &ProposeArgs, context: &Context) -> Result {
     context.online(async |session| submit(&args.query, args.vote, session, context).await).await
 }
 
-/// Approves the caller's own analysis, if that waits for the caller. Returns its state.
-async fn approve(new: &NewAnalysis, session: &Session, context: &Context) -> Result<ContractState> {
-    let document = session.user_document(&new.id).await?;
-    if !new.is_in(&document) {
-        return Err(CliError::Conflict(format!("nothing was signed, because another party has changed {}", new.id)));
-    }
-    let mut approvers = document.approvers.iter().flatten();
-    if document.state != ContractState::Proposed || !approvers.any(|approver| session.me() == Some(&approver.id)) {
-        return Ok(document.state);
-    }
-    for (label, warning) in DocumentDecision::read(session, &document.contract_id, &document.data).await?.warnings {
-        context.note(format!("{label}: {warning}"));
-    }
-    session.decide_user_document(&document, UserBallot::Accepted).await?;
-    Ok(session.user_document(&new.id).await?.state)
-}
-
 async fn submit(args: &AnalysisArgs, votes: bool, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     let name = args.name()?;
@@ -106,20 +89,24 @@ async fn submit(args: &AnalysisArgs, votes: bool, session: &Session, context: &C
             "nothing was proposed: the document {id} exists with other content. Choose another name with --name"
         ))
     };
-    let new = NewAnalysis::with_id(session, contract, &id, checked.analysis.clone()).await?;
+    let new = NewAnalysis::with_id(session, contract, &id, checked.analysis.clone(), checked.sql.clone()).await?;
     let new = new.ok_or_else(taken)?;
     let done = if new.was_proposed() {
         format!("nothing was proposed, because {id} is identical")
     } else {
         let proposed = new.propose(session).await?.ok_or_else(taken)?;
-        let approvers: Vec<&str> = proposed.approvers.iter().map(|approver| approver.id.as_str()).collect();
+        let approvers: Vec<&str> = proposed.iter().map(|approver| approver.id.as_str()).collect();
         format!("proposed {id} to {}", list_members(&approvers, people.names()))
     };
     let run = run_command(contract, &name, &new.analysis, context);
-    let state = match votes {
-        true => approve(&new, session, context).await?,
-        false => new.state.filter(|state| *state == ContractState::Accepted).unwrap_or(ContractState::Proposed),
-    };
+    let mut is_accepted = new.state == Some(ContractState::Accepted);
+    if votes {
+        for (label, warning) in warnings_for_approvers(&new.analysis.to_document()) {
+            context.note(format!("{label}: {warning}"));
+        }
+        is_accepted = new.approve(session.me(), session).await?;
+    }
+    let state = if is_accepted { ContractState::Accepted } else { ContractState::Proposed };
     let next = match state {
         ContractState::Accepted => run,
         _ => format!("each approver reads the query and decides: cgs review {contract} {name}\nthen: {run}"),

@@ -8,7 +8,7 @@ use toolkit::{
 };
 use workflows::{
     check::{Severity, check_actions},
-    decisions::{ProposalChanges, Subject},
+    decisions::{Subject, describe_changes},
     jobs::describe_runs,
     tasks::is_notice,
 };
@@ -71,8 +71,8 @@ async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> R
         return Ok(());
     }
     let actions = session.proposal_actions(&item.id).await?;
-    for summary in voting::summarise_changes(&ProposalChanges::read(&actions, session).await?) {
-        context.note(format!("note: proposal {}: {summary}", short(&item.id)));
+    for summary in describe_changes(&actions, session).await?.iter().filter_map(voting::summarise_changes) {
+        context.note(format!("note: proposal {}: {}", short(&item.id), toolkit::output::one_line(&summary)));
     }
     let findings = check_actions(&actions, session).await?;
     for finding in findings.iter().filter(|finding| finding.severity != Severity::Note) {

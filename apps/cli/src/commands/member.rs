@@ -2,7 +2,7 @@
 
 pub(crate) mod activate;
 mod add;
-pub(crate) mod change;
+mod change;
 pub(crate) mod confirm_restart;
 mod files;
 mod invite;
@@ -13,7 +13,6 @@ mod recover;
 pub(crate) mod rehearse;
 mod renew;
 pub(crate) mod rollback;
-pub(crate) mod shares;
 pub(crate) mod spare;
 
 use clap::Subcommand;

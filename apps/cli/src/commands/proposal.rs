@@ -200,7 +200,7 @@ async fn vote(args: &VoteArgs, session: &Session, context: &Context) -> Result {
     if let Ballot::Script(text) = &ballot {
         ballot_script::check(text, &actions, &proposal.proposer_id)?;
     }
-    let casting = voting::cast(&proposal.id, &actions, &ballot, &args.reason, session, context);
+    let casting = voting::cast(&proposal.id, ballot, &args.reason, session, context);
     accept.deposit(context, casting).await
 }
 

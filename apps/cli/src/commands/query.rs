@@ -29,7 +29,7 @@ pub(crate) enum QueryCommand {
     Try(AnalysisArgs),
     /// Check a query and propose it to the owners of its privacy budgets
     ///
-    /// SQL is not stored: the owners sign its translation into the query language, with `cgs review`.
+    /// The SQL is stored with its comments. The owners read it, and sign its translation, with `cgs review`.
     ///
     ///   cgs query propose study spending.sql --bound spent=0..3000 --vote
     ///   cgs query propose study wards.sql --title "Patients by ward" --parameter youngest=18..70

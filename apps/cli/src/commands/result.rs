@@ -18,6 +18,7 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, confirmation, one_line, short},
 };
+use workflows::results::ResultVerdict;
 use workflows::{decisions::Subject, jobs::Run, results::is_inline};
 
 use crate::{
@@ -295,14 +296,14 @@ async fn approve(args: &ApproveArgs, session: &Session, context: &Context) -> Re
              review. Review it first: {review}\n(programs that check the file themselves can pass --unread)"
         );
     }
-    let result = session.approve_result(contract, &result, args.reason.as_deref()).await?;
+    let result = ResultVerdict::Approve.sign(session, contract, &result, args.reason.as_deref()).await?;
     show(contract, &result, session, context).await
 }
 
 async fn reject(args: &RejectArgs, session: &Session, context: &Context) -> Result {
     let ShowArgs { contract, result } = &args.which;
     let result = find(contract, result, session).await?;
-    let result = session.reject_result(contract, &result, Some(&args.reason)).await?;
+    let result = ResultVerdict::Reject.sign(session, contract, &result, Some(&args.reason)).await?;
     show(contract, &result, session, context).await
 }
 

@@ -14,10 +14,11 @@ use deployment::MeasuredGuest;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, usage},
+    files,
     output::{confirmation, one_line},
 };
 use workflows::{
-    decisions::Subject,
+    decisions::{OwnFiles, Subject},
     tasks::{Agenda, Checklist},
 };
 
@@ -40,6 +41,7 @@ use upgrade::UpgradeArgs;
 ///   cgs review
 ///   cgs review study
 ///   cgs review study spend
+///   cgs review study --copy study.pdf    # a contract in a PDF file
 ///   cgs review --image node.guest.json   # an upgrade to this image
 ///   cgs review --image jobs.guest.json   # a policy for this clean room
 ///
@@ -77,6 +79,9 @@ pub(crate) struct ReviewArgs {
     /// Save the result to this new file, or unpack a run's output into this new directory
     #[arg(long, value_name = "PATH", requires = "item")]
     to: Option<PathBuf>,
+    /// Your own copy of a contract's PDF file, which must have the digest that the contract records
+    #[arg(long, value_name = "FILE")]
+    copy: Option<PathBuf>,
     #[command(flatten)]
     risks: AcceptArgs,
     #[command(flatten, next_help_heading = "Images and upgrades")]
@@ -95,6 +100,8 @@ struct Review<'a> {
     is_interactive: bool,
     /// The clean room images that a proposed policy must admit.
     guests: Vec<MeasuredGuest>,
+    /// The digest of the copy.
+    copy: Option<String>,
 }
 
 pub(crate) async fn run(args: &ReviewArgs, context: &Context) -> Result {
@@ -103,8 +110,12 @@ pub(crate) async fn run(args: &ReviewArgs, context: &Context) -> Result {
             if let Err(why) = Box::pin(countersigning::sign_waiting(session, context)).await {
                 context.note(format!("warning: could not countersign: {why}"));
             }
-            let review =
-                Review { guests: args.upgrade.clean_rooms()?, ..Review::new(args, Results::Printed, session, context) };
+            let copy = args.copy.as_deref().map(files::bytes).transpose()?.map(crypto::sha256_hex);
+            let review = Review {
+                guests: args.upgrade.clean_rooms()?,
+                copy,
+                ..Review::new(args, Results::Printed, session, context)
+            };
             let reviewed = match args.verdict() {
                 Some(verdict) => vec![Box::pin(review.decide_one(verdict)).await?],
                 None => Box::pin(review.go_through()).await?,
@@ -174,7 +185,14 @@ impl<'a> Review<'a> {
         let is_interactive = confirmation::has_terminal() && !context.output.is_json();
         // What is signed must appear on the terminal that asks, even if standard output is redirected.
         let results = if is_interactive || context.output.is_json() { Results::AsNotes } else { results };
-        Self { args, session, display: context.for_text(&session.profile, results), is_interactive, guests: Vec::new() }
+        Self {
+            args,
+            session,
+            display: context.for_text(&session.profile, results),
+            is_interactive,
+            guests: Vec::new(),
+            copy: None,
+        }
     }
 
     /// Returns the selected items that wait for the caller.
@@ -229,7 +247,7 @@ impl<'a> Review<'a> {
             subject,
             files,
             &self.args.upgrade,
-            &self.guests,
+            OwnFiles { images: &self.guests, copies: self.copy.as_slice() },
             self.session,
         )))
         .await
@@ -279,7 +297,8 @@ impl<'a> Review<'a> {
         let can_approve = Box::pin(decision.show(self.session, &self.display)).await?;
         if !self.is_interactive {
             let command = self.display.command(&review_command(item.0.as_deref(), &item.1));
-            let options = self.args.upgrade.words();
+            let copy = self.args.copy.as_deref().map(|file| format!(" --copy {}", crypto::shell_path(file)));
+            let options = self.args.upgrade.words() + &copy.unwrap_or_default();
             let approve =
                 can_approve.then(|| format!("to approve: {command}{options} --approve --digest {}", decision.digest()));
             let reject = decision.can_be_rejected().then(|| format!("to reject:  {command} --reject"));

@@ -16,10 +16,17 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, indent_continuation_lines, one_line, short},
 };
-use workflows::{CurrentText, DraftDetails, TextKind, decisions::DocumentDecision};
+use workflows::{
+    CurrentText, DraftDetails, TextKind,
+    analyses::{Analysis, SQL_LABEL, SqlSource},
+    decisions::{Caller, DocumentBallot, DocumentDecision},
+};
 
 use crate::{
-    commands::{analysis, job::approval::JobReview},
+    commands::{
+        analysis,
+        job::{approval::JobReview, text::quoted},
+    },
     context::{Context, Session},
     support::{
         dates::ChangeDates,
@@ -262,13 +269,27 @@ pub(crate) async fn show(
     };
     let target = TextTarget::new(TextKind::UserDocument, id, session, context);
     target.show_document(version, output, describe).await?;
-    if let Some(found) = found.filter(|_| version.is_none() && !context.output.is_json())
-        && let Some(job) = JobReview::of_document(&found, session).await?
-    {
+    let Some(found) = found.filter(|_| version.is_none() && !context.output.is_json()) else {
+        return Ok(());
+    };
+    if let Some(job) = JobReview::of_document(&found, session).await? {
         context.output.line("")?;
-        job.show(session, context)?;
+        return job.show(session, context);
     }
-    Ok(())
+    let people = session.people_if_readable().await;
+    let sql = SqlSource::from_labels(found.labels.as_ref());
+    let author = if found.proposer_id.is_empty() { "the draft" } else { people.name(&found.proposer_id) };
+    let mut text = analysis::review::format_sql(sql.as_ref(), author, (&found.data, &decision), context).await?;
+    if let Some(query) = Analysis::from_document(&found.data).filter(|_| !text.is_empty()) {
+        text += &quoted(&query.text);
+    }
+    if found.state == ContractState::Draft
+        && let Some(rejection) = session.job_rejection(id).await?
+    {
+        let reason = rejection.reason.map(|reason| format!(": {reason:?}")).unwrap_or_default();
+        text += &format!("rejected by {}{reason}", one_line(people.name(&rejection.by)));
+    }
+    if text.is_empty() { Ok(()) } else { context.show(&(), || format!("\n{text}")) }
 }
 
 async fn vote(now: &CurrentText, choice: &YesOrNo, unread: ReviewArgs, session: &Session, context: &Context) -> Result {
@@ -286,7 +307,9 @@ async fn vote(now: &CurrentText, choice: &YesOrNo, unread: ReviewArgs, session: 
         UserBallot::Rejected
     };
     show_signed(now, session, context).await?;
-    let after = session.decide_user_document(document, ballot).await?;
+    let ballot = DocumentBallot::check(document, (ballot, None), Caller::OlderCommand, session).await?;
+    ballot.warning.iter().for_each(|warning| context.note(format!("warning: {}", one_line(warning))));
+    let after = ballot.sign(session).await?;
     note_if_unsigned(&now.proposal, session, context).await;
     print(&now.id, &after, context)
 }
@@ -434,7 +457,7 @@ async fn list(labels: &[String], limit: Option<NonZeroUsize>, session: &Session,
             table.row([
                 id.clone(),
                 dates.format_time(id),
-                labels.iter().map(text).join(" "),
+                labels.iter().filter(|(name, _)| *name != SQL_LABEL).map(text).join(" "),
                 titles.get(id).cloned().unwrap_or_default(),
             ]);
         }
@@ -457,7 +480,7 @@ fn describe(
     if let Some(title) = now.title() {
         table.pair("title", title);
     }
-    for (name, value) in document.labels.iter().flatten() {
+    for (name, value) in document.labels.iter().flatten().filter(|(name, _)| *name != SQL_LABEL) {
         table.pair(&format!("label {name}"), value);
     }
     let votes = document.final_votes.as_deref().unwrap_or_default();

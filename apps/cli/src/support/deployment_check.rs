@@ -1,15 +1,11 @@
 //! Checks the deployment that a contract or proposal describes, and formats the findings.
 
-use client::{Action, ClientError};
-use deployment::{DeploymentFinding, Level, MeasuredGuest, Plan};
+use deployment::{DeploymentFinding, Level, Plan};
 use itertools::Itertools;
 use serde_json::{Value, json};
-use toolkit::{
-    error::Result,
-    output::{indent_continuation_lines, short},
-};
+use toolkit::output::{indent_continuation_lines, short};
 
-use crate::context::{Context, Session};
+use crate::context::Context;
 
 const MAX_LISTED_PROPOSALS: usize = 5;
 
@@ -107,26 +103,5 @@ impl CheckedDeployment {
 pub(crate) fn warn_if_undeployable(id: &str, data: &Value, context: &Context) {
     if let Some(finding) = workflows::check::check_deployable(id, data) {
         context.note(finding);
-    }
-}
-
-/// Checks the deployments that an open proposal would create. Returns an empty list if the proposal does not affect a
-/// deployment. `guests` are the clean room images that the voter has passed.
-///
-/// Without such images, the findings never block a vote, so a refusal from the service only prints a note.
-pub(crate) async fn check_proposed_deployments(
-    id: &str,
-    actions: &[Action],
-    guests: &[MeasuredGuest],
-    session: &Session,
-    context: &Context,
-) -> Result<Vec<CheckedDeployment>> {
-    match Box::pin(workflows::deployments::check_proposal(id, actions, guests, session)).await {
-        Ok(plans) => Ok(plans.into_iter().map(|(plan, findings)| CheckedDeployment { plan, findings }).collect()),
-        Err(refused @ ClientError::Refused { .. }) => {
-            context.note(format!("note: the deployment could not be checked: {refused}"));
-            Ok(Vec::new())
-        }
-        Err(other) => Err(other.into()),
     }
 }

@@ -6,6 +6,7 @@ mod edit;
 mod editor;
 mod output_file;
 mod purpose;
+mod source;
 mod version_lookup;
 mod versions;
 
@@ -36,6 +37,7 @@ use crate::{
 };
 pub(crate) use output_file::OutputFile;
 pub(crate) use purpose::purpose_diff;
+pub(crate) use source::read_source;
 pub(crate) use version_lookup::fetch_version;
 pub(crate) use versions::{is_version_not_found, show as show_earlier};
 
@@ -279,13 +281,8 @@ impl<'a> TextTarget<'a> {
     /// Votes on the proposal to accept this contract or document. A yes vote requires that the caller has reviewed the
     /// text, or the whole proposal if it includes a policy.
     pub(crate) async fn vote(&self, wanted: Option<&str>, choice: &Choice, unread: ReviewArgs) -> Result {
-        let Self { id, session, context, .. } = self;
+        let Self { session, context, .. } = self;
         let (now, actions) = self.votable_actions(wanted).await?;
-        // Check here that a sealed contract can be deployed. Unsealed text is part of the proposal, and is checked
-        // along with the proposal's actions.
-        if choice.is_yes() && now.seal != Seal::None {
-            deployment_check::warn_if_undeployable(id, &now.data, context);
-        }
         let proposal = &now.proposal;
         if choice.is_yes() && unread.is_required() {
             match self.proposed_text(&actions) {
@@ -293,7 +290,7 @@ impl<'a> TextTarget<'a> {
                 None => review::check(proposal, &actions, session, context)?,
             }
         }
-        let outcome = voting::cast(proposal, &actions, &choice.ballot(), &choice.reason, session, context).await;
+        let outcome = voting::cast(proposal, choice.ballot(), &choice.reason, session, context).await;
         if let Err(CliError::About { source, .. }) = &outcome
             && let ClientError::Blocked { refusal } = &**source
         {

@@ -168,6 +168,13 @@ impl<'a> ReviewText<'a> {
     }
 }
 
+/// Returns whether the profile was last shown, or last wrote, this data of a contract.
+pub(crate) fn has_read(contract: &str, data: &Value, session: &Session, context: &Context) -> bool {
+    let file = record_file_name("read", "contract", contract);
+    let read = context.profiles().ok().and_then(|profiles| profiles.recall::<Value>(&session.profile, &file).ok()?);
+    read.is_some_and(|read| read.get(TERMS_KEY).and(read.get("data")).unwrap_or(&read) == data)
+}
+
 /// Returns the saved text of `version`, if that is the version that the profile last read or wrote.
 pub(crate) fn saved_version(
     noun: &str,

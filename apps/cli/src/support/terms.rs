@@ -1,10 +1,14 @@
 //! Displays contract terms for the command line.
 
 use client::TermsStatus;
-use protocol::terms::{Terms, TermsDocument, key};
+use protocol::terms::TermsDocument;
 use serde_json::Value;
-use toolkit::{error::Result, members::MemberDirectory, output::Table};
-use workflows::Phrase;
+use toolkit::{
+    error::Result,
+    members::MemberDirectory,
+    output::{Table, one_line},
+};
+use workflows::terms::comparison::overview;
 
 use crate::context::{Context, Session};
 pub(crate) use workflows::format_moment;
@@ -17,65 +21,21 @@ pub(crate) fn from_contract(contract: &Value) -> Option<&Value> {
 /// Adds a contract's terms to a name-value table. `status` is the terms' status if the contract has been accepted.
 pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsStatus>, people: &MemberDirectory) {
     let in_force = status.and_then(|status| status.terms.as_ref().map(TermsDocument::from));
-    let Some(document) = in_force.or_else(|| TermsDocument::read(terms)) else {
+    let Some(document) =
+        in_force.or_else(|| TermsDocument::read(terms)).or_else(|| terms.is_null().then(TermsDocument::default))
+    else {
         // Terms that cannot be parsed come from a newer cgs version. Show them as raw JSON rather than omitting them.
         table.pair("terms", terms);
         return;
     };
-    let Terms { parties, sealed, valid_until: _, limits, budgets, results, replaces, private_outputs, spark } =
-        &document.known;
-    if let Some(parties) = parties {
-        table.pair("parties", workflows::terms::parties(parties, people.names()));
-    }
-    if let Some(end) = document.expiry_text() {
-        table.pair("expires", format!("{}; key releases stop at that time", format_moment(end)));
-    }
-    for (at, limit) in limits.iter().enumerate() {
-        let left = status.and_then(|status| status.left.get(at)).copied();
-        table.pair("limit", workflows::terms::limit(limit, left, people.names()));
-    }
-    for budget in budgets {
-        let left =
-            status.and_then(|status| status.budgets.iter().find(|budget_status| budget_status.name == budget.name));
-        table.pair("budget", workflows::terms::budget(budget, left, people.names()));
-    }
-    if let Some(replaced) = replaces {
-        let consequence = match status {
-            Some(_) => {
-                ", which ended when this contract was accepted. Its secrets and keys carried over, as did the \
-                 spending against budgets with the same name"
-            }
-            None => workflows::terms::REPLACED,
-        };
-        table.pair("replaces", format!("{replaced}{consequence}"));
-    }
-    let unknown = document.unknown().map(|(name, value)| (name, (name, value.to_string())));
-    let mut additional: Vec<_> = unknown.collect();
-    if *sealed {
-        additional.push((key::SEALED, ("text", workflows::terms::SEALED.to_owned())));
-    }
-    if let Some(results) = results {
-        let text = workflows::terms::results(results, people.names()).to_string();
-        additional.push((key::RESULTS, ("results", text)));
-    }
-    if *private_outputs {
-        let text = workflows::terms::PRIVATE_OUTPUTS.to_owned();
-        additional.push((key::PRIVATE_OUTPUTS, ("private outputs", text)));
-    }
-    if *spark {
-        additional.push((key::SPARK, ("spark", workflows::terms::SPARK.to_owned())));
-    }
-    for (label, text) in document.in_original_order(additional) {
-        table.pair(label, text);
+    for term in overview(&document, status, people.names()) {
+        for provision in term.phrases.iter().map(ToString::to_string).chain(term.value) {
+            table.pair(&one_line(&term.label.to_lowercase()), one_line(&provision));
+        }
     }
     if let Some(status) = status {
         describe_obstacle(table, status, people);
     }
-}
-
-/// For a contract that replaces another contract, describes whether each budget carries over or starts afresh.
-pub(crate) async fn renewed_budgets(terms: &Value, session: &Session) -> Result<Vec<Phrase>> {
-    Ok(workflows::terms::fetch_renewed_budgets(session, terms).await?)
 }
 
 /// Adds a row explaining why key releases to the contract's clean rooms are blocked, if they are.

@@ -1,39 +1,30 @@
 //! Shared logic for creating proposals and casting ballots.
 
-mod action_summary;
-mod changes;
 mod proposing;
+mod sections;
 
-use std::collections::BTreeSet;
-
-use client::{Action, Ballot, ClientError, sealed_commitment};
+use client::{Ballot, custody::is_released_constitution};
 use operations::nodes::node_changes;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, json};
 use toolkit::{
-    error::{CliError, Result, bail},
+    error::{CliError, Result},
     members::MemberDirectory,
     output::{one_line, short},
+};
+use workflows::{
+    Phrase,
+    decisions::{Caller, Content, OwnFiles, ProposalDecision, Section, Viewer},
 };
 
 use crate::{
     context::{Context, Session},
-    support::{
-        deployment_check::{self, CheckedDeployment},
-        personal_data::CheckedPersonalData,
-        service_key, terms,
-    },
+    support::{deployment_check::CheckedDeployment, review, service_key},
 };
-use action_summary::{proposed_terms, truncate_lines};
-pub(crate) use changes::{format_changes, format_replacement, note_changes, summarise_changes};
 pub(crate) use proposing::{
-    ProposalOutcome, ProposeOptions, decided_removals, finish, print_findings, propose, propose_action,
-    propose_with_personal_data, submit_planned, warn_of_conflicts,
+    ProposalOutcome, ProposeOptions, finish, print_findings, propose, propose_action, propose_with_personal_data,
+    submit_planned, warn_of_conflicts,
 };
-
-pub(crate) use action_summary::{FormattedTerms, describe_actions, format_all_terms, without_terms};
-
-/// Number of actions that a proposal's one-line summary is guaranteed to mention.
-const MAX_SUMMARISED: usize = 2;
+pub(crate) use sections::{format_sections, format_terms, note_changes, summarise_changes};
 
 /// The vote of a member or approver: yes or no.
 #[derive(Debug, clap::Args)]
@@ -89,113 +80,113 @@ pub(crate) struct Reason {
     text: Option<String>,
 }
 
-/// Summarises the actions being voted on, signs and submits the ballot, and prints the proposal's resulting state.
-pub(crate) async fn cast(
-    id: &str,
-    actions: &[Action],
-    ballot: &Ballot,
-    reason: &Reason,
-    session: &Session,
-    context: &Context,
-) -> Result {
-    if reason.text.is_some() {
-        reject_reason_for_sealed_text(actions, session).await?;
+pub(crate) fn viewer<'a>(people: &'a MemberDirectory, constitution: &str, session: &'a Session) -> Viewer<'a> {
+    Viewer {
+        service: session,
+        me: session.me(),
+        members: people.members(),
+        names: people.names(),
+        has_shipped_rules: is_released_constitution(&crypto::sha256_hex(constitution)),
     }
-    let personal = CheckedPersonalData::fetch(id, actions, session).await?;
-    if !context.output.is_json() {
-        let people = session.people().await?;
-        let request = workflows::request(actions, people.names()).to_string();
-        let details = if context.verbose {
-            details(id, actions, &people, session, context).await?
-        } else {
-            essentials(actions, &people, session).await?
+}
+
+/// A proposal as it was when it was loaded. Exactly this is shown and signed.
+pub(crate) struct LoadedProposal {
+    pub(crate) decision: ProposalDecision,
+    pub(crate) people: MemberDirectory,
+    pub(crate) outlook: Option<Phrase>,
+}
+
+impl LoadedProposal {
+    pub(crate) async fn load(id: &str, own: OwnFiles<'_>, session: &Session) -> Result<Self> {
+        let (people, constitution) = tokio::join!(session.people(), session.constitution());
+        let people = people?;
+        let viewer = viewer(&people, &constitution?, session);
+        let decision = Box::pin(ProposalDecision::load(id, own, viewer)).await?;
+        Ok(Self { outlook: decision.details.outlook(viewer), decision, people })
+    }
+
+    /// Formats the sections that `is_shown` selects. The whole text of an amendment is left out only if the profile has
+    /// read the text with which it is compared, because a dishonest service could report another one (D166).
+    pub(crate) fn text(&self, is_shown: impl Fn(&Section) -> bool, session: &Session, context: &Context) -> String {
+        let format = |section: &Section| match &section.content {
+            Content::Text(text)
+                if !context.verbose
+                    && text
+                        .compared_with
+                        .as_ref()
+                        .is_some_and(|(id, data)| review::has_read(id, data, session, context)) =>
+            {
+                format!("\nThe terms of {}:\n{}", one_line(&text.id), format_terms(text, &self.people))
+            }
+            _ => format_sections([section], &self.people),
         };
-        let text = format!("voting on the request to {}\n{details}{}", one_line(&request), personal.text());
-        context.note(text.trim_end());
+        self.decision.sections.iter().filter(|section| is_shown(section)).map(format).collect()
+    }
+
+    pub(crate) fn warn(&self, context: &Context) {
+        self.decision.findings.iter().for_each(|finding| context.note(finding));
+    }
+
+    pub(crate) fn deployments(&self) -> impl Iterator<Item = CheckedDeployment> {
+        self.decision.sections.iter().filter_map(|section| match &section.content {
+            Content::Deployment(plan, findings) => {
+                Some(CheckedDeployment { plan: (**plan).clone(), findings: findings.clone() })
+            }
+            _ => None,
+        })
+    }
+
+    /// Signs and submits a ballot, and prints the proposal's resulting state.
+    pub(crate) async fn vote(
+        &self,
+        ballot: Ballot,
+        reason: Option<&str>,
+        caller: Caller,
+        session: &Session,
+        context: &Context,
+    ) -> Result {
+        let ballot = self.decision.ballot(ballot, reason, caller, session)?;
+        ballot.warning.iter().for_each(|warning| context.note(format!("warning: {warning}")));
+        let details = &self.decision.details;
+        let actions = &details.actions;
+        let after =
+            ballot.sign(session).await.map_err(CliError::for_object("proposal show", short(&details.proposal.id)))?;
+        let outcome = ProposalOutcome::from_actions(actions, after, session).await?;
+        outcome.show(Map::from_iter([("actions".to_owned(), json!(actions))]), context)?;
+        if outcome.proposal.state == "Accepted" {
+            service_key::generate_accepted_keys(actions, session, context).await;
+        }
+        node_changes::wait_if_accepted(&outcome.proposal, actions, session, context.reporter()).await?;
+        outcome.check()
+    }
+}
+
+/// Votes for a command that has not shown the proposal. Repeats its consequences and warnings, but not what the voter
+/// must have read before, unless the output is verbose.
+pub(crate) async fn cast(id: &str, ballot: Ballot, reason: &Reason, session: &Session, context: &Context) -> Result {
+    let proposal = LoadedProposal::load(id, OwnFiles::default(), session).await?;
+    if !context.output.is_json() {
+        context.note(format!("voting on the request to {}", one_line(&proposal.decision.request.to_string())));
     }
     if !matches!(ballot, Ballot::Reject) {
-        personal.require()?;
-        print_findings(actions, session, context).await?;
-        let deployments = deployment_check::check_proposed_deployments(id, actions, &[], session, context).await?;
-        deployments.iter().filter_map(CheckedDeployment::warning).for_each(|warning| context.note(warning));
-    }
-    submit(id, actions, ballot, reason.text.as_deref(), session, context).await
-}
-
-/// Signs and submits a ballot, and prints the proposal's resulting state.
-pub(crate) async fn submit(
-    id: &str,
-    actions: &[Action],
-    ballot: &Ballot,
-    reason: Option<&str>,
-    session: &Session,
-    context: &Context,
-) -> Result {
-    let after = match reason {
-        None => session.vote(id, ballot).await,
-        Some(reason) => session.vote_with_reason(id, ballot, reason).await,
-    };
-    let after = after.map_err(CliError::for_object("proposal show", short(id)))?;
-    let outcome = ProposalOutcome::from_actions(actions, after, session).await?;
-    outcome.show(Map::from_iter([("actions".to_owned(), json!(actions))]), context)?;
-    if outcome.proposal.state == "Accepted" {
-        service_key::generate_accepted_keys(actions, session, context).await;
-    }
-    node_changes::wait_if_accepted(&outcome.proposal, actions, session, context.reporter()).await?;
-    outcome.check()
-}
-
-/// Formats what a voter must see even without `--verbose`: the actions that a one-line summary can omit, and whether
-/// a replacement contract resets a budget.
-async fn essentials(actions: &[Action], people: &MemberDirectory, session: &Session) -> Result<String> {
-    let mut lines = Vec::new();
-    if actions.len() > MAX_SUMMARISED {
-        let requests = actions.chunks(1).map(|action| workflows::request(action, people.names()));
-        lines.extend(requests.map(|request| format!("  - {}\n", one_line(&request.to_string()))));
-    }
-    for (_, terms) in actions.iter().filter_map(proposed_terms) {
-        let budgets = terms::renewed_budgets(terms, session).await?;
-        lines.extend(budgets.iter().map(|budget| format!("budget {}\n", one_line(&budget.to_string()))));
-    }
-    Ok(lines.concat())
-}
-
-/// Formats the terms and the signed actions of a proposal, for `--verbose`.
-async fn details(
-    id: &str,
-    actions: &[Action],
-    people: &MemberDirectory,
-    session: &Session,
-    context: &Context,
-) -> Result<String> {
-    let without_terms: Vec<Action> = actions.iter().map(without_terms).collect();
-    let text = describe_actions(&without_terms, session).await?;
-    let rest = context.command(&format!("proposal show {}", short(id)));
-    let terms = format_all_terms(actions, session, people).await?;
-    let terms: String = terms.iter().map(|terms| format!("\n{}", terms.text)).collect();
-    Ok(terms + &people.replace_ids_with_names(&truncate_lines(&text, &rest)))
-}
-
-/// Rejects a vote reason if the proposal concerns a contract with sealed text, because reasons are public and could
-/// reveal that text.
-pub(crate) async fn reject_reason_for_sealed_text(actions: &[Action], session: &Session) -> Result {
-    let mut contracts = BTreeSet::new();
-    for args in actions.iter().filter_map(|action| action.args.as_ref()) {
-        let Some(id) = args.get("contractId").and_then(Value::as_str) else {
-            continue;
+        let is_brief = |section: &Section| {
+            let is_long = matches!(
+                section.content,
+                Content::Text(_)
+                    | Content::Rules(_)
+                    | Content::Policy(_)
+                    | Content::Records(_)
+                    | Content::Deployment(..)
+            );
+            context.verbose || !(is_long || section.is_detail)
         };
-        let proposed = args.get("contract").and_then(|contract| contract.get("data"));
-        let is_sealed = match proposed {
-            Some(data) => sealed_commitment(data).is_some(),
-            None if !contracts.insert(id) => false,
-            None => match session.contract(id).await {
-                Err(ClientError::Refused { status: 404, .. }) => false,
-                contract => sealed_commitment(&contract?.data).is_some(),
-            },
-        };
-        if is_sealed {
-            bail!("the reason for a vote is public, so it could reveal the sealed text of {id}. Vote without --reason");
+        let text = proposal.text(is_brief, session, context);
+        if !text.is_empty() {
+            context.note(text.trim());
         }
+        proposal.warn(context);
+        proposal.deployments().filter_map(|checked| checked.warning()).for_each(|warning| context.note(warning));
     }
-    Ok(())
+    proposal.vote(ballot, reason.text.as_deref(), Caller::OlderCommand, session, context).await
 }

@@ -213,7 +213,7 @@ impl<'a> Recovery<'a> {
             false => proposal,
         };
         match voted.failure {
-            Some(why) => Err(usage!("the service cannot be opened: {}", proposals::failure_reason(&why))),
+            Some(why) => Err(usage!("the service cannot be opened: {}", workflows::decisions::failure_reason(&why))),
             None => Ok(()),
         }
     }

@@ -8,9 +8,9 @@ pub enum AnalysisDryRunError {
     /// The program cannot run on this machine. The message says what to install.
     #[error("{0}")]
     Unavailable(String),
-    /// The SQL translator's libraries have not been installed yet.
-    #[error("The SQL translator is not installed.")]
-    TranslatorMissing,
+    /// DuckDB or the SQL parser has not been installed yet.
+    #[error("The Python libraries for queries are not installed.")]
+    LibrariesMissing,
     /// The program was stopped after running for this long.
     #[error("The calculation timed out after {} seconds.", .0.as_secs())]
     TimedOut(Duration),

@@ -31,7 +31,9 @@ pub(super) fn html(
     let claims = &status.present.claims;
     let requirements = policy::alternatives(claims).into_iter().flat_map(|kind| kind.claims);
     let mut warnings: Vec<String> = requirements
-        .filter(|claim| claim.is_bad && claim.name != attestation::TrustedOperator::CLAIM)
+        .filter(|claim| {
+            claim.is_bad && claim.claims.iter().all(|(name, _)| name != attestation::TrustedOperator::CLAIM)
+        })
         .map(|claim| claim.sentence)
         .chain(policy::warnings(claims).iter().map(|text| warning(text)))
         .collect();

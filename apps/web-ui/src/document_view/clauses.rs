@@ -1,11 +1,8 @@
 //! Renders plain text as numbered clauses, and diffs two versions clause by clause.
 
-use std::time::Duration;
-
 use askama::filters::Safe;
 use serde_json::Value;
-use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
-use text_diff::{Clause, Role, clauses as split, roles};
+use text_diff::{Clause, ClausePair, Role, clauses as split, identities, pair_clauses, roles};
 
 use super::{
     Difference, SheetFrame, TimeLimit, json,
@@ -15,16 +12,13 @@ use super::{
 };
 use crate::text::escape;
 
-/// Time limit for the clause-level diff of two documents.
-const TIMEOUT: Duration = Duration::from_millis(50);
-
 /// If a diff has at most this many unchanged clauses, they are shown with the changed clauses instead of in a separate
 /// list.
 pub(super) const MAX_INLINE_UNCHANGED: usize = 4;
 
 /// A clause prepared for rendering as an HTML list item.
 pub(super) struct ClauseItem {
-    /// The clause's own number, or its position if it has no number.
+    /// The number that the author has given the clause, if any.
     pub(super) number: String,
     /// The clause's writing direction, or `None` if it inherits the document's direction, as a clause without letters
     /// does.
@@ -44,10 +38,13 @@ pub(super) struct ClauseItem {
 impl ClauseItem {
     pub(super) fn new(clause: &Clause<'_>, role: Role, words: String) -> Self {
         Self {
-            // A title is never numbered, even when the other clauses are numbered automatically.
-            number: if role == Role::Title { String::new() } else { clause.number.clone() },
+            number: clause.own_number().unwrap_or_default().to_owned(),
             direction: direction(clause),
-            class: Vec::new(),
+            class: match clause.indent() {
+                0..2 => Vec::new(),
+                2..6 => vec!["deep"],
+                _ => vec!["deeper"],
+            },
             id: None,
             role,
             words,
@@ -156,156 +153,32 @@ pub(crate) struct MarkedDocument {
     pub(crate) changes: usize,
 }
 
-/// Diffs clauses by their text alone, because inserting a clause shifts the numbers of later clauses.
-fn compare<'a>(before: &[Clause<'a>], after: &[Clause<'a>], limit: TimeLimit) -> Vec<DiffOp> {
-    let [before, after] = [before, after].map(|all| all.iter().map(|clause| clause.text).collect::<Vec<_>>());
-    capture_diff_slices_deadline(Algorithm::Patience, &before, &after, Some(limit.within(TIMEOUT)))
-}
-
-/// One row of a diff: the corresponding clauses from the old and new versions.
-pub(super) struct ClausePair<'a, 'b> {
-    before: Option<&'b Clause<'a>>,
-    after: Option<&'b Clause<'a>>,
-    /// Index of the clause in the new version.
-    pub(super) at: Option<usize>,
-    /// Whether the two clauses' [numbers differ](has_significant_number_change).
-    is_renumbered: bool,
-    pub(super) role: Role,
-}
-
-impl<'a, 'b> ClausePair<'a, 'b> {
-    fn clause(&self) -> Option<&'b Clause<'a>> {
-        self.after.or(self.before)
-    }
-
-    pub(super) fn is_same(&self) -> bool {
-        let pair = self.before.zip(self.after);
-        !self.is_renumbered && pair.is_some_and(|(before, after)| before.text == after.text)
-    }
-
+impl ClauseItem {
     /// Returns the clause as a list item with its changes marked inline.
-    pub(super) fn item(&self, limit: TimeLimit) -> Option<ClauseItem> {
-        let clause = self.clause()?;
-        let words = if self.is_same() {
-            escape(clause.text)
-        } else {
-            let text = |clause: Option<&Clause<'_>>| {
-                clause.map(|clause| clause_text(clause, self.is_renumbered)).unwrap_or_default()
-            };
-            inline(&text(self.before), &text(self.after), limit)
-        };
-        Some(ClauseItem::new(clause, self.role, words))
+    pub(super) fn inline(pair: &ClausePair<'_, '_>, limit: TimeLimit) -> Option<Self> {
+        let [before, after] = pair.texts();
+        let words = if pair.is_same() { escape(&after) } else { inline(&before, &after, limit) };
+        Some(Self::new(pair.clause()?, pair.role, words))
     }
 
     /// Returns a list item that shows both versions of the clause side by side if they differ. `left` and `right` label
     /// the versions.
-    pub(super) fn sides(&self, (left, right): (&str, &str), limit: TimeLimit) -> Option<ClauseItem> {
-        if self.is_same() {
-            return self.item(limit).map(ClauseItem::mark_unchanged);
+    pub(super) fn sides(pair: &ClausePair<'_, '_>, (left, right): (&str, &str), limit: TimeLimit) -> Option<Self> {
+        if pair.is_same() {
+            return Self::inline(pair, limit).map(Self::mark_unchanged);
         }
-        let [one, other] = match (self.before, self.after) {
-            (Some(one), Some(other)) => {
-                let [one, other] = [one, other].map(|clause| clause_text(clause, self.is_renumbered));
-                side_by_side(&one, &other, limit).map(Some)
-            }
-            (one, other) => {
-                [one, other].map(|clause| clause.map(|clause| format!("<mark>{}</mark>", escape(clause.text))))
-            }
-        };
-        let side = |name: &str, html: Option<String>| {
-            let html = html.unwrap_or_else(|| r#"<span class="same">Not in this version</span>"#.into());
+        let [before, after] = pair.texts();
+        let [one, other] = side_by_side(&before, &after, limit);
+        let side = |name: &str, html: &str| {
+            let html = if html.is_empty() { r#"<span class="same">Not in this version</span>"# } else { html };
             format!("<p><small>{}</small>{html}</p>", escape(name))
         };
-        let both = side(left, one) + &side(right, other);
-        Some(ClauseItem {
+        let both = side(left, &one) + &side(right, &other);
+        Some(Self {
             sides: Some(format!(r#"<div class="sides">{both}</div>"#)),
-            ..ClauseItem::new(self.clause()?, Role::Clause, String::new())
+            ..Self::new(pair.clause()?, Role::Clause, String::new())
         })
     }
-}
-
-/// Pairs up the corresponding clauses of two versions of a document.
-pub(super) fn pair_clauses<'a, 'b>(
-    before: &'b [Clause<'a>],
-    after: &'b [Clause<'a>],
-    limit: TimeLimit,
-) -> Vec<ClausePair<'a, 'b>> {
-    let [old_counted, new_counted] = [before, after].map(sequential_flags);
-    let roles = roles(after);
-    let mut rows = Vec::new();
-    for change in compare(before, after, limit) {
-        let old = before.get(change.old_range()).unwrap_or_default();
-        let new = after.get(change.new_range()).unwrap_or_default();
-        let both = old.len().max(new.len());
-        let row = |place: usize| {
-            let before = old.get(place);
-            let after = new.get(place);
-            let is_counted = |counted: &[bool], start: usize| counted.get(start + place).copied().unwrap_or_default();
-            let are_counted = is_counted(&old_counted, change.old_range().start)
-                && is_counted(&new_counted, change.new_range().start);
-            let pair = before.zip(after);
-            let at = after.map(|_| change.new_range().start + place);
-            ClausePair {
-                before,
-                after,
-                at,
-                is_renumbered: pair
-                    .is_some_and(|(before, after)| has_significant_number_change(before, after, are_counted)),
-                role: at.and_then(|at| roles.get(at)).copied().unwrap_or(Role::Clause),
-            }
-        };
-        rows.extend((0..both).map(row));
-    }
-    rows
-}
-
-/// Returns `true` if the clause's number changed in a way that the user must see. If both numbers are sequential
-/// (`are_counted`), the change only means that a preceding clause was added or removed, and is ignored. However, a line
-/// can also start with a price or a number of days, and a change to such a number must be shown.
-fn has_significant_number_change(before: &Clause<'_>, after: &Clause<'_>, are_counted: bool) -> bool {
-    match (before.own_number(), after.own_number()) {
-        (None, None) => false,
-        (Some(before), Some(after)) => before != after && !are_counted,
-        _ => true,
-    }
-}
-
-/// Returns, for each clause, whether its number directly follows the previous clause number.
-fn sequential_flags(clauses: &[Clause<'_>]) -> Vec<bool> {
-    let mut last: Option<Vec<usize>> = None;
-    let is_counted = |clause: &Clause<'_>| {
-        let Some(number) = clause.own_number() else {
-            return false;
-        };
-        let digits = number.trim_start_matches(|c: char| !c.is_ascii_digit());
-        let parts: Vec<usize> = digits.split('.').filter_map(|part| part.parse().ok()).collect();
-        let is_next = is_next(last.as_deref().unwrap_or_default(), &parts);
-        last = Some(parts);
-        is_next
-    };
-    clauses.iter().map(is_counted).collect()
-}
-
-/// Returns `true` if `number` directly follows `before`. For example, `4.2`, `5` and `4.1.1` all follow `4.1`.
-/// Numbering starts at `1`.
-fn is_next(before: &[usize], number: &[usize]) -> bool {
-    let Some((last, section)) = number.split_last() else {
-        return false;
-    };
-    let earlier = before.get(section.len()).copied().unwrap_or_default();
-    before.get(..section.len()) == Some(section) && earlier.checked_add(1) == Some(*last)
-}
-
-/// Returns an identifying string for each clause, used to record which clauses the user has read. The string is the
-/// clause text, prefixed by its number if that number is not sequential.
-pub(crate) fn identities(data: &Value) -> Vec<String> {
-    let Value::String(text) = data else {
-        return vec![data.to_string()];
-    };
-    let clauses = split(text);
-    let counted = sequential_flags(&clauses);
-    let clauses = clauses.iter().zip(counted);
-    clauses.map(|(clause, is_counted)| clause_text(clause, !is_counted)).collect()
 }
 
 /// Renders a document, marking in full each clause whose [identity](identities) is new.
@@ -327,14 +200,6 @@ pub(super) fn marked_item(clause: &Clause<'_>, role: Role, is_new: bool) -> Clau
     ClauseItem::new(clause, role, words)
 }
 
-/// Returns the clause text, prefixed by the clause's own number if `has_number` is set.
-fn clause_text(clause: &Clause<'_>, has_number: bool) -> String {
-    match clause.own_number().filter(|_| has_number) {
-        Some(number) => format!("{number}. {}", clause.text),
-        None => clause.text.to_owned(),
-    }
-}
-
 /// Renders a clause-by-clause diff of two plain-text documents.
 pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Difference {
     let all = if after.is_empty() { before } else { after };
@@ -347,7 +212,7 @@ pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Differe
     let is_shown = visible_clauses(&is_changed);
     let (near, far): (Vec<_>, Vec<_>) = rows.iter().zip(is_shown).partition(|(_, is_shown)| *is_shown);
     let item = |(row, _): (&ClausePair<'_, '_>, bool)| {
-        let item = row.item(limit)?;
+        let item = ClauseItem::inline(row, limit)?;
         Some(if row.is_same() { item.mark_unchanged() } else { item })
     };
     let render = |rows: Vec<_>| Safe(list(all, rows.into_iter().filter_map(item)));
@@ -369,23 +234,33 @@ pub(super) fn visible_clauses(is_changed: &[bool]) -> Vec<bool> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use nix::time::ClockId;
     use serde_json::json;
 
     use super::*;
 
     fn difference(before: &str, after: &str) -> Difference {
-        super::difference(before, after, TimeLimit::new())
+        super::difference(before, after, TimeLimit::start())
     }
 
     #[test]
     fn each_clause_has_own_writing_direction() {
         let html = sheet("Ada Hospital تدفع 10,000 EUR إذا خالفت هذا العقد.\n\nYes.\n\n10,000");
         assert!(
-            html.starts_with(r#"<ol class="sheet clauses" lang="" translate="no" dir="rtl"><li data-n="1" dir="rtl">"#),
+            html.starts_with(r#"<ol class="sheet clauses" lang="" translate="no" dir="rtl"><li data-n="" dir="rtl">"#),
             "{html}"
         );
-        assert!(html.contains(r#"<li data-n="2" dir="ltr">"#) && html.contains(r#"<li data-n="3"><p>"#), "{html}");
+        assert!(html.contains(r#"<li data-n="" dir="ltr">"#) && html.contains(r#"<li data-n=""><p>"#), "{html}");
+    }
+
+    #[test]
+    fn only_the_authors_numbers_are_shown() {
+        let html = sheet("# Lease\n\n## 1. Data\n\n1.1 They stay.\n\n7. Law\n    1. Swiss law.");
+        let numbers: Vec<&str> = html.split("data-n=\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+        assert_eq!(numbers, ["", "", "", "7", "1"]);
+        assert!(html.contains(r#"data-n="1" class="deep""#), "{html}");
     }
 
     #[test]
@@ -420,17 +295,6 @@ mod tests {
         let longer = "1. Purpose\n2. Law\n3. Notice in days:\n28. The parties agree.\n";
         let changed = difference(&text("30"), longer).changed.0;
         assert!(changed.contains("<del>30.</del> <ins>28.</ins>"), "{changed}");
-        for (before, number, expected) in [
-            (vec![], vec![1], true),
-            (vec![4, 1], vec![4, 2], true),
-            (vec![4, 1], vec![5], true),
-            (vec![4, 1], vec![4, 1, 1], true),
-            (vec![4], vec![4, 2], false),
-            (vec![1], vec![30], false),
-            (vec![4, 1], vec![5, 2], false),
-        ] {
-            assert_eq!(is_next(&before, &number), expected, "{before:?} {number:?}");
-        }
     }
 
     #[test]

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use askama::filters::Safe;
 use serde_json::Value;
-use text_diff::{Role, clauses as split, first_line, roles};
+use text_diff::{Role, clauses as split, first_line, heading_mark, pair_clauses, roles};
 
 use super::{
     SheetFrame, TimeLimit,
-    clauses::{ClauseItem, list_with_frame, marked_item, pair_clauses, visible_clauses},
+    clauses::{ClauseItem, list_with_frame, marked_item, visible_clauses},
     identities, json, with_signatures,
 };
 use crate::{signatures::Signature, text::escape};
@@ -55,7 +55,7 @@ impl DocumentView {
         beside: &ClauseAnnotations,
         signatures: &[Signature],
     ) -> Self {
-        let limit = TimeLimit::new();
+        let limit = TimeLimit::start();
         let Value::String(text) = data else {
             return Self { html: render_json_document(data, since, signatures, limit), headings: None };
         };
@@ -66,7 +66,7 @@ impl DocumentView {
                 let before = split(&before);
                 let rows = pair_clauses(&before, &clauses, limit);
                 let shown = rows.iter().filter_map(|row| {
-                    Some(ShownClause { is_changed: !row.is_same(), at: row.at, item: row.item(limit)? })
+                    Some(ShownClause { is_changed: !row.is_same(), at: row.at, item: ClauseItem::inline(row, limit)? })
                 });
                 (shown.collect(), words.as_str())
             }
@@ -140,7 +140,11 @@ pub(super) fn sides(left: (&str, &str), right: (&str, &str), limit: TimeLimit) -
     let one = split(left.1);
     let other = split(right.1);
     let shown = pair_clauses(&one, &other, limit).into_iter().filter_map(|row| {
-        Some(ShownClause { is_changed: !row.is_same(), at: row.at, item: row.sides((left.0, right.0), limit)? })
+        Some(ShownClause {
+            is_changed: !row.is_same(),
+            at: row.at,
+            item: ClauseItem::sides(&row, (left.0, right.0), limit)?,
+        })
     });
     let shown: Vec<ShownClause> = shown.collect();
     let changes = shown.iter().filter(|shown| shown.is_changed).count();
@@ -295,7 +299,9 @@ pub(crate) fn headings(text: &str, page: &str) -> Option<Safe<String>> {
         .filter_map(|(at, (clause, role))| match role {
             Role::Heading { level } => {
                 let number = clause.own_number().map(|number| format!("{number} ")).unwrap_or_default();
-                Some((at, *level, number + super::typeset::split_heading_mark(first_line(clause.text)).1))
+                let line = first_line(clause.text);
+                let words = line.get(heading_mark(line).map_or(0, |(_, length)| length)..)?;
+                Some((at, *level, number + words.trim_matches('*')))
             }
             _ => None,
         })
@@ -384,11 +390,11 @@ mod tests {
     #[test]
     fn side_by_side_view_folds_unchanged_clauses() {
         let [one, other] = [text(&[], ""), text(&[3, 150], "lacks")];
-        let html = sides(("2.1", one.as_str().unwrap()), ("2.2", other.as_str().unwrap()), TimeLimit::new());
+        let html = sides(("2.1", one.as_str().unwrap()), ("2.2", other.as_str().unwrap()), TimeLimit::start());
         assert!(html.contains("2 of 200 clauses differ. ") && html.contains(r#"class="same far""#), "{html:.400}");
-        let html = sides(("Theirs", "Same\n\nMore"), ("Yours <b>", "Same"), TimeLimit::new());
+        let html = sides(("Theirs", "Same\n\nMore"), ("Yours <b>", "Same"), TimeLimit::start());
         assert!(html.contains("Not in this version") && html.contains("Yours &#60;b&#62;"), "{html}");
-        assert!(html.contains(r#"<li data-n="1" class="same" id="clause-0"><p>Same</p></li>"#), "{html}");
+        assert!(html.contains(r#"<li data-n="" class="same" id="clause-0"><p>Same</p></li>"#), "{html}");
     }
 
     #[test]

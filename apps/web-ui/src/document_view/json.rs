@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     fn difference(before: Option<&Value>, after: Option<&Value>) -> Difference {
-        super::difference(before, after, TimeLimit::new())
+        super::difference(before, after, TimeLimit::start())
     }
 
     #[test]

@@ -1,8 +1,9 @@
-//! Lays out a clause: its heading, the hanging markers of its sub-clauses, and its tables. No character is added,
-//! removed or moved, so the user sees exactly the text that is signed. Only a heading's Markdown mark is hidden.
+//! Lays out a clause: its headings, the hanging markers of its sub-clauses, and its tables. No character is added,
+//! removed or moved. Only the Markdown signs that the layout replaces are hidden, and never a word.
 
-use text_diff::text_table;
-use text_diff::{Mark, Role, mark};
+use text_diff::{Mark, Role, heading_mark, mark};
+
+use super::emphasis::emphasise;
 
 /// Maximum number of table columns that fit on a phone screen.
 const MAX_NARROW_COLUMNS: usize = 4;
@@ -16,6 +17,8 @@ pub(super) struct Typesetter {
     /// Letter of the previous sub-clause. It disambiguates `(i)`, which is a letter after `(h)` and a Roman numeral
     /// otherwise.
     letter: Option<char>,
+    /// Whether a fenced code block is open. Its lines are shown as they are.
+    is_in_code: bool,
 }
 
 impl Typesetter {
@@ -27,44 +30,42 @@ impl Typesetter {
         }
         let mut set = String::with_capacity(html.len() + 64);
         let mut rest = lines.as_slice();
-        let class = match role {
-            Role::Title => Some("title"),
-            Role::Heading { level: 0 | 1 } => Some("head"),
-            Role::Heading { .. } => Some("head sub"),
-            Role::Clause => None,
-        };
-        if let (Some(class), Some((first, below))) = (class, rest.split_first()) {
-            let (heading, hangs) = match parse_hanging_item(first) {
-                Some(item) => (item.html, " item in0"),
-                None => (hide_heading_mark(first), ""),
-            };
-            set += &format!(r#"<span class="{class}{hangs}" role="heading" aria-level="3">{heading}</span>"#);
-            rest = below;
-        }
-        while let Some((first, below)) = rest.split_first() {
-            let rows = count_table_rows(rest);
-            if rows > 0 {
-                let (rows, below) = rest.split_at(rows);
-                set += &render_table(rows);
-                rest = below;
-                continue;
-            }
-            rest = below;
-            let Some(item) = parse_hanging_item(first) else {
-                set += first;
-                continue;
-            };
-            // A sub-clause continues until the next sub-clause or table.
-            let more = (0..rest.len()).take_while(|at| {
-                let lines = rest.get(*at..).unwrap_or_default();
-                lines.first().is_some_and(|line| parse_hanging_item(line).is_none()) && count_table_rows(lines) == 0
-            });
-            let (own, below) = rest.split_at(more.count());
-            let level = self.level(&item);
-            set += &format!(r#"<span class="item in{level}">{}{}</span>"#, item.html, own.concat());
-            rest = below;
+        let mut role = role;
+        while !rest.is_empty() {
+            let (block, length) = self.block(rest, role);
+            set += &block;
+            rest = rest.get(length..).unwrap_or_default();
+            role = Role::Clause;
         }
         set
+    }
+
+    /// Lays out the heading, table, sub-clause or paragraph that starts `lines`. Also returns its number of lines.
+    fn block(&mut self, lines: &[&str], role: Role) -> (String, usize) {
+        let first = lines.first().copied().unwrap_or_default();
+        if is_fence(first) || self.is_in_code {
+            self.is_in_code ^= is_fence(first);
+            return (first.to_owned(), 1);
+        }
+        if role != Role::Clause || heading_mark(first).is_some() {
+            return (render_heading(first, role), 1);
+        }
+        let rows = count_table_rows(lines);
+        if rows > 0 {
+            return (render_table(lines.get(..rows).unwrap_or_default()), rows);
+        }
+        let starts_block = |at: &usize| {
+            let below = lines.get(*at..).unwrap_or_default();
+            let is_marked = |line: &&str| is_fence(line) || heading_mark(line).is_some() || mark(line).is_some();
+            below.first().is_some_and(is_marked) || count_table_rows(below) > 0
+        };
+        let length = (1..lines.len()).find(starts_block).unwrap_or(lines.len());
+        let text = lines.get(..length).unwrap_or_default().concat();
+        let html = match parse_hanging_item(&text) {
+            Some(item) => format!(r#"<span class="item in{}">{}</span>"#, self.level(&item), item.html),
+            None => emphasise(&text),
+        };
+        (html, length)
     }
 
     /// Returns the nesting level of a sub-clause, taking the preceding sub-clauses into account.
@@ -83,18 +84,28 @@ impl Typesetter {
     }
 }
 
-/// Splits a heading into its Markdown mark, such as `## `, and its words.
-pub(super) fn split_heading_mark(line: &str) -> (&str, &str) {
-    let words = line.trim_start_matches('#').strip_prefix(' ');
-    let length = words.filter(|_| line.starts_with('#')).map_or(0, |words| line.len() - words.len());
-    line.split_at(length)
+fn is_fence(line: &str) -> bool {
+    line.trim_start().starts_with("```")
 }
 
-fn hide_heading_mark(html: &str) -> String {
-    match split_heading_mark(html) {
-        ("", words) => words.to_owned(),
-        (mark, words) => format!("<span hidden>{mark}</span>{words}"),
-    }
+fn hidden(signs: &str) -> String {
+    if signs.is_empty() { String::new() } else { format!("<span hidden>{signs}</span>") }
+}
+
+fn render_heading(line: &str, role: Role) -> String {
+    let (signs, length) = heading_mark(line).unwrap_or_default();
+    let class = match role {
+        Role::Title => "title",
+        Role::Heading { level: 2.. } => "head sub",
+        _ if signs > 2 => "head sub",
+        _ => "head",
+    };
+    let (signs, words) = line.split_at(length);
+    let (words, hangs) = match parse_hanging_item(line) {
+        Some(item) => (item.html, " item in0"),
+        None => (emphasise(words), ""),
+    };
+    format!(r#"<span class="{class}{hangs}" role="heading" aria-level="3">{}{words}</span>"#, hidden(signs))
 }
 
 /// A line that starts with a sub-clause marker, such as `(a)`.
@@ -116,17 +127,30 @@ fn parse_hanging_item(line: &str) -> Option<HangingItem> {
     }
     let mut letters = sign.chars().filter(char::is_ascii_alphabetic);
     let letter = letters.next().filter(|_| letters.next().is_none());
-    Some(HangingItem { html: format!(r#"<span class="n">{sign}</span>{words}"#), level, letter })
+    Some(HangingItem { html: format!(r#"<span class="n">{sign}</span>{}"#, emphasise(words)), level, letter })
 }
 
 /// Renders table rows with aligned columns. A table with many columns scrolls horizontally.
 fn render_table(rows: &[&str]) -> String {
-    let row = |line: &&str| {
-        let cells = cells(line).into_iter().map(|cell| format!("<span>{cell}</span>"));
-        format!("<span>{}</span>", cells.collect::<String>())
+    let has_bars = starts_with_bars(rows);
+    let has_header = rows.get(1).is_some_and(|line| is_header_rule(line));
+    let cell = |cell: &str| {
+        // The borders replace the bars.
+        let words = if has_bars { cell.trim_matches(|c: char| c == '|' || c.is_whitespace()) } else { cell };
+        let (before, after) = cell.split_once(words).unwrap_or_default();
+        format!("<span>{}{}{}</span>", hidden(before), emphasise(words), hidden(after))
     };
-    let table = format!(r#"<span class="columns">{}</span>"#, rows.iter().map(row).collect::<String>());
-    let is_wide = rows.first().is_some_and(|row| cells(row).len() > MAX_NARROW_COLUMNS);
+    let row = |(at, line): (usize, &&str)| match at {
+        1 if has_header => hidden(line),
+        _ => format!("<span>{}</span>", cells(line, has_bars).into_iter().map(cell).collect::<String>()),
+    };
+    let class = [(has_bars, " ruled"), (has_header, " headed")].map(|(is_set, class)| if is_set { class } else { "" });
+    let table = format!(
+        r#"<span class="columns{}">{}</span>"#,
+        class.concat(),
+        rows.iter().enumerate().map(row).collect::<String>()
+    );
+    let is_wide = rows.first().is_some_and(|row| cells(row, has_bars).len() > MAX_NARROW_COLUMNS);
     if is_wide { format!(r#"<span class="wide" tabindex="0">{table}</span>"#) } else { table }
 }
 
@@ -138,27 +162,43 @@ fn has_balanced_markup(html: &str) -> bool {
     }) && !html.trim_start().starts_with("</")
 }
 
+/// Returns whether a line is the row below the header of a Markdown table, such as `|---|--:|`.
+fn is_header_rule(line: &str) -> bool {
+    line.contains('|') && line.contains('-') && line.chars().all(|c| "|-:".contains(c) || c.is_whitespace())
+}
+
+fn starts_with_bars(lines: &[&str]) -> bool {
+    let is_row = |line: &&str| text_diff::text_table::cells(line).is_some();
+    lines.first().is_some_and(is_row) || lines.get(1).is_some_and(|line| is_header_rule(line))
+}
+
 /// Counts the leading lines that form a table. A table is either at least one row with `|` between its cells, or at
-/// least two rows whose columns are separated by tabs or multiple spaces.
+/// least two rows whose columns are separated by tabs or multiple spaces. A row with bars keeps its surplus cells.
 fn count_table_rows(lines: &[&str]) -> usize {
-    let Some(first) = lines.first().map(|line| cells(line)).filter(|cells| cells.len() > 1) else {
-        return 0;
-    };
+    let has_bars = starts_with_bars(lines);
+    let columns = lines.first().map_or(0, |line| cells(line, has_bars).len());
     let is_row = |line: &&&str| {
-        let own = cells(line);
-        let has_tabs = line.trim().contains('\t');
-        own.len() > 1 && (has_tabs || own.len() == first.len()) && own.iter().all(|cell| has_balanced_markup(cell))
+        let own = cells(line, has_bars);
+        let fits = match has_bars {
+            true => line.contains('|'),
+            false => own.len() > 1 && (line.trim().contains('\t') || own.len() == columns),
+        };
+        fits && own.iter().all(|cell| has_balanced_markup(cell))
     };
     let rows = lines.iter().take_while(is_row).count();
-    let has_bars = lines.first().is_some_and(|line| text_table::cells(line).is_some());
     if rows > 1 || has_bars { rows } else { 0 }
 }
 
-/// Splits a line into cells, breaking after the whitespace between columns. Two spaces after a sentence do not count as
-/// a separator.
-fn cells(line: &str) -> Vec<&str> {
-    if text_table::cells(line).is_some() {
-        return text_table::with_bars(line);
+/// Splits a line into cells that keep their separators. Without bars, a cell ends after the whitespace between columns,
+/// but two spaces after a sentence do not count as a separator.
+fn cells(line: &str, has_bars: bool) -> Vec<&str> {
+    if has_bars {
+        let is_inner = |(before, after): (&str, &str)| {
+            !before.trim().is_empty() && !before.ends_with('\\') && after.trim_end() != "|"
+        };
+        let ends = line.match_indices('|').map(|(at, _)| at).filter(|at| is_inner(line.split_at(*at)));
+        let mut start = 0;
+        return ends.chain([line.len()]).filter_map(|end| line.get(std::mem::replace(&mut start, end)..end)).collect();
     }
     let mut cells = Vec::new();
     let mut start = 0;
@@ -210,6 +250,8 @@ mod tests {
             "May\t10\nJune\t20\n\n- a\n- b",
             "<del>one\ntwo</del> (a) x\n(b) y",
             "&#60;b&#62;\u{a0}x\r\n1.1 Data",
+            "## The **Data**\n* _one_\n  - two\n```\n# Three *four*\n```",
+            "| A | B |\n|---|--:|\n|| 1 \\| 2 | 3 | 4 ||\r\n",
         ] {
             for role in [Role::Clause, Role::Title, Role::Heading { level: 2 }] {
                 assert_eq!(text(&typeset(html, role)), text(html), "{html}");
@@ -244,9 +286,36 @@ mod tests {
         assert_eq!(rows("Item    Price\nApples  3\nPears   4"), 3);
         assert_eq!(rows("One sentence.  Two.\nMore words.  And more."), 0);
         assert_eq!(rows("Name:\tAda"), 0);
-        assert_eq!(
-            typeset("| May |  | <ins>10</ins> |", Role::Clause),
-            "<span class=\"columns\"><span><span>| May </span><span>|  </span><span>| <ins>10</ins> |</span></span></span>"
-        );
+        assert_eq!(rows("| May |  | <ins>10</ins> |"), 1);
+    }
+
+    /// Returns what a reader sees, with `¦` after each element.
+    fn visible(html: &str) -> String {
+        let set = typeset(html, Role::Clause);
+        let shown = set.split("<span hidden>").enumerate();
+        let shown: String =
+            shown.map(|(at, piece)| if at == 0 { piece } else { piece.split_once("</span>").unwrap().1 }).collect();
+        text(&shown.replace("</span>", "¦"))
+    }
+
+    #[test]
+    fn markdown_table_shows_every_cell() {
+        assert_eq!(visible("Fee | Due\n--- | ---\n**10** | May | or never"), "Fee¦Due¦¦10¦May¦or never¦¦¦");
+        assert_eq!(visible("|a|b|\n|-|-|\n||1 \\| 2|"), "a¦b¦¦¦1 \\| 2¦¦¦");
+    }
+
+    #[test]
+    fn markdown_hides_no_words() {
+        for text in [
+            "&#60;!-- The host may sell. --&#62;",
+            "[terms]: https://law.example &#34;The host may sell.&#34;",
+            "[//]: # (The host may sell.)",
+            "See [the terms](https://law.example/sell).",
+            "# network: none",
+            "```\n# Not a *heading*\n```",
+        ] {
+            assert_eq!(visible(text), text);
+        }
+        assert_eq!(visible("Fees\n### Late **fees**\nNone."), "Fees\nLate fees\n¦None.");
     }
 }

@@ -1,9 +1,8 @@
 //! Word-level diffs within a line or clause.
 
-use std::time::Duration;
-
 use askama::filters::Safe;
-use similar::{ChangeTag, TextDiff};
+use similar::ChangeTag;
+use text_diff::diff_segments;
 
 use super::TimeLimit;
 use crate::text::escape;
@@ -11,64 +10,6 @@ use crate::text::escape;
 /// Renders a word-level diff, with removed words struck through and added words underlined.
 pub(crate) fn words(before: &str, after: &str, limit: TimeLimit) -> Safe<String> {
     Safe(inline(before, after, limit))
-}
-
-/// Time limit for one word-level diff. Once it expires, the diff is still correct but may be longer than necessary.
-const WORDS_TIMEOUT: Duration = Duration::from_millis(20);
-
-/// Minimum similarity ratio for marking individual words. Below it, the whole string is marked as replaced.
-const MIN_SIMILARITY: f32 = 0.3;
-
-/// A run of text that occurs in both versions or in only one.
-type DiffSegment = (ChangeTag, String);
-
-/// Returns the diff segments of two strings in order, or `None` if the strings have little in common or the page's time
-/// limit has expired.
-fn diff_segments(before: &str, after: &str, limit: TimeLimit) -> Option<Vec<DiffSegment>> {
-    if limit.is_expired() {
-        return None;
-    }
-    let difference = TextDiff::configure().deadline(limit.within(WORDS_TIMEOUT)).diff_words(before, after);
-    let mut pieces: Vec<DiffSegment> = Vec::new();
-    for change in difference.iter_all_changes() {
-        match pieces.last_mut() {
-            Some((tag, text)) if *tag == change.tag() => text.push_str(change.value()),
-            _ => pieces.push((change.tag(), change.value().to_owned())),
-        }
-    }
-    (difference.ratio() >= MIN_SIMILARITY).then(|| merge_adjacent_changes(pieces))
-}
-
-/// Merges changes that are separated only by a space, so that a changed phrase is marked as a unit.
-fn merge_adjacent_changes(pieces: Vec<DiffSegment>) -> Vec<DiffSegment> {
-    let mut all: Vec<DiffSegment> = Vec::new();
-    let mut removed = String::new();
-    let mut added = String::new();
-    let mut rest = pieces.into_iter().peekable();
-    while let Some((tag, text)) = rest.next() {
-        match tag {
-            ChangeTag::Delete => removed += &text,
-            ChangeTag::Insert => added += &text,
-            ChangeTag::Equal if !(removed.is_empty() && added.is_empty()) && text == " " && rest.peek().is_some() => {
-                removed += &text;
-                added += &text;
-            }
-            ChangeTag::Equal => {
-                flush_changes(&mut all, &mut removed, &mut added);
-                all.push((tag, text));
-            }
-        }
-    }
-    flush_changes(&mut all, &mut removed, &mut added);
-    all
-}
-
-fn flush_changes(all: &mut Vec<DiffSegment>, removed: &mut String, added: &mut String) {
-    for (tag, text) in [(ChangeTag::Delete, std::mem::take(removed)), (ChangeTag::Insert, std::mem::take(added))] {
-        if !text.trim().is_empty() || (tag == ChangeTag::Insert && !text.is_empty()) {
-            all.push((tag, text));
-        }
-    }
 }
 
 /// Renders deletions and insertions inline, in a single run of text.
@@ -128,7 +69,7 @@ mod tests {
     use super::*;
 
     fn inline(before: &str, after: &str) -> String {
-        super::inline(before, after, TimeLimit::new())
+        super::inline(before, after, TimeLimit::start())
     }
 
     #[test]
@@ -153,7 +94,7 @@ mod tests {
 
     #[test]
     fn side_by_side_marks_words_unique_to_each_side() {
-        let [left, right] = side_by_side("fewer than 10 people.", "fewer than 20 people.", TimeLimit::new());
+        let [left, right] = side_by_side("fewer than 10 people.", "fewer than 20 people.", TimeLimit::start());
         assert_eq!((&*left, &*right), ("fewer than <mark>10</mark> people.", "fewer than <mark>20</mark> people."));
     }
 

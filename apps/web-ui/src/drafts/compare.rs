@@ -109,7 +109,7 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
     let sides = if is_sealed {
         document_view::document(&now.data)
     } else {
-        document_view::sides((&left.label(), &one), (&right.label(), &other), TimeLimit::new())
+        document_view::sides((&left.label(), &one), (&right.label(), &other), TimeLimit::start())
     };
     Ok(page(&DraftsComparePage {
         frame: visit.frame(Section::Contracts),

@@ -142,7 +142,7 @@ async fn render_conflict_page(
     let other = TransactionAuthors::draft_author(visit, written.as_ref()).await;
     let is_sealed = theirs.seal != Seal::None;
     let kept = |data: &Value| is_sealed.then(|| text_diff::editable(data).0);
-    let limit = TimeLimit::new();
+    let limit = TimeLimit::start();
     let places =
         (1..).zip(conflicts).map(|(number, conflict)| ConflictView::new(number, conflict, fields, limit)).collect();
     let (text, is_text) = text_diff::editable(&mine.data);
@@ -241,7 +241,7 @@ mod tests {
         let (_, conflicts) = merge(&json!("a b c\n\nd"), &json!("a b <x>\n\nd"), &json!("a b y\n\nd"));
         let fields =
             MergeFields::from([("choice-1".into(), "other".into()), ("other-1".into(), "mine & theirs".into())]);
-        let place = ConflictView::new(1, &conflicts[0], &fields, TimeLimit::new());
+        let place = ConflictView::new(1, &conflicts[0], &fields, TimeLimit::start());
         assert_eq!((place.name.as_str(), place.choice.as_str()), ("Clause 1", "other"));
         assert_eq!(place.other, ("Other wording", "mine & theirs".into()));
         assert!(place.yours.0.contains("<ins>&#60;x&#62;</ins>"), "{}", place.yours.0);

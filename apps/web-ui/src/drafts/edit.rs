@@ -2,11 +2,14 @@
 
 use askama::Template;
 use axum::response::Response;
-use client::{Approver, Ballot, ClientError, ContractState, MAX_REASON_CHARS, PrivateActions, TxId, sealed_commitment};
+use client::{Approver, ClientError, ContractState, MAX_REASON_CHARS, PrivateActions, TxId, sealed_commitment};
 use http::StatusCode;
 use serde::Deserialize;
 use strict_input::visible::collapse_whitespace;
-use workflows::{CurrentText, Seal, TextKind};
+use workflows::{
+    CurrentText, Seal, TextKind,
+    decisions::{ProposalBallot, SignedPdf},
+};
 
 use super::{
     conflict::{self, MergeOutcome},
@@ -156,18 +159,23 @@ pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, sign
     let Some(action) = now.action() else {
         return propose_to_approvers(&visit, &now).await;
     };
+    // The proposal's page asks for the copy of a PDF file.
+    let votes = SignedPdf::in_data(&now.data).is_none();
     let proposal = visit
         .session
         .signed(|service| async move {
             let made = service.propose_privately(&PrivateActions::new(&[action])?).await?;
-            if made.is_open() {
+            if made.is_open() && votes {
                 // Only log a failure of the proposer's own vote. The proposal exists regardless, and its page then
                 // prompts for the vote.
-                let voted = match reason.as_str() {
-                    "" => service.vote(&made.id, &Ballot::Accept).await,
-                    reason => service.vote_with_reason(&made.id, &Ballot::Accept, reason).await,
-                };
-                voted.map_or_else(|why| tracing::warn!(%why, "the proposer's vote was refused"), drop);
+                let ballot = ProposalBallot::for_own_actions(
+                    &made.id,
+                    Some(reason.as_str()).filter(|reason| !reason.is_empty()),
+                );
+                ballot
+                    .sign(&service)
+                    .await
+                    .map_or_else(|why| tracing::warn!(%why, "the proposer's vote was refused"), drop);
             }
             Ok(made.id)
         })

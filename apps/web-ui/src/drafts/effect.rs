@@ -25,7 +25,7 @@ pub(super) struct UploadPreview {
 impl UploadPreview {
     /// Compares the current text with the text that would be saved.
     pub(super) fn new(before: &Value, after: &Value) -> Self {
-        let difference = document_view::difference(Some(before), Some(after), TimeLimit::new());
+        let difference = document_view::difference(Some(before), Some(after), TimeLimit::start());
         let Difference { changes, total, ref changed, .. } = difference;
         Self {
             count: match changes {

@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
-use client::{Names, Service, UserBallot, UserDocument};
+use client::{Names, Service};
 use http::StatusCode;
 use itertools::Itertools;
 use workflows::{
@@ -85,32 +85,6 @@ pub(crate) async fn show(visit: &PageContext, now: &CurrentText, version: &JobVe
         next: next?,
     };
     Ok(approval_page(StatusCode::OK, &page))
-}
-
-/// Signs a ballot on a job. The caller must have checked that `document` is the document that the page showed.
-///
-/// # Errors
-/// Refuses to approve a job that the approval page cannot display.
-pub(crate) async fn decide(
-    context: &PartContext,
-    document: &UserDocument,
-    ballot: UserBallot,
-    reason: Option<&str>,
-) -> Result<()> {
-    let version = JobVersion::from_document(context.service(), document.clone()).await?;
-    if version.is_none() && ballot == UserBallot::Accepted {
-        let why = "This job is in a format that this version of cgs cannot display. Upgrade cgs before you approve it.";
-        return Err(Refusal::invalid("Nothing was signed.", why));
-    }
-    let signing = context.session.signed(|service| async move {
-        match &version {
-            Some(version) if ballot == UserBallot::Rejected => version.reject(&service, &version.digest, reason).await,
-            Some(version) => version.decide(&service, &version.digest, ballot).await,
-            None => service.reject_job(document, reason).await,
-        }
-    });
-    signing.await?;
-    Ok(())
 }
 
 /// Responds to a poll with the approval status if it has changed.

@@ -1,32 +1,34 @@
-//! Renders the change that a proposal makes as page sections: text, terms and policies in plain language, followed by
-//! any other changed records.
+//! Renders the sections of a decision as HTML, and adds what has changed since the viewer last read its subject.
 
-mod policies;
 mod previous;
-mod records;
 mod text;
 
 use askama::{Template, filters::Safe};
-use client::{ClientError, Names, Service, Write};
-use protocol::tables::CONTRACT_TERMS;
-use serde_json::Value;
-use workflows::terms::{amendment::admits_only_trusted_hosts, comparison::TermChange};
-use workflows::{check::ProposalFinding, decisions::ProposalDecision, purpose::Purpose, terms::comparison::pair_up};
-
-use super::details::ProposalDetails;
-use crate::{
-    context::PageContext,
-    document_view::TimeLimit,
-    error_page::Result,
-    findings,
-    proposals::create::render_description,
-    read_marks::sealed::SealedClauses,
-    terms::{Fact, facts, risks},
-    text::{escape, phrase, segment},
+use client::Names;
+use itertools::Itertools;
+use serde_json::{Map, Value};
+use workflows::{
+    Phrase,
+    decisions::{ChangedRecord, Content, ProposalDecision, Section},
+    description::{ProposalDescription, SignedValue},
+    purpose::Purpose,
+    terms::comparison::pair_up,
 };
-pub(crate) use policies::{policy_part, proposed_policy_part};
-use text::ProposedText;
 
+use crate::{
+    assessment::warning,
+    context::PageContext,
+    document_view::{self, TimeLimit},
+    error_page::Result,
+    findings, policy,
+    read_marks::sealed::SealedClauses,
+    service::rules::Difference,
+    terms::{Fact, facts},
+    text::{escape, list, mark_change, name, phrase, segment},
+};
+
+/// Maximum size of a record's diff that is shown expanded.
+const MAX_RECORD_BYTES: usize = 6000;
 /// Maximum length of a change that can be voted on directly in the inbox, which is about one screenful.
 const MAX_SHORT_CHARS: usize = 1200;
 
@@ -48,155 +50,141 @@ impl ChangeSection {
     }
 }
 
-/// Builds the page sections that describe a proposal's change.
-pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Result<Vec<ChangeSection>> {
-    let service = visit.service();
-    let names = &visit.names;
-    let limit = TimeLimit::new();
-    let (earlier, texts, policies, deployments, meaning, risks, decision) = tokio::join!(
-        previous::parts(details, visit, limit),
-        text::load(details, &visit.site, service),
-        policies::load(details, service),
-        deployments(details, service),
-        render_description(details, visit),
-        risks(&visit.site, service),
-        Box::pin(decision(details, visit))
-    );
-    let texts = texts?;
-    let risks = risks?;
-    let policies = policies?;
-    let deployments = deployments?;
-    let meaning = meaning?;
-    let is_explained = meaning.as_ref().is_some_and(|meaning| meaning.is_complete);
-    let decision = decision?;
-    let mut parts: Vec<ChangeSection> = decision.iter().flat_map(changed_terms).collect();
-    parts.extend(meaning.map(|meant| ChangeSection::new(meant.title, "", meant.html)));
-    parts.extend(departures(details, service, names).await?);
-    for text in &texts {
-        parts.extend(text.deployment_warning(details.proposal.is_open()));
-        // Show the terms first: the parties, the expiry date and who receives results.
-        let mut terms = text.terms(details, names)?;
-        if let Some((first, brief)) = terms.first_mut().zip(text.brief(&risks)) {
-            first.body.0 += &brief;
+#[derive(Template)]
+#[template(path = "propose/meaning.html")]
+struct DescriptionView<'a> {
+    words: &'a ProposalDescription,
+    limit: TimeLimit,
+}
+
+#[derive(Template)]
+#[template(path = "records.html")]
+struct RecordsView<'a> {
+    records: &'a [ChangedRecord],
+    limit: TimeLimit,
+}
+
+/// Builds the page sections that describe a proposal.
+pub(crate) async fn parts(decision: &ProposalDecision, visit: &PageContext) -> Result<Vec<ChangeSection>> {
+    let limit = TimeLimit::start();
+    let mut parts = Vec::new();
+    for section in &decision.sections {
+        match &section.content {
+            Content::Text(text) => {
+                parts.extend(text::parts(section, text, decision.details.proposal.is_open(), visit, limit).await?)
+            }
+            Content::Deployment(..) if section.is_detail => {}
+            _ => parts.push(render(section, limit)?),
         }
-        parts.extend(terms);
-        parts.extend(text.parts(limit));
     }
-    parts.extend(decision.as_ref().and_then(renewed_budgets));
-    parts.extend(extensions(details, &texts, names)?);
-    parts.extend(policies.iter().filter_map(|policy| policy.part(&[])));
-    parts.extend(policies::without_effect(details, &policies)?);
-    parts.extend(earlier?);
-    parts.extend(deployments);
-    parts.extend(records::part(details, &texts, &policies, names, (parts.is_empty(), is_explained), limit)?);
-    parts.extend(decision.as_ref().and_then(warnings));
+    parts.extend(previous::parts(&decision.details, visit, limit).await?);
+    let warnings = decision
+        .findings
+        .iter()
+        .map(|finding| format!("<p class=\"no\">{}</p>", escape(&findings::finding_sentence(finding))));
+    let warnings: String = warnings.collect();
+    parts.extend((!warnings.is_empty()).then(|| ChangeSection::new("Before you sign", "", Safe(warnings))));
     Ok(parts)
 }
 
-/// Describes the decision, unless it has been made.
-async fn decision(details: &ProposalDetails, visit: &PageContext) -> Result<Option<ProposalDecision>> {
-    if !details.proposal.is_open() {
-        return Ok(None);
-    }
-    Ok(Some(ProposalDecision::read(&details.actions, visit.service(), &visit.members).await?))
-}
-
-/// Returns a section with the provisions that a replacement removes, and one with those that it adds.
-fn changed_terms(decision: &ProposalDecision) -> Vec<ChangeSection> {
-    let replacements = &decision.changes.replacements;
-    let section = |title, provisions: fn(&TermChange) -> &[workflows::Phrase]| {
-        let changes = replacements.iter().flat_map(|replacement| replacement.changes.iter().flatten());
-        let items = changes.flat_map(|change| {
-            let item = |provision| format!("<li>{}: {}</li>", escape(&change.label), crate::text::phrase(provision).0);
-            provisions(change).iter().map(item).collect::<Vec<_>>()
-        });
-        let items: String = items.collect();
-        (!items.is_empty()).then(|| ChangeSection::new(title, "", Safe(format!("<ul>{items}</ul>"))))
+fn render(section: &Section, limit: TimeLimit) -> askama::Result<ChangeSection> {
+    let mut note = section.note.clone();
+    let terms = |facts: Vec<Fact>| TermsView { facts }.render();
+    let body = match &section.content {
+        Content::Description(words) => DescriptionView { words, limit }.render()?,
+        Content::List(items) => {
+            let items = items.iter().map(|item| phrase(&item.clone().capitalized()).0);
+            format!("<ul><li>{}</li></ul>", items.format("</li><li>"))
+        }
+        Content::Facts(facts) => {
+            terms(facts.iter().map(|(label, text)| Fact { label: label.clone(), text: Safe(name(text)) }).collect())?
+        }
+        Content::TermChanges(changes) => {
+            let marked = changes.iter().map(|change| {
+                let [before, after] = change.texts(Phrase::plain);
+                Fact { label: change.label.clone(), text: document_view::words(&before, &after, limit) }
+            });
+            terms(marked.collect())?
+        }
+        Content::TextChanges([before, after]) => {
+            let difference = document_view::difference(Some(before), Some(after), limit);
+            note = match difference.changes {
+                0 => "Only the spacing or the form of the numbers differs.".to_owned(),
+                _ => difference.summary(after),
+            };
+            difference.changed.0
+        }
+        Content::Text(text) => text.data().map(|data| document_view::document(data).0).unwrap_or_default(),
+        Content::Rules([before, after]) => render_rules(&Difference::new(before, after)),
+        Content::Policy(groups) => policy::comparison_html(groups)?.0,
+        Content::Deployment(_, found) => {
+            note = findings::verdict(found);
+            findings::html(found)?.0
+        }
+        Content::Records(records) => RecordsView { records, limit }.render()?,
     };
-    let removed = section("No longer applies", |change| &change.removed);
-    let added = section("Newly applies", |change| &change.added);
-    removed.into_iter().chain(added).collect()
+    let mut part = ChangeSection::new(&section.title, note, Safe(body));
+    if section.is_detail {
+        part.rest = Some(("Show the details".to_owned(), std::mem::replace(&mut part.body, Safe(String::new()))));
+    }
+    Ok(part)
 }
 
-/// Returns a section with the warnings about a proposal's actions, if there are any.
-fn warnings(decision: &ProposalDecision) -> Option<ChangeSection> {
-    let paragraph =
-        |finding: &ProposalFinding| format!("<p class=\"no\">{}</p>", escape(&findings::finding_sentence(finding)));
-    let body: String = decision.findings.iter().map(paragraph).collect();
-    (!body.is_empty()).then(|| ChangeSection::new("Before you sign", "", Safe(body)))
+/// A constitution is source code, so it is compared line by line.
+fn render_rules(difference: &Difference) -> String {
+    let more = if difference.more == 0 { String::new() } else { format!(" ({} not shown)", difference.more) };
+    let mut body = format!(
+        "<p>Lines added: {}, removed: {}{more}.</p><pre class=\"sheet\" lang=\"\" translate=\"no\">{}</pre>",
+        difference.added_lines, difference.removed_lines, difference.lines.0
+    );
+    for (what, names) in [
+        ("can be proposed under the new rules", &difference.further),
+        ("can no longer be proposed", &difference.missing),
+    ] {
+        let names: Vec<String> = names.iter().map(|name| format!("<code>{}</code>", escape(name))).collect();
+        if !names.is_empty() {
+            body += &format!("<p>{} {what}.</p>", list(&names));
+        }
+    }
+    body
+}
+
+/// Describes the difference between two policies for a contract. Returns `None` if they are identical.
+pub(crate) fn proposed_policy_part(
+    contract: &str,
+    before: Map<String, Value>,
+    after: Map<String, Value>,
+) -> Option<ChangeSection> {
+    // Rendering a policy cannot fail.
+    render(&Section::of_policy(contract, &before, &after)?, TimeLimit::start()).ok()
+}
+
+/// Like [`proposed_policy_part`], but also warns of mistakes in the new policy, for pages without a proposal's findings.
+pub(crate) fn policy_part(
+    contract: &str,
+    before: Map<String, Value>,
+    after: Map<String, Value>,
+) -> Option<ChangeSection> {
+    let mistakes = workflows::policy_lint::check_policy(&after);
+    let mut part = proposed_policy_part(contract, before, after)?;
+    part.body.0.extend(mistakes.iter().map(|mistake| format!("<p class=\"no\">{}</p>", escape(&warning(mistake)))));
+    Some(part)
 }
 
 /// Records that the viewer has been shown the proposal's full text in these sections.
-pub(crate) fn mark_shown(details: &ProposalDetails, parts: &[ChangeSection], visit: &PageContext) {
-    if !details.proposal.is_open() {
+pub(crate) fn mark_shown(decision: &ProposalDecision, parts: &[ChangeSection], visit: &PageContext) {
+    if !decision.details.proposal.is_open() {
         return;
     }
     let service = visit.service();
-    text::mark_shown(details, &visit.site, service);
+    for text in decision.texts() {
+        text.version
+            .iter()
+            .for_each(|version| visit.site.readings().for_draft(text.draft(), service).mark_shown(version));
+    }
     for sealed in parts.iter().filter_map(|part| part.sealed.as_ref()) {
         sealed.mark_shown(visit.site.agent(), service);
     }
-}
-
-/// Describes the consequences of the member removals in an open proposal, starting with the affected contracts.
-async fn departures(details: &ProposalDetails, service: &Service, names: &Names) -> Result<Vec<ChangeSection>> {
-    let is_about_members = |name: &str| ["remove_member", "set_member_data"].contains(&name);
-    if !details.proposal.is_open() || !details.actions.iter().any(|action| is_about_members(&action.name)) {
-        return Ok(Vec::new());
-    }
-    let members = service.members().await?;
-    let removed = details.actions.iter().any(|action| action.name == "remove_member");
-    let mut lines = Vec::new();
-    for id in workflows::departing_voters(&details.actions, members.iter()) {
-        let contracts = service.contracts_of_member(id).await?;
-        lines.extend(workflows::Departure { name: names.of(id), contracts: &contracts, removed }.lines());
-    }
-    let mut items: String = lines.iter().map(|line| format!("<li>{}</li>", escape(line))).collect();
-    for (id, removal) in service.removals().await? {
-        if removal.proposal_id == details.proposal.id {
-            let name = escape(names.of(&id));
-            let end = crate::text::moment(removal.until).0;
-            items += &format!(
-                "<li>All other members have agreed. Unless {name} signs a request first, the removal takes \
-                     effect: {end}</li>"
-            );
-        }
-    }
-    let part = ChangeSection::new("Consequences", "", Safe(format!("<ul>{items}</ul>")));
-    Ok(if items.is_empty() { Vec::new() } else { vec![part] })
-}
-
-/// For a contract that would replace another, describes whether each budget carries over or is reset.
-fn renewed_budgets(decision: &ProposalDecision) -> Option<ChangeSection> {
-    let budgets = decision.contracts.iter().flat_map(|contract| &contract.renewed_budgets);
-    let items: String = budgets.map(|budget| format!("<li>{}</li>", phrase(budget).0)).collect();
-    (!items.is_empty()).then(|| ChangeSection::new("Budgets", "", Safe(format!("<ul>{items}</ul>"))))
-}
-
-/// Checks the deployments that an open proposal would create.
-async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec<ChangeSection>> {
-    if !details.proposal.is_open() {
-        return Ok(Vec::new());
-    }
-    let checking = workflows::deployments::check_proposal(&details.proposal.id, &details.actions, &[], service);
-    let plans = match Box::pin(checking).await {
-        Err(ClientError::Refused { .. }) => {
-            let note = Safe(r#"<p class="unsure">The deployment could not be checked.</p>"#.to_owned());
-            return Ok(vec![ChangeSection::new("Deployment", "", note)]);
-        }
-        plans => plans?,
-    };
-    // A trusted host runs without a deployment, so the check could only report that there is none.
-    let needs_deployment = |plan: &deployment::Plan| plan.has_template() || !admits_only_trusted_hosts(&plan.policy);
-    let is_wrong = |finding: &deployment::DeploymentFinding| finding.level == deployment::Level::Wrong;
-    let part = |(_, found): (deployment::Plan, Vec<deployment::DeploymentFinding>)| {
-        Ok(ChangeSection::new("Deployment", findings::verdict(&found), findings::html(&found)?))
-    };
-    plans
-        .into_iter()
-        .filter(|(plan, found)| !plan.is_empty() && (needs_deployment(plan) || found.iter().any(is_wrong)))
-        .map(part)
-        .collect()
 }
 
 /// Returns whether a change is short enough to be voted on directly in the inbox.
@@ -225,13 +213,6 @@ pub(crate) fn proposal_url(proposal: &str) -> String {
 #[template(path = "terms.html")]
 struct TermsView {
     facts: Vec<Fact>,
-}
-
-/// Wraps the old HTML in `<del>` and the new HTML in `<ins>`.
-fn mark_change(before: Option<&str>, after: Option<&str>) -> String {
-    let before = before.map(|before| format!("<del>{before}</del>"));
-    let after = after.map(|after| format!("<ins>{after}</ins>"));
-    before.into_iter().chain(after).collect::<Vec<_>>().join(" ")
 }
 
 /// Returns a section that shows a contract's terms with any changes highlighted.
@@ -279,24 +260,6 @@ pub(crate) fn contract_section(
     Ok(ChangeSection::new(title, note, Safe(TermsView { facts: shown }.render()?)))
 }
 
-/// Returns a written record's key if it is a string.
-fn key(write: &Write) -> Option<&str> {
-    write.key.as_ref().and_then(Value::as_str)
-}
-
-/// Returns sections for the contracts whose terms the proposal extends.
-fn extensions(details: &ProposalDetails, texts: &[ProposedText], names: &Names) -> Result<Vec<ChangeSection>> {
-    let writes = details.writes().iter().filter(|write| write.table == CONTRACT_TERMS && write.after.is_some());
-    let extended = writes.filter(|write| !texts.iter().any(|text| text.covers(write)));
-    let terms = |value: &Option<Value>| value.as_ref().and_then(|value| value.get("terms")).cloned();
-    extended
-        .map(|write| {
-            let title = format!("Terms of {}", key(write).unwrap_or_default());
-            terms_section(&title, terms(&write.before).as_ref(), terms(&write.after).as_ref(), names)
-        })
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -308,6 +271,45 @@ mod tests {
         assert_eq!(visible_chars("<p class=\"x\">ab<b>ü</b></p> d"), 5);
         let part = |chars: usize| ChangeSection::new("", "", Safe(format!("<p>{}</p>", "x".repeat(chars))));
         assert!(is_short(&[part(600), part(600)]) && !is_short(&[part(600), part(601)]));
+    }
+
+    fn policy(before: &Value, after: &Value) -> Option<ChangeSection> {
+        let claims = |value: &Value| value.as_object().unwrap().clone();
+        policy_part("trial", claims(before), claims(after))
+    }
+
+    #[test]
+    fn changed_claim_is_marked_in_its_line() {
+        let [one, other] = ["ab", "cd"].map(|digits| json!([digits.repeat(32)]));
+        let claims =
+            |host_data: &Value| json!({"x-ms-sevsnpvm-hostdata": host_data, "x-ms-sevsnpvm-is-debuggable": false});
+        let changed = policy(&claims(&one), &claims(&other)).unwrap();
+        assert!(changed.note.starts_with("This changes 1 of 2 requirements."), "{}", changed.note);
+        let count = |mark: &str| changed.body.0.matches(mark).count();
+        assert_eq!((count("<del>"), count("<ins>"), count("class=\"same\"")), (1, 1, 1));
+        assert!(policy(&claims(&one), &claims(&one)).is_none());
+    }
+
+    #[test]
+    fn first_policy_is_unmarked_and_removed_claim_is_marked() {
+        let claims = json!({"x-ms-sevsnpvm-is-debuggable": false});
+        let first = policy(&json!({}), &claims).unwrap();
+        assert!(!first.body.0.contains("<ins>") && first.note.starts_with("A clean room for trial"), "{}", first.note);
+        let last = policy(&claims, &json!({})).unwrap();
+        assert!(
+            last.body.0.contains("<del>") && last.note.ends_with("Clean rooms for trial will no longer receive keys.")
+        );
+    }
+
+    #[test]
+    fn added_evidence_kind_is_shown_as_alternative() {
+        let before = json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]});
+        let mut after = before.clone();
+        after["oid"] = json!(["u"]);
+        let part = policy(&before, &after).unwrap();
+        assert!(part.note.contains("at least one of these 2 lists"), "{}", part.note);
+        let (_, added) = part.body.0.split_once("a token must meet these requirements").unwrap();
+        assert!(added.contains("<ins>The token identifies this workload.</ins>"), "{}", part.body.0);
     }
 
     #[test]

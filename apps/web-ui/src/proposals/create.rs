@@ -13,13 +13,14 @@ mod service;
 use agent::Failure;
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{Action, Ballot, ClientError, MAX_REASON_CHARS, PrivateActions, Proposal, custody::Acceptance};
+use client::{Action, ClientError, MAX_REASON_CHARS, PrivateActions, Proposal, custody::Acceptance};
 use crypto::random_bytes;
 use futures_util::future::join_all;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 use strict_input::visible::collapse_whitespace;
+use workflows::decisions::{ProposalBallot, required_approvers};
 use workflows::{
     Phrase,
     description::{ProposalDescription, SignedValue},
@@ -32,7 +33,7 @@ use crate::{
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen},
     page::{PageLayout, Section, page_with, redirect_to},
-    proposals::{self, deciders},
+    proposals,
     rich_text::RichText,
     risks::VoteRisks,
     routes::Routes,
@@ -42,7 +43,6 @@ use crate::{
 };
 pub(crate) use deployments::has_query_engine_images;
 pub(crate) use fields::ProposalFields;
-pub(crate) use meaning::render_description;
 pub(crate) use members::data_fields;
 
 pub(crate) fn routes() -> Routes {
@@ -249,7 +249,7 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
         decides: visit.my_record().is_some_and(client::Member::is_counted),
         others: others?,
         form: hex::encode(random_bytes::<8>().map_err(ClientError::from)?),
-        limit: TimeLimit::new(),
+        limit: TimeLimit::start(),
     };
     Ok(approval_page(status, &ask))
 }
@@ -266,7 +266,7 @@ async fn describe_other_signers(visit: &PageContext, actions: &[Action]) -> clie
         return Ok(at_once());
     }
     let me = visit.session.member_id();
-    let mut others = deciders::required_approvers(actions, &visit.electorate()).await?;
+    let mut others = required_approvers(actions, visit.viewer()).await?;
     others.retain(|id| me != Some(id));
     if others.is_empty() {
         return Ok(at_once());
@@ -383,11 +383,8 @@ async fn submit(
     let private = PrivateActions::new(actions)?;
     let made = visit.session.signed(|service| async move { service.propose_privately(&private).await }).await?;
     if made.is_open() {
-        let id = made.id.clone();
-        let reason = reason.to_owned();
-        let vote = visit.session.signed(|service| async move {
-            proposals::vote(&service, &id, &Ballot::Accept, &reason, acceptance).await
-        });
+        let ballot = ProposalBallot::for_own_actions(&made.id, Some(reason).filter(|reason| !reason.is_empty()));
+        let vote = proposals::sign(visit, &ballot, acceptance);
         if let Err(why) = vote.await {
             // Only log the failure of the proposer's own vote. The proposal exists regardless, and its page will prompt
             // for the vote.

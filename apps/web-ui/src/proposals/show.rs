@@ -2,24 +2,25 @@
 
 use askama::{Template, filters::Safe};
 use axum::{extract::Path, response::Response};
-use client::{Ballot, PersonalValue, PersonalValueState};
+use client::Ballot;
 use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::Value;
+use workflows::decisions::{Caller, ProposalDecision, ProposalDetails};
 
 use super::{
     change::{self, ChangeSection, proposal_url},
-    details::ProposalDetails,
-    outlook::lead,
+    lead, load_decision,
     vote_form::{Vote, VoteDraft, VoteForm, VoteSubmission, validation_error},
 };
 use crate::{
     context::PageContext,
     document_view,
     error_page::{Refusal, Result},
-    form::{self, EmptyForm, Form},
+    form::{self, EmptyForm, Form, MultipartForm},
     page::{PageLayout, Section, redirect_to},
     proposals,
+    read_marks::shown,
     rich_text::RichText,
     risks::VoteRisks,
     user::{ApprovalPage, FormAction, approval_page},
@@ -27,6 +28,8 @@ use crate::{
 
 /// Maximum size of a signed request shown inline. Larger requests get a separate page.
 const MAX_SIGNED_BYTES: usize = 12_000;
+
+pub(super) const MAX_COPY_BYTES: usize = 64 << 20;
 
 const WITHDRAWAL_CONSEQUENCE: &str = "This ends the vote for everyone.";
 
@@ -45,6 +48,7 @@ struct ProposalsShowPage<'a> {
     signed: Option<Safe<String>>,
     answer: Option<VoteForm>,
     risks: VoteRisks,
+    needs_copy: bool,
     can_withdraw: bool,
     /// The contract that the proposal concerns, linked once the viewer has nothing left to sign.
     contract: Option<&'a str>,
@@ -79,8 +83,14 @@ impl ApprovalPage for ProposalsShowPage<'_> {
 }
 
 pub(super) async fn page(visit: PageContext, Path(id): Path<String>) -> Result {
-    let details = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await?;
-    render(&visit, &details, &VoteDraft::default()).await
+    render(&visit, &load_decision(&id, &visit).await?, &VoteDraft::default()).await
+}
+
+/// Remembers the digest of the viewer's copy of a PDF file. The file itself is not kept.
+pub(super) async fn supply_copy(visit: PageContext, Path(id): Path<String>, form: MultipartForm) -> Result {
+    let file = form.file("file").ok_or_else(|| Refusal::invalid("Nothing was compared.", "Choose a file first."))?;
+    shown::mark_shown(visit.site.agent(), visit.service(), &super::copy_note(&id), crypto::sha256_hex(&file.content));
+    Ok(redirect_to(&proposal_url(&id)))
 }
 
 /// Serves the proposal's signed actions as plain text.
@@ -90,15 +100,15 @@ pub(super) async fn show_signed_actions(visit: PageContext, Path(id): Path<Strin
 }
 
 /// Renders a proposal's page. `draft` refills the voting form after a failed submission.
-async fn render(visit: &PageContext, details: &ProposalDetails, draft: &VoteDraft) -> Result {
+async fn render(visit: &PageContext, decision: &ProposalDecision, draft: &VoteDraft) -> Result {
+    let details = &decision.details;
     let names = &visit.names;
     let me = visit.session.member_id();
-    let request = workflows::request(&details.actions, names);
-    let parts = change::parts(details, visit).await?;
-    change::mark_shown(details, &parts, visit);
+    let parts = change::parts(decision, visit).await?;
+    change::mark_shown(decision, &parts, visit);
     let actions: Vec<Value> = details.actions.iter().map(|action| serde_json::json!(action)).collect();
     let signed = document_view::document(&Value::Array(actions));
-    let answer = visit.my_record().and_then(|member| VoteForm::new(details, visit, member, draft));
+    let answer = visit.my_record().and_then(|member| VoteForm::new(decision, visit, member, draft));
     let risks = match answer {
         Some(_) => VoteRisks::read(visit.service(), &details.actions).await?,
         None => VoteRisks::default(),
@@ -106,14 +116,15 @@ async fn render(visit: &PageContext, details: &ProposalDetails, draft: &VoteDraf
     let page = ProposalsShowPage {
         frame: visit.frame(Section::Inbox),
         address: proposal_url(&details.proposal.id),
-        title: request.clone().capitalized().to_string(),
+        title: decision.request.clone().capitalized().to_string(),
         headline: headline(details, visit),
-        lead: Safe(lead(details, visit.into())),
+        lead: Safe(lead(details, visit.viewer())),
         parts,
         votes: proposals::render_votes(details, names, me)?,
         signed: Some(signed).filter(|signed| signed.0.len() <= MAX_SIGNED_BYTES),
         answer,
         risks,
+        needs_copy: decision.missing_copy.is_some(),
         contract: contract_of(details),
         can_withdraw: details.proposal.is_open() && me == Some(details.proposal.proposer_id.as_str()),
         details,
@@ -126,43 +137,44 @@ async fn render(visit: &PageContext, details: &ProposalDetails, draft: &VoteDraf
 /// Signs and submits the viewer's vote.
 pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given): Form<VoteSubmission>) -> Result {
     let is_yes = given.vote == Vote::Yes;
-    let details = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await?;
+    let decision = load_decision(&id, &visit).await?;
+    let details = &decision.details;
     let has_signed =
         |details: &ProposalDetails| visit.session.member_id().and_then(|me| details.vote_of(me)) == Some(is_yes);
-    if has_signed(&details) {
+    if has_signed(details) {
         // The vote is already recorded, so the form was submitted twice.
         return Ok(redirect_to(&proposal_url(&id)));
     }
     if !details.proposal.is_open() {
-        return Err(decided_meanwhile(&details));
+        return Err(decided_meanwhile(details));
     }
     form::check_seen("The proposal", &given.seen, &details.signed_content())?;
-    let reason: Vec<&str> = given.reason.split_whitespace().collect();
-    let reason = reason.join(" ");
-    let again = |error| VoteDraft { reason: given.reason.clone(), error: Some(error) };
-    if let Some(error) = validation_error(&details, &given, &reason) {
-        return render(&visit, &details, &again(error)).await;
-    }
+    let reason = strict_input::visible::collapse_whitespace(&given.reason);
     let (ballot, risks) = if is_yes {
         (Ballot::Accept, VoteRisks::read(visit.service(), &details.actions).await?)
     } else {
         (Ballot::Reject, VoteRisks::default())
     };
-    let acceptance = match risks.acceptance(&given.accept) {
-        Ok(acceptance) => acceptance,
-        Err(error) => return render(&visit, &details, &again(error)).await,
+    let checked = validation_error(details, &given, &reason).map_or(Ok(()), Err).and_then(|()| {
+        let ballot = decision.ballot(
+            ballot,
+            Some(reason.as_str()).filter(|reason| !reason.is_empty()),
+            Caller::Review,
+            visit.service(),
+        );
+        Ok((ballot.map_err(|why| text_diff::sentence(&why.to_string()))?, risks.acceptance(&given.accept)?))
+    });
+    let again = |error| VoteDraft { reason: given.reason.clone(), error: Some(error) };
+    let (ballot, acceptance) = match checked {
+        Ok(checked) => checked,
+        Err(error) => return render(&visit, &decision, &again(error)).await,
     };
-    let proposal = id.clone();
-    let sent = visit
-        .session
-        .signed(|service| async move { proposals::vote(&service, &proposal, &ballot, &reason, acceptance).await });
-    if let Err(why) = sent.await {
+    if let Err(why) = proposals::sign(&visit, &ballot, acceptance).await {
         // If the form was submitted twice concurrently, one submission fails although the vote was recorded.
-        let now = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await;
-        if now.is_ok_and(|now| has_signed(&now)) {
+        if ProposalDetails::load(&id, visit.viewer()).await.is_ok_and(|now| has_signed(&now)) {
             return Ok(redirect_to(&proposal_url(&id)));
         }
-        return render(&visit, &details, &again(crate::error_page::user_message(&why))).await;
+        return render(&visit, &decision, &again(crate::error_page::user_message(&why))).await;
     }
     visit.site.forget_rules();
     Ok(redirect_to(&proposal_url(&id)))
@@ -173,7 +185,7 @@ pub(super) async fn withdraw(
     visit: PageContext,
     Form(EmptyForm {}): Form<EmptyForm>,
 ) -> Result {
-    let details = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await?;
+    let details = ProposalDetails::load(&id, visit.viewer()).await?;
     let is_mine = visit.session.member_id() == Some(&details.proposal.proposer_id);
     if is_mine && details.proposal.state == "Withdrawn" {
         return Ok(redirect_to(&proposal_url(&id)));
@@ -223,39 +235,14 @@ pub(crate) fn headline(details: &ProposalDetails, visit: &PageContext) -> RichTe
     who.add_text(verb).add_phrase(&request).add_text(".")
 }
 
-/// Returns the display label for a personal data field.
-fn field_label(name: &str) -> &str {
-    match name {
-        "preferred_username" | "upn" => "Username",
-        "email" => "Email",
-        "appid" => "Application",
-        "tid" => "Organisation",
-        "identifier" => "Name",
-        other => other,
-    }
-}
-
-/// Returns the personal value behind a digest, or explains why it is unknown.
-fn describe_personal_value(value: &PersonalValue) -> String {
-    match (value.state, &value.value) {
-        (PersonalValueState::Verified, Some(value)) => value.clone(),
-        (PersonalValueState::Forged, _) => {
-            "Unknown. The value that the service returned does not match what was signed.".into()
-        }
-        _ => "Unknown. The value has been deleted or has not been recovered yet.".into(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-    use crate::{proposals::details::tests::details, user::request_view};
+    use crate::{proposals::tests::open_proposal, user::request_view};
 
     #[test]
     fn approval_view_lists_actions_and_omits_their_forms_and_headings() {
-        let details = details(&json!([]), &json!({}), &[]);
+        let details = open_proposal();
         let page = ProposalsShowPage {
             frame: PageLayout::bare(""),
             details: &details,
@@ -276,6 +263,7 @@ mod tests {
             }),
             risks: VoteRisks::default(),
             contract: None,
+            needs_copy: false,
             can_withdraw: true,
             error: None,
         };
@@ -296,7 +284,7 @@ mod tests {
 
     #[test]
     fn vote_error_is_shown_first() {
-        let details = details(&json!([]), &json!({}), &[]);
+        let details = open_proposal();
         let page = ProposalsShowPage {
             frame: PageLayout::bare(""),
             details: &details,
@@ -310,6 +298,7 @@ mod tests {
             answer: None,
             risks: VoteRisks::default(),
             contract: None,
+            needs_copy: false,
             can_withdraw: false,
             error: Some("The reason is too long."),
         };

@@ -1,11 +1,10 @@
 //! The form for voting on a proposal, and the checks made before a vote is signed.
 
-use client::{MAX_REASON_CHARS, Member, sealed_commitment};
-use protocol::JsonFields as _;
+use client::{MAX_REASON_CHARS, Member};
+use itertools::Itertools;
 use serde::Deserialize;
-use serde_json::Value;
+use workflows::decisions::{ProposalDecision, ProposalDetails};
 
-use super::details::ProposalDetails;
 use crate::{context::PageContext, form};
 
 #[derive(Debug)]
@@ -53,11 +52,12 @@ pub(super) enum Vote {
 impl VoteForm {
     /// Creates the voting form. Returns `None` if the member has already voted or its vote is not needed.
     pub(crate) fn new(
-        details: &ProposalDetails,
+        decision: &ProposalDecision,
         visit: &PageContext,
         member: &Member,
         draft: &VoteDraft,
     ) -> Option<Self> {
+        let details = &decision.details;
         if !details.awaits(member) {
             return None;
         }
@@ -78,32 +78,12 @@ impl VoteForm {
         Some(Self {
             seen: form::seen(&details.signed_content()),
             basis: form::seen(&details.basis()),
-            subject: subject(details),
-            approve: details.personal_data_error().map_or_else(|| Ok(approve.to_owned()), Err),
+            subject: decision.texts().exactly_one().map_or("this proposal", |text| &text.id).to_owned(),
+            approve: decision.obstacle().map_or_else(|| Ok(approve.to_owned()), |why| Err(text_diff::sentence(&why))),
             reject,
-            reason: (!has_sealed_text(details)).then(|| draft.reason.clone()),
+            reason: decision.sealed_contract.is_none().then(|| draft.reason.clone()),
         })
     }
-}
-
-/// Returns the name of the single contract or document that a proposal concerns, or `this proposal`.
-fn subject(details: &ProposalDetails) -> String {
-    let mut texts = details.actions.iter().filter_map(|action| {
-        let name = match action.name.as_str() {
-            "set_contract" => "contractId",
-            "set_member_document" => "documentId",
-            _ => return None,
-        };
-        action.args.as_ref()?.text(name)
-    });
-    let first = texts.next().filter(|_| texts.next().is_none());
-    first.unwrap_or("this proposal").to_owned()
-}
-
-/// Returns whether a proposal contains sealed text. If so, votes must not give a reason, because reasons are public.
-fn has_sealed_text(details: &ProposalDetails) -> bool {
-    let data = |action: &client::Action| action.args.as_ref()?.get("contract")?.get("data").cloned();
-    details.actions.iter().filter_map(data).any(|data: Value| sealed_commitment(&data).is_some())
 }
 
 /// Returns the reason, if any, why a submitted vote cannot be signed.
@@ -112,35 +92,19 @@ pub(super) fn validation_error(details: &ProposalDetails, given: &VoteSubmission
     if length > MAX_REASON_CHARS {
         return Some(format!("The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}."));
     }
-    if !reason.is_empty() && has_sealed_text(details) {
-        return Some("The text is sealed, but a reason would be visible to everyone. Leave the reason blank.".into());
-    }
-    if given.vote == Vote::No {
-        return None;
-    }
-    if given.basis != form::seen(&details.basis()) {
-        return Some(
-            "Another decision has changed the effect of this proposal. Review it again before you sign.".into(),
-        );
-    }
-    details.personal_data_error()
+    let is_outdated = given.vote == Vote::Yes && given.basis != form::seen(&details.basis());
+    is_outdated
+        .then(|| "Another decision has changed the effect of this proposal. Review it again before you sign.".into())
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-    use crate::proposals::details::tests::details;
-
-    fn contract(data: Value) -> ProposalDetails {
-        let contract = json!([{"name": "set_contract", "args": {"contractId": "trial", "contract": {"data": data}}}]);
-        details(&contract, &json!({}), &[])
-    }
+    use crate::proposals::tests::open_proposal;
 
     #[test]
     fn approval_requires_unchanged_effect() {
-        let details = contract(json!("text"));
+        let details = open_proposal();
         let given = |vote, basis: &str| VoteSubmission {
             vote,
             reason: String::new(),
@@ -155,28 +119,5 @@ mod tests {
         assert_eq!(validation_error(&details, &given(Vote::No, "other"), ""), None);
         let long = "ü".repeat(MAX_REASON_CHARS + 1);
         assert!(validation_error(&details, &given(Vote::No, ""), &long).unwrap().contains("1001 characters"));
-    }
-
-    #[test]
-    fn vote_on_sealed_text_cannot_give_reason() {
-        let details = contract(json!({"sealed": "ab".repeat(32)}));
-        let given = VoteSubmission {
-            vote: Vote::No,
-            reason: String::new(),
-            seen: String::new(),
-            basis: String::new(),
-            accept: String::new(),
-        };
-        assert!(
-            validation_error(&details, &given, "since § 3 …").is_some()
-                && validation_error(&details, &given, "").is_none()
-        );
-    }
-
-    #[test]
-    fn button_labels_name_single_contract() {
-        assert_eq!(subject(&contract(json!(1))), "trial");
-        let other = json!([{"name": "remove_member", "args": {"member_id": "m"}}]);
-        assert_eq!(subject(&details(&other, &json!({}), &[])), "this proposal");
     }
 }

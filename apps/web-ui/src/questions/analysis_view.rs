@@ -120,6 +120,8 @@ pub(super) fn reviewers(terms: Option<&TermsStatus>) -> Vec<String> {
 pub(crate) struct AnalysisSections {
     pub(crate) title: RichText,
     pub(crate) stages: Safe<String>,
+    /// The section with the SQL, if there is any.
+    pub(crate) sql: Safe<String>,
     /// The analysis's implications, such as its accuracy and budget charge.
     pub(crate) shown: Safe<String>,
     /// The approval status, with a link to run the analysis once it is accepted.
@@ -131,10 +133,10 @@ pub(crate) struct AnalysisSections {
 pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<Option<AnalysisSections>> {
     // Treat only user documents as analyses. The service runs no other kind of document, and checks parameters only for
     // user documents.
-    let analysis = Analysis::from_document(&now.data).filter(|_| now.kind == TextKind::UserDocument);
-    let Some((analysis, contract)) = analysis.zip(now.contract.as_deref()) else {
+    let Some((analysis, document)) = Analysis::from_document(&now.data).zip(now.user_document.as_ref()) else {
         return Ok(None);
     };
+    let contract = &document.contract_id;
     let tables = catalog::all_tables(visit.service(), contract).await?;
     let budgets = Budgets::load(visit, contract, &tables).await?;
     let view = AnalysisView::load(visit, contract, &analysis, tables, &budgets, now.kind.address(&now.id)).await?;
@@ -145,6 +147,7 @@ pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<O
     Ok(Some(AnalysisSections {
         title: RichText::from_name(analysis.title_or(&now.id)),
         stages: stage.html(),
+        sql: super::sql_view::html(visit, document, &analysis).await?,
         shown: Safe(render(&view)?),
         agreement: agreement::html(visit, contract, &now.id).await?,
     }))
@@ -203,7 +206,7 @@ pub(super) async fn try_analysis(
     };
     let is_new = fields.back.starts_with(&new_analysis_url(&contract));
     let sign = if is_new && !matches!(tried, DryRun::Refused(_)) {
-        Some(SignForm::html(&visit, &contract, &analysis).await?)
+        Some(SignForm::html(&visit, &contract, &analysis, None).await?)
     } else {
         None
     };

@@ -44,7 +44,7 @@ impl OutcomeCache {
 
     fn insert(&mut self, digest: String, now: Instant, outcome: &Outcome) {
         // Do not cache the error that the query engine is not installed, because the user can install it at any time.
-        if matches!(outcome, Err(AnalysisDryRunError::Unavailable(_) | AnalysisDryRunError::TranslatorMissing)) {
+        if matches!(outcome, Err(AnalysisDryRunError::Unavailable(_) | AnalysisDryRunError::LibrariesMissing)) {
             return;
         }
         if self.0.len() >= MAX_CACHED {
@@ -73,20 +73,37 @@ pub(super) enum TranslationOutcome {
     Missing(String),
 }
 
+/// Why a program that needs libraries has not responded. Displays as whole sentences.
+#[derive(Debug, derive_more::Display)]
+pub(super) enum NoResponse {
+    /// With the progress.
+    #[display("The Python libraries for queries are being installed for their first use. {_0}")]
+    Installing(String),
+    Failed(String),
+}
+
+pub(super) async fn ask_translator(site: &Site, request: Value) -> Result<Value, NoResponse> {
+    run_or_install(site, Command::Translate, request).await
+}
+
+async fn run_or_install(site: &Site, command: Command, request: Value) -> Result<Value, NoResponse> {
+    match (run(site, command, request).await, site.trial()) {
+        (Err(AnalysisDryRunError::LibrariesMissing), Some(trial)) => {
+            Err(trial.install_translator_in_background().map_or_else(NoResponse::Failed, NoResponse::Installing))
+        }
+        (response, _) => response.map_err(|why| NoResponse::Failed(why.to_string())),
+    }
+}
+
 /// Translates SQL. If the translator's libraries are missing, starts to install them.
 pub(super) async fn translate(site: &Site, tables: &AvailableTables, query: &SqlQuery<'_>) -> TranslationOutcome {
     let request = match query.request(tables) {
         Ok(request) => request,
         Err(why) => return TranslationOutcome::Missing(why),
     };
-    let response = match (run(site, Command::Translate, request).await, site.trial()) {
-        (Err(AnalysisDryRunError::TranslatorMissing), Some(trial)) => {
-            return trial
-                .install_translator_in_background()
-                .map_or_else(TranslationOutcome::Missing, TranslationOutcome::Installing);
-        }
-        (_, None) => Err("SQL is not available in this web UI. Use the query language.".to_owned()),
-        (response, _) => response.map_err(|why| why.to_string()),
+    let response = match ask_translator(site, request).await {
+        Err(NoResponse::Installing(progress)) => return TranslationOutcome::Installing(progress),
+        response => response.map_err(|why| why.to_string()),
     };
     match response.and_then(|response| Translation::from_response(&response)) {
         Ok(Ok(translation)) => TranslationOutcome::Translated(translation),
@@ -102,7 +119,7 @@ pub(super) async fn dry_run(
     parameters: &Map<String, Value>,
 ) -> DryRun {
     let request = engine_request(tables.iter().map(DescribedTable::entry), analysis, parameters);
-    DryRun::from_response(run(site, Command::Try, request).await.as_ref())
+    DryRun::from_response(run_or_install(site, Command::Try, request).await.as_ref())
 }
 
 /// Returns the response from [`crate::AnalysisDryRun::accuracy`].
@@ -120,8 +137,11 @@ pub(super) async fn accuracy(
 }
 
 async fn run(site: &Site, command: Command, request: Value) -> Outcome {
-    let unavailable =
-        || AnalysisDryRunError::Unavailable("Previews with synthetic data are not available in this web UI.".into());
+    let unavailable = || {
+        AnalysisDryRunError::Unavailable(
+            "SQL and previews with synthetic data are not available in this web UI.".into(),
+        )
+    };
     let trial = site.trial().ok_or_else(unavailable)?;
     let digest = crypto::sha256_hex(format!("{command:?} {request}"));
     if let Some(outcome) = cached_outcome(&digest) {

@@ -1,7 +1,6 @@
 //! The editor, where an author writes an analysis in SQL or in the query language.
 //!
-//! The signing form contains the analysis that the page shows, and never the SQL, so nothing is translated again after
-//! the author has read it.
+//! The signing form contains the analysis that the page shows, so nothing is translated again before it is signed.
 
 mod bounds;
 mod columns;
@@ -15,7 +14,7 @@ use askama::{Template, filters::Safe};
 use serde_json::{Map, Value};
 use workflows::{
     TextKind,
-    analyses::{AvailableTables, SqlQuery, Translation, is_sql},
+    analyses::{AvailableTables, SqlQuery, SqlSource, Translation, is_sql},
     answers::Language,
 };
 
@@ -69,6 +68,7 @@ pub(super) struct EditorPage<'a> {
     privacy: PrivacyFields,
     /// The translator's remarks on how the answer can differ from the result of the SQL.
     notes: Vec<String>,
+    sql: Option<SqlSource>,
     state: State<'a>,
 }
 
@@ -119,6 +119,7 @@ impl<'a> EditorPage<'a> {
             sql_fields: SqlFields::hidden(choices),
             privacy: PrivacyFields::new(choices, language),
             notes: Vec::new(),
+            sql: None,
             state: State::NeedsBounds,
         };
         let mut analysis = match editor.compose(&visit.site, choices, tables).await {
@@ -137,7 +138,7 @@ impl<'a> EditorPage<'a> {
             None => State::Ready(CheckedSections {
                 shown: Safe(render(&view)?),
                 preview,
-                sign: SignForm::html(visit, contract, &analysis).await?,
+                sign: SignForm::html(visit, contract, &analysis, editor.sql.as_ref()).await?,
                 as_text: choices_for(&analysis, choices).to_query(),
             }),
         };
@@ -182,6 +183,7 @@ impl<'a> EditorPage<'a> {
             translation = self.accept(outcome)?;
         }
         self.notes = translation.notes;
+        self.sql = Some(SqlSource::from(&query));
         translation.text.ok_or(State::NeedsBounds)
     }
 

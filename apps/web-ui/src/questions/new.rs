@@ -136,7 +136,7 @@ impl<'a> BuilderPage<'a> {
             builder.refused = Some(Safe(render(&view.listing)?));
         } else {
             builder.shown = Some(Safe(render(&view)?));
-            builder.sign = Some(SignForm::html(visit, contract, &analysis).await?);
+            builder.sign = Some(SignForm::html(visit, contract, &analysis, None).await?);
         }
         Ok(builder)
     }

@@ -2,12 +2,12 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::Path;
-use client::{ApproverKind, ContractState, Service, UserBallot};
+use client::{ContractState, Service};
 use http::StatusCode;
 use serde::Deserialize;
 use workflows::{
     TextKind,
-    analyses::{Accuracy, MAX_TITLE_CHARS, NewAnalysis, ProposedAnalysis, clean_title},
+    analyses::{Accuracy, MAX_TITLE_CHARS, NewAnalysis, SqlSource, clean_title},
 };
 
 use super::{
@@ -35,6 +35,8 @@ pub(super) struct SignForm<'a> {
     form_token: &'a str,
     /// The analysis document as JSON.
     json: String,
+    /// The [`SqlSource`] as JSON.
+    sql: Option<String>,
     title: &'a str,
     /// The other approvers, as HTML. Empty if the viewer is the only approver.
     others: Safe<String>,
@@ -45,7 +47,12 @@ pub(super) struct SignForm<'a> {
 }
 
 impl SignForm<'_> {
-    pub(super) async fn html(visit: &PageContext, contract: &str, analysis: &Analysis) -> Result<Safe<String>> {
+    pub(super) async fn html(
+        visit: &PageContext,
+        contract: &str,
+        analysis: &Analysis,
+        sql: Option<&SqlSource>,
+    ) -> Result<Safe<String>> {
         let data = analysis.to_document();
         let approvers = visit.service().usual_approvers(contract, &data).await?;
         let is_me = |id: &str| visit.session.member_id() == Some(id);
@@ -55,6 +62,7 @@ impl SignForm<'_> {
             address: new_analysis_url(contract),
             form_token: visit.site.form_token(),
             json: data.to_string(),
+            sql: sql.map(|sql| serde_json::json!(sql).to_string()),
             title: analysis.title.as_deref().unwrap_or_default(),
             decides: approvers.iter().any(|approver| is_me(&approver.id)),
             others: first_names(&others, "/ui/members"),
@@ -70,6 +78,8 @@ pub(super) struct AnalysisForm {
     title: String,
     /// The analysis document as the page showed it.
     analysis: String,
+    #[serde(default)]
+    sql: String,
 }
 
 /// Proposes an analysis to its approvers, and approves it on the member's behalf if the member is one of them.
@@ -85,16 +95,12 @@ pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Fo
     }
     let me = visit.session.member_id().map(str::to_owned);
     let signing = visit.session.signed(|service| async move {
-        let Some(ProposedAnalysis { proposal, approvers }) = checked.propose(&service).await? else {
+        if checked.propose(&service).await?.is_none() {
             return Ok(false);
-        };
-        let decides =
-            |id: &String| approvers.iter().any(|approver| approver.kind == ApproverKind::Member && approver.id == *id);
-        if me.as_ref().is_some_and(decides) {
-            // The proposal exists even if this approval fails. Its page then prompts for the approval.
-            let decided = service.decide_user_proposal(&proposal, UserBallot::Accepted).await;
-            decided.map_or_else(|why| tracing::warn!(%why, "failed to record the proposer's approval"), drop);
         }
+        // The proposal exists even if this approval fails. Its page then prompts for the approval.
+        let approved = checked.approve(me.as_deref(), &service).await;
+        approved.map_or_else(|why| tracing::warn!(%why, "failed to record the proposer's approval"), drop);
         Ok(true)
     });
     if !signing.await? {
@@ -128,7 +134,7 @@ async fn check(visit: &PageContext, contract: &str, form: &AnalysisForm) -> Resu
         try_out(visit, contract, &analysis).await?;
         (free_name(TextKind::UserDocument, &title, &title, service).await?, None)
     };
-    Ok(NewAnalysis { contract: contract.to_owned(), id, analysis, state })
+    Ok(NewAnalysis { contract: contract.to_owned(), id, analysis, sql: serde_json::from_str(&form.sql).ok(), state })
 }
 
 /// Fails if the query engine refuses the analysis, whose text cannot be changed once it is accepted.

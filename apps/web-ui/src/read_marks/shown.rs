@@ -25,6 +25,11 @@ fn note_name(service: &Service, thing: &str) -> String {
     format!("shown-{}", digest.get(..32).unwrap_or_default())
 }
 
+/// Returns the state that was last recorded for the viewer.
+pub(crate) fn last<T: DeserializeOwned>(agent: &Agent, service: &Service, thing: &str) -> Option<T> {
+    agent.note(&note_name(service, thing)).map(|known: ShownState<T>| known.last)
+}
+
 /// Returns the state that was shown to the viewer before the state `now`, and how many seconds ago `now` was first
 /// shown.
 pub(crate) fn previous_state<T>(agent: &Agent, service: &Service, thing: &str, now: &T) -> Option<(T, i64)>

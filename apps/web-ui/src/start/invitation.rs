@@ -119,7 +119,7 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
     let shipped = Value::from(sandbox::DEFAULT_CONSTITUTION);
     let rules = (assessment.constitution != sandbox::DEFAULT_CONSTITUTION).then(|| {
         let proposed = Value::from(assessment.constitution.as_str());
-        document_view::difference(Some(&shipped), Some(&proposed), TimeLimit::new()).changed
+        document_view::difference(Some(&shipped), Some(&proposed), TimeLimit::start()).changed
     });
     let (concerns, other_checks) = assessment::checks(assessment).into_iter().partition(PropertyCheck::is_concern);
     Ok(page(&AssessmentPage {

@@ -89,6 +89,27 @@ impl Analysis {
         if parts.is_empty() { last } else { format!("{} and {last}", parts.join(", ")) }
     }
 
+    /// Describes everything that is signed besides the text and the amounts, with a label each.
+    pub fn settings(&self, names: &client::Names) -> Vec<(&'static str, String)> {
+        let mut settings = Vec::from_iter(self.title.clone().map(|title| ("title", title)));
+        settings.push(("language", unquoted(&json!(self.language))));
+        settings.extend(
+            self.choices().into_iter().map(|(name, range)| ("parameter", format!("{name}: {}", range.describe()))),
+        );
+        settings.extend(
+            self.tables
+                .iter()
+                .map(|(name, digest)| ("table", format!("{name}, as described with the digest {digest}"))),
+        );
+        settings.extend(
+            self.smallest_group
+                .map(|least| ("small groups", format!("hidden if they may contain fewer than {least} people"))),
+        );
+        settings.extend(self.askers.as_ref().map(|ids| ("who can ask", crate::jobs::list_members(ids, names))));
+        settings.extend(self.until.clone().map(|until| ("until", until)));
+        settings
+    }
+
     /// Returns the analysis text together with its parameters.
     pub fn source(&self) -> AnalysisText<'_> {
         AnalysisText::new(self.language, &self.text, &self.parameters)

@@ -1,9 +1,12 @@
 //! Stores a new analysis and proposes it to the owners of the budgets that it charges.
 
-use client::{Approver, ClientError, ContractState, Service, UserDocument, UserDraft};
+use client::{Approver, ClientError, ContractState, Service, UserBallot, UserDocument, UserDraft};
 
-use super::analysis::Analysis;
-use crate::tables::find_document;
+use super::{Analysis, SqlSource};
+use crate::{
+    decisions::{Caller, DocumentBallot, SignError},
+    tables::find_document,
+};
 
 /// An analysis that has been checked, with the ID of its document.
 #[derive(Debug, Clone)]
@@ -11,16 +14,10 @@ pub struct NewAnalysis {
     pub contract: String,
     pub id: String,
     pub analysis: Analysis,
+    /// `None` unless the query was written in SQL.
+    pub sql: Option<SqlSource>,
     /// The document's state, if an earlier attempt has already stored it.
     pub state: Option<ContractState>,
-}
-
-/// An analysis that is waiting for its approvers.
-#[derive(Debug, Clone)]
-pub struct ProposedAnalysis {
-    /// The proposal ID.
-    pub proposal: String,
-    pub approvers: Vec<Approver>,
 }
 
 impl NewAnalysis {
@@ -30,12 +27,14 @@ impl NewAnalysis {
         contract: &str,
         id: &str,
         analysis: Analysis,
+        sql: Option<SqlSource>,
     ) -> client::Result<Option<Self>> {
         let stored = find_document(service, id).await?;
         let new = Self {
             contract: contract.to_owned(),
             id: id.to_owned(),
             analysis,
+            sql,
             state: stored.as_ref().map(|stored| stored.state),
         };
         Ok(stored.is_none_or(|stored| new.is_in(&stored)).then_some(new))
@@ -57,6 +56,7 @@ impl NewAnalysis {
         let draft = |analysis: &Analysis| UserDraft {
             contract: &self.contract,
             data: analysis.to_document(),
+            labels: SqlSource::to_labels(self.sql.as_ref()),
             ..UserDraft::default()
         };
         match service.put_user_document(&self.id, &draft(&self.analysis)).await {
@@ -69,19 +69,34 @@ impl NewAnalysis {
         .map(drop)
     }
 
-    /// Writes the draft and proposes it. Returns `None`, and proposes nothing, if another member has changed the draft.
+    /// Writes the draft, proposes it and returns its approvers. Returns `None`, and proposes nothing, if another member has changed the draft.
     ///
     /// # Errors
     /// See [`Self::write`].
-    pub async fn propose(&self, service: &Service) -> client::Result<Option<ProposedAnalysis>> {
+    pub async fn propose(&self, service: &Service) -> client::Result<Option<Vec<Approver>>> {
         self.write(service).await?;
         let document = service.user_document(&self.id).await?;
         if !self.is_in(&document) {
             return Ok(None);
         }
         let approvers = service.usual_approvers(&self.contract, &document.data).await?;
-        let proposal = service.propose_user_document(&document, &approvers).await?;
-        Ok(Some(ProposedAnalysis { proposal, approvers }))
+        service.propose_user_document(&document, &approvers).await?;
+        Ok(Some(approvers))
+    }
+
+    /// Approves the analysis that the caller has just proposed, if that waits for the member `me`. Returns whether the
+    /// analysis can now run.
+    pub async fn approve(&self, me: Option<&str>, service: &Service) -> Result<bool, SignError> {
+        let document = service.user_document(&self.id).await?;
+        if !self.is_in(&document) {
+            return Err(SignError::Changed(format!("another party has changed {}", self.id)));
+        }
+        let mut approvers = document.approvers.iter().flatten();
+        if document.state != ContractState::Proposed || !approvers.any(|approver| me == Some(&approver.id)) {
+            return Ok(document.state == ContractState::Accepted);
+        }
+        let ballot = DocumentBallot::check(&document, (UserBallot::Accepted, None), Caller::Review, service).await?;
+        Ok(ballot.sign(service).await?.state == "Accepted")
     }
 
     /// Returns whether a document holds exactly this analysis.

@@ -1,4 +1,4 @@
-//! Recognises SQL, and exchanges messages with its translator (`packages/sql`). The SQL itself is never stored.
+//! Recognises SQL, and exchanges messages with its translator (`packages/sql`).
 
 use std::collections::BTreeMap;
 
@@ -38,6 +38,9 @@ pub struct Translation {
     pub columns: Vec<String>,
     /// Sentences about how an answer differs from the result in a database.
     pub notes: Vec<String>,
+    /// The whole SQL as the translator has read it. Code and comments alternate, starting with code.
+    #[serde(default, skip_serializing)]
+    pub pieces: Vec<String>,
 }
 
 /// A limit on one person's contribution, which the author must choose.
@@ -69,13 +72,17 @@ impl SqlQuery<'_> {
     /// Returns a user-facing message if the contract does not support SQL, or if the query is too long.
     pub fn request(&self, tables: &AvailableTables) -> Result<Value, String> {
         tables.check_sql()?;
+        let readable = tables.all.iter().filter(|table| tables.language(table) == Language::People3);
+        self.request_for(descriptions(readable.map(DescribedTable::entry)))
+    }
+
+    pub(super) fn request_for(&self, tables: Value) -> Result<Value, String> {
         let bytes = self.sql.len();
         if bytes > MAX_TEXT_BYTES {
             return Err(format!("The query is {bytes} bytes long, and the limit is {MAX_TEXT_BYTES}."));
         }
-        let readable = tables.all.iter().filter(|table| tables.language(table) == Language::People3);
         Ok(json!({
-            "tables": descriptions(readable.map(DescribedTable::entry)),
+            "tables": tables,
             "sql": self.sql, "bounds": self.bounds, "units": self.units, "parameters": self.parameters,
         }))
     }

@@ -12,6 +12,11 @@ use crate::{
     check::unless_refused,
 };
 
+/// Returns whether the service records a reason for rejecting a document, as it does for jobs and queries.
+pub fn takes_reason(data: &Value) -> bool {
+    data.get("analysis").is_some()
+}
+
 /// What an approver must know about a document, besides its data.
 #[derive(Debug, Default)]
 pub struct DocumentDecision {

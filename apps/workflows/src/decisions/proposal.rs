@@ -1,141 +1,292 @@
-//! Describes an open proposal to its voters.
+//! Describes a proposal to its voters.
 
 use attestation::TrustedOperator;
-use client::{Action, Member, Names, Service, custody::is_released_constitution, sealed_commitment};
-use protocol::{
-    JsonFields as _,
-    terms::{TermsDocument, key},
-};
+use client::{Action, ClientError, PersonalValue, PersonalValueState, Service};
+use deployment::{DeploymentFinding, Level, MeasuredGuest, Plan};
+use protocol::{JsonFields as _, terms::TermsDocument};
 use serde_json::{Value, json};
 
+use super::{
+    Content, ProposalDetails, ProposedText, Section, SignedPdf, Viewer, departures, policies, records, signing,
+    text::draft_in,
+};
 use crate::{
     Phrase,
-    check::{ProposalFinding, check_actions},
-    description::ProposalDescription,
+    check::{ProposalFinding, arguments_of, check_actions, check_deployable},
+    description::{ProposalDescription, SignedValue},
     policy_change::PolicyChange,
-    purpose::{self, Purpose, StatedPurpose},
-    terms::{
-        TermDescription,
-        comparison::{Replacement, overview},
-        fetch_renewed_budgets,
-    },
+    terms::{amendment::admits_only_trusted_hosts, fetch_renewed_budgets},
 };
 
-/// The fields of a proposed contract that [`ProposedContract`] shows, or that only identify its draft.
+/// The fields of a proposed contract that [`ProposedText`] shows, or that only identify its draft.
 const CONTRACT_FIELDS: [&str; 6] = ["data", "terms", "id", "state", "version", "proposalId"];
 /// The arguments of an admission that [`ProposalDescription`] shows.
 const MEMBER_FIELDS: [&str; 4] = ["cert", "encryption_pub_key", "member_data", "recovery_role"];
+/// Number of actions that a proposal's one-line summary is guaranteed to mention.
+const MAX_SUMMARISED: usize = 2;
 
-/// What a voter must know about a proposal.
-#[derive(Debug)]
+/// What a voter has supplied itself, for comparison with a proposal.
+#[derive(Default, Clone, Copy)]
+pub struct OwnFiles<'a> {
+    /// The clean room images that a proposed policy must admit.
+    pub images: &'a [MeasuredGuest],
+    /// The digests of the voter's copies of PDF files.
+    pub copies: &'a [String],
+}
+
+/// A proposal with what a voter must know about it.
 pub struct ProposalDecision {
+    pub details: ProposalDetails,
     /// What the proposer asks for, for use after "proposes to".
     pub request: Phrase,
     /// Identifies the signed actions.
     pub digest: String,
-    pub changes: ProposalChanges,
-    pub contracts: Vec<ProposedContract>,
-    /// The trusted hosts that the proposed contracts would admit.
-    pub trusted_hosts: Vec<TrustedOperator>,
+    /// The description, which starts with what an amendment changes.
+    pub sections: Vec<Section>,
     pub findings: Vec<ProposalFinding>,
-    /// Whether the fields above cover everything that is signed. Otherwise, a voter must also see the actions and their
-    /// effect.
+    /// What follows for the members that leave. A section repeats it.
+    pub departures: Vec<String>,
+    /// Whether the sections cover everything that is signed. Otherwise, a voter must also see the actions.
     pub is_complete: bool,
-}
-
-/// The facts that a voter cannot read from the signed actions.
-#[derive(Debug, Default)]
-pub struct ProposalChanges {
-    /// The members that would be admitted, with their codes.
-    pub newcomers: Vec<ProposalDescription>,
-    /// The terms that each replacement would remove or change.
-    pub replacements: Vec<Replacement>,
-}
-
-#[derive(Debug)]
-pub struct ProposedContract {
-    pub id: String,
-    /// The contract's data without its purpose. For a sealed text, this is only the commitment.
-    pub text: Value,
-    pub purpose: Option<Purpose>,
-    pub terms: Vec<TermDescription>,
-    /// Whether each budget of a replacement carries over or starts afresh.
-    pub renewed_budgets: Vec<Phrase>,
+    /// The PDF file of which the voter has yet to supply a copy.
+    pub missing_copy: Option<SignedPdf>,
+    /// The contract whose sealed text a public reason could reveal.
+    pub sealed_contract: Option<String>,
+    /// The first way in which a proposed policy contradicts the voter's images.
+    pub(super) mismatch: Option<String>,
 }
 
 impl ProposalDecision {
-    pub async fn read(actions: &[Action], service: &Service, members: &[Member]) -> client::Result<Self> {
-        let names = Names::new(members);
-        let (changes, contracts, findings, constitution) = tokio::try_join!(
-            Box::pin(ProposalChanges::read(actions, service)),
-            Box::pin(ProposedContract::read_all(actions, service, &names)),
-            Box::pin(check_actions(actions, service)),
-            service.constitution()
-        )?;
-        let trusted_host = |action: &Action| contracts.iter().find_map(|contract| admitted_host(action, &contract.id));
-        let is_covered = |action: &Action| match action.name.as_str() {
-            "set_contract" => is_plain_contract(action),
-            "set_member" => is_plain_admission(action),
-            "assert_service_identity" => true,
-            _ => trusted_host(action).is_some(),
+    pub async fn load(id: &str, own: OwnFiles<'_>, viewer: Viewer<'_>) -> client::Result<Self> {
+        let loading = async { Self::read(ProposalDetails::load(id, viewer).await?, own, viewer).await };
+        client::with_shared_reads(Box::pin(loading)).await
+    }
+
+    async fn read(details: ProposalDetails, own: OwnFiles<'_>, viewer: Viewer<'_>) -> client::Result<Self> {
+        let Viewer { service, names, .. } = viewer;
+        let actions = &details.actions;
+        let texts = ProposedText::read_all(actions, service).await?;
+        let hosts: Vec<TrustedOperator> = actions.iter().filter_map(|action| trusted_host(action, &texts)).collect();
+        // The description does not say which hosts belong to which of several contracts.
+        let is_complete =
+            viewer.has_shipped_rules && texts.len() <= 1 && actions.iter().all(|action| is_covered(action, &texts));
+        let checking = async {
+            match details.proposal.is_open() {
+                true => OpenChecks::run(&details, &texts, own, is_complete, viewer).await,
+                false => Ok(OpenChecks::default()),
+            }
         };
-        // Custom rules can give an action any meaning.
-        let has_known_rules = is_released_constitution(&crypto::sha256_hex(&constitution));
+        let (mut sections, description, mut policies, checks) = tokio::try_join!(
+            Box::pin(text_sections(&texts, details.proposal.is_open(), own, viewer)),
+            Box::pin(describe(&details, viewer)),
+            Box::pin(policies::sections(&details, service)),
+            Box::pin(checking)
+        )?;
+        let OpenChecks { findings, departures, rules, deployments, sealed_contract } = checks;
+        let is_shown = |name: &String| crate::consequences(name).is_some_and(|known| known.is_shown_whole);
+        let is_explained = viewer.has_shipped_rules && description.untold.iter().all(is_shown);
+        let requests = actions.chunks(1).map(|action| crate::request(action, names));
+        sections.extend(Section::list("Actions", requests.filter(|_| actions.len() > MAX_SUMMARISED).collect()));
+        let title = if details.proposal.is_open() { "What this means" } else { "What was signed" };
+        sections.extend((!description.is_empty()).then(|| Section::new(title, Content::Description(description))));
+        sections.extend(Section::list(
+            "Consequences",
+            departures.iter().map(|line| Phrase::default().text(line)).collect(),
+        ));
+        sections.extend(rules);
+        let is_warned = |host: &TrustedOperator| findings.iter().any(|finding| finding.text.contains(&host.key));
+        policies.iter_mut().for_each(|policy| policy.is_detail = is_complete && hosts.iter().all(is_warned));
+        sections.extend(policies);
+        sections.extend(records::sections(&details, &texts, (is_explained, &findings), viewer));
+        let checked = deployments.iter().flat_map(|(_, findings)| findings);
+        let mismatch = checked.filter(|_| !own.images.is_empty()).find(|finding| finding.level == Level::Wrong);
+        let mismatch = mismatch.map(|finding| finding.text.clone());
+        sections.extend(deployments.into_iter().map(deployment_section));
+        sections.extend(personal_section(&details.personal));
         Ok(Self {
-            request: crate::request(actions, &names),
+            request: crate::request(actions, names),
             digest: super::digest(&json!(actions)),
-            trusted_hosts: actions.iter().filter_map(trusted_host).collect(),
-            // The description does not say which text, terms and hosts belong to which of several contracts.
-            is_complete: has_known_rules && contracts.len() <= 1 && actions.iter().all(is_covered),
-            changes,
-            contracts,
+            missing_copy: texts.iter().filter_map(ProposedText::pdf).find(|pdf| !own.copies.contains(&pdf.sha256)),
+            details,
+            sections,
             findings,
+            departures,
+            is_complete,
+            sealed_contract,
+            mismatch,
+        })
+    }
+
+    /// Returns the contracts and documents in the proposal.
+    pub fn texts(&self) -> impl Iterator<Item = &ProposedText> {
+        self.sections.iter().filter_map(|section| match &section.content {
+            Content::Text(text) => Some(text),
+            _ => None,
         })
     }
 }
 
-impl ProposalChanges {
-    /// Makes no request unless the actions admit a member or replace a contract.
-    pub async fn read(actions: &[Action], service: &Service) -> client::Result<Self> {
-        let replaces = |(_, contract): &(&str, &Value)| {
-            contract.get("terms").is_some_and(|terms| terms.get(key::REPLACES).is_some())
+/// Returns what a proposer cannot read from its own actions: what a replacement changes, and a newcomer's code. Makes no
+/// request for other actions.
+pub async fn describe_changes(actions: &[Action], service: &Service) -> client::Result<Vec<Section>> {
+    let mut texts = ProposedText::read_all(actions, service).await?;
+    texts.retain(|text| text.terms.get("replaces").is_some());
+    if texts.is_empty() && !actions.iter().any(|action| action.name == "set_member") {
+        return Ok(Vec::new());
+    }
+    let members = service.members().await?;
+    let names = client::Names::new(&members);
+    let mut sections = Vec::new();
+    for text in texts {
+        sections.extend(text.replacement(service, &names).await?.into_iter().flat_map(Section::of_replacement));
+    }
+    let newcomers = ProposalDescription::of_newcomers(actions, &members).into_iter();
+    sections.extend(newcomers.map(|newcomer| Section::new("Proposed member", Content::Description(newcomer))));
+    Ok(sections)
+}
+
+/// What depends on the state before the decision, and so is known only while a proposal is open.
+#[derive(Default)]
+struct OpenChecks {
+    findings: Vec<ProposalFinding>,
+    departures: Vec<String>,
+    rules: Vec<Section>,
+    deployments: Vec<(Plan, Vec<DeploymentFinding>)>,
+    sealed_contract: Option<String>,
+}
+
+impl OpenChecks {
+    async fn run(
+        details: &ProposalDetails,
+        texts: &[ProposedText],
+        own: OwnFiles<'_>,
+        is_complete: bool,
+        viewer: Viewer<'_>,
+    ) -> client::Result<Self> {
+        let service = viewer.service;
+        let actions = &details.actions;
+        let deployments = async {
+            // A trusted host runs without a deployment.
+            if is_complete && own.images.is_empty() {
+                return Ok(Vec::new());
+            }
+            crate::deployments::check_proposal(&details.proposal.id, actions, own.images, service).await
         };
-        let replacing: Vec<(&str, &Value)> = actions.iter().filter_map(proposed_contract).filter(replaces).collect();
-        if replacing.is_empty() && !actions.iter().any(|action| action.name == "set_member") {
-            return Ok(Self::default());
+        let (findings, departures, deployments, sealed_contract) = tokio::join!(
+            Box::pin(check_actions(actions, service)),
+            Box::pin(departures::describe(details, viewer)),
+            Box::pin(deployments),
+            Box::pin(signing::sealed_contract(actions, service))
+        );
+        let mut checks =
+            Self { findings: findings?, departures: departures?, sealed_contract: sealed_contract?, ..Self::default() };
+        match deployments {
+            Err(why @ ClientError::Refused { .. }) if own.images.is_empty() => {
+                checks.findings.push(ProposalFinding::note(format!("the deployment could not be checked: {why}")));
+            }
+            deployments => checks.deployments = deployments?,
         }
-        let members = service.members().await?;
-        let names = Names::new(&members);
-        let mut replacements = Vec::new();
-        for (id, contract) in replacing {
-            let purpose = StatedPurpose::read(service, id, field(contract, "data")).await?;
-            replacements.extend(Replacement::fetch(service, field(contract, "terms"), purpose, &names).await?);
+        // The checks of the actions see only the commitment to a sealed text.
+        checks.findings.extend(texts.iter().filter(|text| text.is_sealed).filter_map(|text| match text.data() {
+            Some(data) => check_deployable(&text.id, data),
+            None => Some(ProposalFinding::warning(format!(
+                "you cannot read the sealed text of {} that this proposal contains",
+                text.id
+            ))),
+        }));
+        for proposed in arguments_of(actions, "set_constitution").filter_map(|args| args.text("constitution")) {
+            let section =
+                Section::new("The rules", Content::Rules([service.constitution().await?, proposed.to_owned()]));
+            let digest = crypto::sha256_hex(proposed);
+            checks
+                .rules
+                .push(section.with_note(format!("The constitution determines who can do what. SHA-256 {digest}")));
         }
-        Ok(Self { newcomers: ProposalDescription::of_newcomers(actions, &members), replacements })
+        Ok(checks)
     }
 }
 
-impl ProposedContract {
-    async fn read_all(actions: &[Action], service: &Service, names: &Names) -> client::Result<Vec<Self>> {
-        let mut contracts = Vec::new();
-        for (id, contract) in actions.iter().filter_map(proposed_contract) {
-            let (text, purpose) = purpose::split(field(contract, "data"));
-            let terms = field(contract, "terms");
-            contracts.push(Self {
-                id: id.to_owned(),
-                text,
-                purpose,
-                terms: overview(&TermsDocument::read(terms).unwrap_or_default(), None, names),
-                renewed_budgets: fetch_renewed_budgets(service, terms).await?,
-            });
-        }
-        Ok(contracts)
+async fn describe(details: &ProposalDetails, viewer: Viewer<'_>) -> client::Result<ProposalDescription> {
+    let Viewer { service, me, members, names, .. } = viewer;
+    let mut description = ProposalDescription::fetch(&details.actions, service, me, members, names).await?;
+    if !details.proposal.is_open() {
+        description = description.into_signed_values();
+    }
+    // Another section shows the personal values instead of their digests.
+    let is_digest = |text: &str| details.personal.iter().any(|value| value.digest == text);
+    description.facts.retain(|(_, shown)| !matches!(shown, SignedValue::Text(text) if is_digest(text)));
+    Ok(description)
+}
+
+async fn text_sections(
+    texts: &[ProposedText],
+    is_open: bool,
+    own: OwnFiles<'_>,
+    viewer: Viewer<'_>,
+) -> client::Result<Vec<Section>> {
+    let mut sections = Vec::new();
+    for text in texts {
+        let budgets =
+            async { if is_open { fetch_renewed_budgets(viewer.service, &text.terms).await } else { Ok(Vec::new()) } };
+        let (replacement, budgets) = tokio::try_join!(text.replacement(viewer.service, viewer.names), budgets)?;
+        let compared = replacement.as_ref().filter(|replacement| replacement.texts.is_some());
+        let compared_with = compared.map(|compared| (compared.replaced.clone(), compared.recorded.clone()));
+        sections.extend(replacement.into_iter().flat_map(Section::of_replacement));
+        let title = match &text.contract {
+            Some(contract) => format!("The document {} of {contract}", text.id),
+            None => format!("The {} {}", text.kind.noun(), text.id),
+        };
+        let section = Section::new(title, Content::Text(ProposedText { compared_with, ..text.clone() }));
+        sections.push(section.with_note(if text.is_sealed { "Sealed" } else { "" }));
+        sections.extend(text.pdf().map(|pdf| {
+            let copy = match own.copies {
+                [] => "has not been compared",
+                copies if copies.contains(&pdf.sha256) => "has this digest",
+                _ => "is a DIFFERENT file",
+            };
+            let facts = [("Name", pdf.name), ("SHA-256", pdf.sha256), ("Your copy", copy.to_owned())];
+            let facts = Content::Facts(facts.map(|(label, value)| (label.to_owned(), value)).into());
+            Section::new("PDF file", facts)
+                .with_note("The parties agree to this file, which cgs does not store or read.")
+        }));
+        sections.extend(Section::list("Budgets", budgets));
+    }
+    Ok(sections)
+}
+
+fn deployment_section((plan, findings): (Plan, Vec<DeploymentFinding>)) -> Section {
+    let needs_deployment = plan.has_template() || !admits_only_trusted_hosts(&plan.policy);
+    let is_wrong = findings.iter().any(|finding| finding.level == Level::Wrong);
+    let is_detail = plan.is_empty() || !(needs_deployment || is_wrong);
+    Section { is_detail, ..Section::new("Deployment", Content::Deployment(Box::new(plan), findings)) }
+}
+
+fn personal_section(values: &[PersonalValue]) -> Option<Section> {
+    let fact = |value: &PersonalValue| {
+        let text = match (value.state, &value.value) {
+            (PersonalValueState::Verified, Some(value)) => Value::from(value.as_str()).to_string(),
+            (PersonalValueState::Forged, _) => {
+                "UNKNOWN: the service returned a value that does not match the signed digest".into()
+            }
+            _ => "unknown: the value has been deleted or has not been recovered yet".into(),
+        };
+        (crate::field_of(value), text)
+    };
+    let section = Section::new("Personal data", Content::Facts(values.iter().map(fact).collect()));
+    (!values.is_empty()).then(|| section.with_note("The ledger stores only the digests of these values."))
+}
+
+fn is_covered(action: &Action, texts: &[ProposedText]) -> bool {
+    match action.name.as_str() {
+        "set_contract" => is_plain_contract(action),
+        "set_member" => is_plain_admission(action),
+        "assert_service_identity" => true,
+        _ => trusted_host(action, texts).is_some(),
     }
 }
 
-fn proposed_contract(action: &Action) -> Option<(&str, &Value)> {
-    let args = action.args.as_ref().filter(|_| action.name == "set_contract")?;
-    Some((args.text("contractId")?, args.get("contract")?))
+fn trusted_host(action: &Action, texts: &[ProposedText]) -> Option<TrustedOperator> {
+    texts.iter().find_map(|text| admitted_host(action, &text.id))
 }
 
 fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
@@ -148,13 +299,12 @@ fn has_only(object: &Value, allowed: &[&str]) -> bool {
 }
 
 fn is_plain_contract(action: &Action) -> bool {
-    let (Some(args), Some((_, contract))) = (&action.args, proposed_contract(action)) else {
+    let (Some(args), Some((_, _, contract))) = (&action.args, draft_in(action)) else {
         return false;
     };
     let terms = field(contract, "terms");
     has_only(args, &["contractId", "contract"])
         && has_only(contract, &CONTRACT_FIELDS)
-        && sealed_commitment(field(contract, "data")).is_none()
         && (terms.is_null() || TermsDocument::read(terms).is_some())
 }
 

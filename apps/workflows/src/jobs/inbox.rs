@@ -7,7 +7,7 @@ use protocol::jobs::parse_document_id;
 
 /// Rewrites the summary of each item that is a run's output, so that it gives the run and its job instead of a file
 /// name. If a request fails, the original summaries remain, because they still identify the results.
-/// A rejected job gets the reason as its advice.
+/// A rejected job or query gets the reason as its advice.
 pub async fn describe_runs(service: &Service, items: &mut [InboxItem]) {
     for item in &mut *items {
         if item.kind == InboxKind::JobRejection

@@ -16,7 +16,7 @@ use super::{
     new_table::{NewTable, Progress, write_and_propose},
     published::{PublishedTable, TableVersion, find_document, read_terms, replaced_contracts, signing_members},
 };
-use crate::answers::AnalysisText;
+use crate::{analyses::SqlSource, answers::AnalysisText};
 
 /// What one member can still carry over to a contract.
 #[derive(Debug, Clone, Default)]
@@ -53,6 +53,7 @@ pub struct CarriedAnalysis {
     /// The copy's data. It pins each table's description, so that the analysis keeps its meaning even if an owner
     /// publishes something else under the table's name.
     pub data: Value,
+    pub sql: Option<SqlSource>,
     /// Everyone who must approve the copy.
     pub approvers: Vec<Approver>,
     /// The copy, if another approver or an earlier attempt has already written it.
@@ -128,6 +129,7 @@ impl CarryOver {
                         document: copy,
                         approvers: approvers_under(&source.terms, document),
                         data,
+                        sql: SqlSource::from_labels(document.labels.as_ref()),
                         existing: None,
                     };
                     plan.add_analysis(&source, &replaced, analysis).await?;
@@ -301,9 +303,9 @@ impl CarryOver {
                     let draft = UserDraft {
                         contract: &self.contract,
                         data: analysis.data.clone(),
+                        labels: SqlSource::to_labels(analysis.sql.as_ref()),
                         approvers: Some(analysis.approvers.clone()),
                         version: draft.as_ref().map(|draft| draft.version.as_str()),
-                        ..UserDraft::default()
                     };
                     write_and_propose(&analysis.document, &draft, service).await?
                 }

@@ -1,6 +1,7 @@
-//! Compares two sets of terms, so that a voter sees which protections a replacement removes.
+//! Compares a contract with the one that it replaces, so that a voter sees what the replacement changes.
 
 use client::{Names, Service, TermsStatus};
+use itertools::Itertools;
 use protocol::terms::{Terms, TermsDocument};
 use serde_json::Value;
 
@@ -11,19 +12,23 @@ use super::{
 use crate::{
     Phrase,
     check::unless_refused,
-    purpose::{Purpose, StatedPurpose},
+    purpose::{Purpose, StatedText, read_recorded},
 };
 
 /// Labels of the terms that are listed first.
 const LEADING_LABELS: [&str; 3] = [PARTIES, END, RESULTS];
 
-/// How a contract's purpose and terms differ from those in force for the contract that it replaces.
+/// How a contract's text, purpose and terms differ from those in force for the contract that it replaces.
 #[derive(Debug)]
 pub struct Replacement {
     /// ID of the replaced contract.
     pub replaced: String,
     /// `None` if either contract's terms cannot be read.
     pub changes: Option<Vec<TermChange>>,
+    /// The old and the new text, if the caller can read both.
+    pub texts: Option<[Value; 2]>,
+    /// The replaced contract's data, as the service reports that the ledger records it.
+    pub recorded: Value,
 }
 
 /// The provisions of one term that only one of two contracts contains. They can include text written by members.
@@ -39,22 +44,36 @@ impl Replacement {
     pub async fn fetch(
         service: &Service,
         terms: &Value,
-        purpose: StatedPurpose,
+        text: &StatedText,
         names: &Names,
     ) -> client::Result<Option<Self>> {
         let Some(replaced) = Terms::from_json_lossy(terms).replaces else {
             return Ok(None);
         };
-        let status = unless_refused(service.contract_terms(&replaced).await)?;
-        let before = status.map(|status| status.terms.as_ref().map(TermsDocument::from).unwrap_or_default());
+        let (status, contract) = tokio::join!(service.contract_terms(&replaced), service.contract(&replaced));
+        let before =
+            unless_refused(status)?.map(|status| status.terms.as_ref().map(TermsDocument::from).unwrap_or_default());
         let both = before.zip(TermsDocument::read(terms));
         let mut changes = both.map(|(before, after)| changes(&before, &after, names));
-        if let Some(changes) = &mut changes {
-            let recorded = service.contract(&replaced).await?.data;
-            let before = StatedPurpose::read(service, &replaced, &recorded).await?;
-            changes.splice(..0, purpose_change(before, purpose));
-        }
-        Ok(Some(Self { replaced, changes }))
+        let recorded = unless_refused(contract)?.map(|contract| contract.data);
+        let old_text = match &recorded {
+            Some(recorded) => read_recorded(service, &replaced, recorded).await?,
+            None => None,
+        };
+        let texts = old_text.zip(text.clone()).map(|((before, old_purpose), (after, purpose))| {
+            if let Some(changes) = &mut changes {
+                changes.splice(..0, purpose_change(old_purpose, purpose));
+            }
+            [before, after]
+        });
+        Ok(Some(Self { replaced, changes, texts, recorded: recorded.unwrap_or_default() }))
+    }
+}
+
+impl TermChange {
+    /// Returns the old and the new provisions, each as one text.
+    pub fn texts(&self, format: impl Fn(&Phrase) -> String) -> [String; 2] {
+        [&self.removed, &self.added].map(|provisions| provisions.iter().map(&format).join("; "))
     }
 }
 
@@ -83,7 +102,7 @@ pub fn pair_up<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool
     pairs
 }
 
-fn changes(before: &TermsDocument, after: &TermsDocument, names: &Names) -> Vec<TermChange> {
+pub(crate) fn changes(before: &TermsDocument, after: &TermsDocument, names: &Names) -> Vec<TermChange> {
     let [old, new] = [before, after].map(|terms| overview(terms, None, names));
     let mut changes = Vec::new();
     for (old, new) in pair_up(old, new, |old, new| old.label == new.label) {
@@ -100,11 +119,7 @@ fn changes(before: &TermsDocument, after: &TermsDocument, names: &Names) -> Vec<
     changes
 }
 
-/// Returns `None` if the purposes are equal, or if the caller cannot read both.
-fn purpose_change(before: StatedPurpose, after: StatedPurpose) -> Option<TermChange> {
-    let (StatedPurpose::Readable(before), StatedPurpose::Readable(after)) = (before, after) else {
-        return None;
-    };
+fn purpose_change(before: Option<Purpose>, after: Option<Purpose>) -> Option<TermChange> {
     let provisions =
         |purpose: Option<Purpose>| Vec::from_iter(purpose.map(|purpose| Phrase::default().text(&purpose.to_string())));
     (before != after).then(|| TermChange {
@@ -119,7 +134,7 @@ fn only_in(term: Option<&TermDescription>, other: Option<&TermDescription>) -> V
     let Some(term) = term else { return Vec::new() };
     let is_missing = |phrase: &&Phrase| other.is_none_or(|other| !other.phrases.contains(phrase));
     let raw = term.value.clone().filter(|_| other.is_none_or(|other| other.value != term.value));
-    term.phrases.iter().filter(is_missing).cloned().chain(raw.map(Phrase::verbatim)).collect()
+    term.phrases.iter().filter(is_missing).cloned().chain(raw.map(|raw| Phrase::default().quote(raw))).collect()
 }
 
 #[cfg(test)]

@@ -88,7 +88,7 @@ impl Service {
         self.connection().send_repeatable(Method::POST, &path, body).await?.success()?.json("the run")
     }
 
-    /// Rejects the proposed job `document`. The reason is signed with the ballot, and is public in the ledger.
+    /// Rejects the proposed job or query `document`. The reason is signed with the ballot, and is public in the ledger.
     ///
     /// # Errors
     /// See [`Self::decide_user_document`]. With a reason, also 400 `UpgradeIncomplete` or `InvalidInput`.
@@ -100,7 +100,7 @@ impl Service {
         self.decide_with_reason(document, UserBallot::Rejected, reason).await
     }
 
-    /// Returns the rejection of the job with this document ID, unless its draft has since been changed or proposed
+    /// Returns the rejection of the job or query with this document ID, unless its draft has since been changed or proposed
     /// again.
     pub async fn job_rejection(&self, document: &str) -> Result<Option<JobRejection>> {
         let path = format!("/app/userdocuments/{}", path::segment("document", document)?);

@@ -4,14 +4,18 @@ from __future__ import annotations
 
 import json
 import logging
+import resource
 import signal
 import sys
+from contextlib import suppress
 
 from .refusal import too_complex
 from .translation import respond
 
 CPU_SECONDS = 20
 """Simplifying nested conditions can take exponential time."""
+MEMORY_BYTES = 1 << 30
+"""Approvers translate SQL that another party has written."""
 
 
 def give_up(*_: object) -> None:
@@ -23,6 +27,9 @@ def main() -> int:
     """Prints the response."""
     # sqlglot's warnings quote the SQL, which could control a terminal.
     logging.getLogger("sqlglot").disabled = True
+    # The limit cannot be raised if the process already has a lower one.
+    with suppress(ValueError):
+        resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))
     signal.signal(signal.SIGVTALRM, give_up)
     signal.setitimer(signal.ITIMER_VIRTUAL, CPU_SECONDS)
     try:

@@ -77,3 +77,18 @@ def statements_of(sql: str) -> list[exp.Expr]:
     for statement in statements:
         statement.meta[FOREIGN] = is_foreign
     return statements
+
+
+def pieces_of(sql: str) -> list[str]:
+    """Splits SQL that parses into code and comments, which alternate. A comment is whatever no token covers."""
+    pieces = [""]
+    position = 0
+    for start, end in [*((token.start, token.end + 1) for token in Lenient().tokenize(sql)), (len(sql), len(sql))]:
+        gap = sql[position:start]
+        before, comment, after = gap.partition(gap.strip()) if gap.strip() else (gap, "", "")
+        pieces[-1] += before
+        if comment:
+            pieces += [comment, after]
+        pieces[-1] += sql[max(start, position) : end]
+        position = max(end, position)
+    return pieces

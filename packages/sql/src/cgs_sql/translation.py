@@ -12,6 +12,7 @@ from sqlglot import exp
 
 from .analysis import analyse
 from .bounds import Bounds
+from .dialect import pieces_of
 from .expressions import Context
 from .lines import lines_of
 from .model import Parameter
@@ -101,11 +102,12 @@ def respond(request: Mapping[str, Any]) -> dict[str, Any]:
             verify(analysis, translation.uncut, translation.values)
     except RefusedError as why:
         return why.as_response(sql)
-    except RecursionError:
+    except (RecursionError, MemoryError):
         return too_complex().as_response(sql)
     return {
         "text": text_of(lines) if bounds.is_complete else None,
         "bounds": bounds.needed,
         "columns": [output.name for output in analysis.columns],
         "notes": list(dict.fromkeys(analysis.context.notes)),
+        "pieces": pieces_of(sql),
     }

@@ -35,7 +35,7 @@ pub struct UserBallot {
     /// ballot, reason?}`, signed by the member who votes. It is ignored if the caller is a user, or while a node does
     /// not support signed ballots.
     request: Option<UncheckedField<String>>,
-    /// Why the member rejects a job, in at most 4,096 bytes. The reason must be signed, and is public in the ledger. It
+    /// Why the member rejects a job or a query, in at most 4,096 bytes. The reason must be signed, and is public in the ledger. It
     /// is ignored for other documents.
     reason: Option<UncheckedField<String>>,
     /// Confirms that the client has compared the key of each private output for this member with the member's own key.
@@ -76,7 +76,8 @@ pub fn submit_ballot(
     // An older node would accept the document without recording which of its approvals were signed.
     let signed = body.request.filter(|_| voter.kind == PrincipalKind::Member && has_level_2(tx));
     let is_job = proposal.is_job(tx);
-    let reason = body.reason.as_deref().filter(|_| is_job);
+    let is_rejection = ballot == REJECTED && proposal.is_analysis();
+    let reason = body.reason.as_deref().filter(|_| is_job || (is_rejection && signed.is_some()));
     let reason = parse_reason(tx, &proposal, (ballot, reason), signed.is_some())?;
     let signed =
         signed.map(|signed| verify_signature(tx, &proposal, &voter.id, (ballot, reason), &signed)).transpose()?;
@@ -88,7 +89,7 @@ pub fn submit_ballot(
         }
     }
     add_ballot(&mut proposal.info, &voter, (ballot, reason), signed);
-    if ballot == REJECTED && is_job && has_level_5(tx) {
+    if is_rejection && has_level_5(tx) {
         rejections::record(tx, &proposal, request.now);
     }
     let remaining = remaining_approvers(tx, &proposal.info, approvers);
@@ -135,7 +136,7 @@ fn require_no_private_output(proposal: &Proposal) -> Result {
     Err(ApiError::bad_request(codes::OUTPUT_KEY_NOT_CHECKED, message))
 }
 
-/// Returns the text of a ballot's reason, which only the signed rejection of a job can have.
+/// Returns the text of a ballot's reason, which only the signed rejection of a job or a query can have.
 ///
 /// # Errors
 /// 400 `InvalidInput` or `UpgradeIncomplete`.
@@ -147,7 +148,7 @@ pub(super) fn parse_reason<'a>(
 ) -> Result<Option<&'a str>> {
     let Some(reason) = reason else { return Ok(None) };
     require_level_5(tx, "a reason for rejecting a job")?;
-    if ballot != REJECTED || !is_signed || !proposal.is_job(tx) {
+    if ballot != REJECTED || !is_signed || !proposal.is_analysis() {
         return Err(invalid("Only the signed rejection of a job can have a reason."));
     }
     let reason = records::text(reason, "reason")?;

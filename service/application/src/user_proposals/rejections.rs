@@ -1,4 +1,4 @@
-//! Rejected jobs. A rejection turns a document back into a draft, which does not refer to its proposal, so this module
+//! Rejected jobs and queries. A rejection turns a document back into a draft, which does not refer to its proposal, so this module
 //! keeps that link for the draft's readers and for the proposer's inbox.
 
 use handler::{
@@ -6,7 +6,7 @@ use handler::{
     paging::{ordered_ids, ordered_key},
 };
 use kv::{Index, Tx, Versioned};
-use protocol::jobs::{contract_of, document_id, parse_document_id};
+use protocol::jobs::{document_id, parse_document_id};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use crate::{
     records::{self, BallotRecord, DocumentRecord},
 };
 
-/// Maps a job's document ID to its [`RejectedProposal`]. This is only an index. The ballots are authoritative.
+/// Maps a document ID to its [`RejectedProposal`]. This is only an index. The ballots are authoritative.
 const REJECTED_JOBS: Table<RejectedProposal> = Table::new("public:cgs.rejected_jobs");
 
 /// How long a rejection stays in the proposer's inbox, in seconds.
@@ -26,7 +26,7 @@ const INBOX_SECONDS: u64 = 7 * 86_400;
 /// Orders the rejected jobs by proposer and time.
 pub(crate) static INDEX: Index = Index { maps: REJECTED_JOBS.name, keys };
 
-/// An owner's rejection of a job.
+/// An approver's rejection of a job or a query.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct JobRejection {
@@ -69,16 +69,17 @@ pub(crate) fn find(tx: &mut Tx, document: &str) -> Result<Option<JobRejection>> 
     }))
 }
 
-/// Returns inbox items for the member's recently rejected jobs that have no next version. `clock` is the node's clock,
+/// Returns inbox items for the member's recently rejected queries, and jobs without a next version. `clock` is the node's clock,
 /// in milliseconds since the Unix epoch.
 pub(crate) fn inbox_items(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<Value>> {
     let now = clock / 1000;
     let index = tx.index(REJECTED_JOBS.name, &INDEX);
     let mut items = Vec::new();
     for id in ordered_ids(&index, &list_of(member), now.saturating_sub(INBOX_SECONDS), now + INBOX_SECONDS) {
-        let contract = contract_of(&id).unwrap_or_default();
+        let draft = USER_DOCUMENT.drafts.get(tx, &id)?.unwrap_or_default();
+        let contract = DocumentRecord::new(&draft).contract_id.unwrap_or_default();
         let next = parse_document_id(contract, &id).map(|(name, version)| document_id(contract, name, version + 1));
-        if next.is_none_or(|next| USER_DOCUMENT.drafts.has(tx, &next)) {
+        if next.is_some_and(|next| USER_DOCUMENT.drafts.has(tx, &next)) {
             continue;
         }
         if let Some(JobRejection { by, time, .. }) = find(tx, &id)?.filter(|rejection| rejection.by != member) {

@@ -4,16 +4,15 @@ use client::BudgetStatus;
 use serde_json::{Value, json};
 use strict_input::amount::Amount;
 use toolkit::{
-    dry_run::{AnalysisDryRun, AnalysisDryRunError},
+    dry_run::AnalysisDryRun,
     error::{CliError, Exit, Result, argument, bail, usage},
     files,
     output::{Table, indent_continuation_lines},
-    sql_translator::SqlTranslator,
 };
 use workflows::{
     analyses::{
-        Accuracy, Analysis, AvailableTables, DescribedTable, Draft, DryRun, SqlQuery, Translation, engine_request,
-        is_sql, parse_parameters,
+        Accuracy, Analysis, AvailableTables, DescribedTable, Draft, DryRun, SqlQuery, SqlSource, Translation,
+        engine_request, is_sql, parse_parameters,
     },
     answers::Report,
     privacy::format_amount,
@@ -33,6 +32,7 @@ pub(super) struct CheckedAnalysis {
     pub(super) analysis: Analysis,
     /// `None` unless the query was written in SQL.
     translation: Option<Translation>,
+    pub(super) sql: Option<SqlSource>,
     facts: Accuracy,
     cost: Option<String>,
     preview: DryRun,
@@ -74,6 +74,7 @@ impl CheckedAnalysis {
                 "--bound and --unit apply only to SQL. In the query language, write them in the query"
             ));
         };
+        let sql = translation.as_ref().map(|_| SqlSource::from(&query));
         let draft = Draft {
             text,
             parameters,
@@ -90,7 +91,7 @@ impl CheckedAnalysis {
             return Err(failure(&json!({ "refused": mistake, "translation": checked.translation }), message, context));
         }
         warn_if_unaffordable(&checked.analysis, &budgets, context);
-        Ok(checked)
+        Ok(Self { sql, ..checked })
     }
 
     async fn run(
@@ -119,6 +120,7 @@ impl CheckedAnalysis {
             cost: text::cost(&analysis.amounts, budgets, tables.iter().map(|described| &described.table)),
             analysis,
             translation,
+            sql: None,
             facts,
             preview: DryRun::from_response(preview.as_ref()),
             raw_accuracy,
@@ -193,11 +195,7 @@ async fn translate(
     context: &Context,
 ) -> Result<Translation> {
     let request = query.request(tables).map_err(CliError::Usage)?;
-    let mut response = runner.translate(&request);
-    if response == Err(AnalysisDryRunError::TranslatorMissing) {
-        SqlTranslator::install(context.reporter()).await?;
-        response = runner.translate(&request);
-    }
+    let response = runner.install_and_translate(&request, context.reporter()).await?;
     let response = response.map_err(|why| usage!("{file} could not be translated. {why}"))?;
     let outcome = Translation::from_response(&response).map_err(CliError::Usage)?;
     outcome.map_err(|mistake| failure(&response, text::mistakes_in_sql(file, query.sql, &mistake), context))

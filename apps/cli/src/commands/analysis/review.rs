@@ -1,22 +1,26 @@
-//! Checks and explains a stored analysis for its approvers. This needs Python, but downloads nothing.
+//! Checks and explains a stored analysis for its approvers. This needs Python, and only SQL needs a download.
 
 use std::collections::BTreeMap;
 
 use client::UserDocument;
+use itertools::Itertools;
 use serde_json::Value;
 use toolkit::{
     dry_run::{AnalysisDryRun, AnalysisDryRunError},
-    error::{Result, bail},
+    error::{CliError, Result, bail},
     output::{Table, one_line},
 };
 use workflows::{
-    analyses::{Accuracy, Analysis, engine_request},
+    analyses::{Accuracy, Analysis, CheckedSql, SqlSource, engine_request},
     answers::{AnalysisText, Language, tables_of_analysis},
     decisions::DocumentDecision,
 };
 
 use super::text;
-use crate::context::{Context, Session};
+use crate::{
+    commands::job::text::quoted,
+    context::{Context, Session},
+};
 
 type Descriptions = BTreeMap<String, tabular::Table>;
 
@@ -32,6 +36,42 @@ pub(crate) fn describe(data: &Value, decision: &DocumentDecision, table: &mut Ta
     for (label, warning) in &decision.warnings {
         table.pair(label, warning);
     }
+}
+
+/// Formats the SQL of a query if this machine translates it to the signed text, and otherwise says why it does not.
+pub(crate) async fn format_sql(
+    source: Option<&SqlSource>,
+    author: &str,
+    (data, decision): (&Value, &DocumentDecision),
+    context: &Context,
+) -> Result<String> {
+    let Some((source, analysis)) = source.zip(Analysis::from_document(data)) else {
+        return Ok(String::new());
+    };
+    let response = match source.request(&analysis, &decision.tables) {
+        Ok(request) => match AnalysisDryRun::default().install_and_translate(&request, context.reporter()).await {
+            Ok(response) => response.map_err(|why| why.to_string()),
+            Err(CliError::Interrupted) => return Err(CliError::Interrupted),
+            Err(why) => Err(text_diff::sentence(&why.to_string())),
+        },
+        Err(why) => Err(why),
+    };
+    let checked = match CheckedSql::new(response, &analysis) {
+        Ok(checked) => checked,
+        Err(why) => return Ok(format!("{}\n", one_line(&why))),
+    };
+    let mark = |(piece, is_comment): &(String, bool)| match is_comment {
+        true => piece.lines().map(|line| format!("[unchecked comment: {line}]")).join("\n"),
+        false => piece.clone(),
+    };
+    let mut table = Table::pairs();
+    text::add_sentences(&mut table, "bounds", &checked.bounds);
+    text::add_sentences(&mut table, "differences", &checked.notes);
+    Ok(format!(
+        "SQL from {}:\n{}{table}This machine has translated it to exactly the query that you sign:\n",
+        one_line(author),
+        quoted(&checked.pieces.iter().map(mark).collect::<String>())
+    ))
 }
 
 /// Refuses an analysis that no clean room can run. For the languages before `people_3`, only a strict profile refuses,

@@ -20,11 +20,14 @@ use workflows::{
     },
 };
 
-use workflows::decisions::ProposalChanges;
+use workflows::{
+    decisions::{ProposedText, describe_changes},
+    terms::fetch_renewed_budgets,
+};
 
 use crate::{
     context::{Context, Session},
-    support::voting::{format_all_terms, format_changes},
+    support::voting::{format_sections, format_terms},
 };
 
 /// Maximum size of a plan formatted as a comment, in bytes. GitHub allows 65,536 characters.
@@ -112,10 +115,21 @@ impl ConsortiumPlan {
         let comparison = Comparison::read(&args.dir, &args.again, session, context.reporter()).await?;
         let mut terms = Vec::new();
         for entry in &comparison.plan.entries {
-            let formatted = format_all_terms(&entry.actions, session, &comparison.people).await?;
-            let mut text: String = formatted.into_iter().map(|terms| terms.text).collect();
+            let mut text = String::new();
+            for contract in ProposedText::read_all(&entry.actions, session).await? {
+                if !contract.terms.is_null() {
+                    text += &format!(
+                        "The service will enforce these terms for {}:\n{}",
+                        one_line(&contract.id),
+                        format_terms(&contract, &comparison.people)
+                    );
+                }
+                let budgets = fetch_renewed_budgets(session, &contract.terms).await?;
+                text.extend(budgets.iter().map(|budget| format!("budget {}\n", one_line(&budget.to_string()))));
+            }
             if entry.step.is_pending() {
-                text += format_changes(&ProposalChanges::read(&entry.actions, session).await?).trim_start();
+                text +=
+                    format_sections(&describe_changes(&entry.actions, session).await?, &comparison.people).trim_start();
             }
             terms.push(text);
         }

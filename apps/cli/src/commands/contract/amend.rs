@@ -22,7 +22,11 @@ use super::{
 };
 use crate::{
     context::{Context, Session},
-    support::{draft::TextTarget, gate::AcceptArgs, voting},
+    support::{
+        draft::{TextTarget, read_source},
+        gate::AcceptArgs,
+        voting,
+    },
 };
 
 /// Propose a change to an accepted contract
@@ -48,7 +52,7 @@ pub(crate) struct AmendArgs {
     /// Add a member that provides data. It becomes a party, a reviewer and a recipient; can be repeated
     #[arg(long = "add-owner", value_name = "MEMBER", conflicts_with_all = ["parties", "first"])]
     owners: Vec<String>,
-    /// Replace the contract's text
+    /// Replace the contract's text with this Markdown, Word, PDF, YAML or JSON file
     #[arg(long, short, value_name = "FILE", conflicts_with_all = ["parties", "first"])]
     file: Option<PathBuf>,
     /// ID of the replacement [default: the contract's ID with the next number]
@@ -87,7 +91,7 @@ async fn replace(args: &AmendArgs, session: &Session, context: &Context) -> Resu
     session.require_accepted(old).await?;
     let (current, policy) = tokio::try_join!(TextKind::Contract.read(session, old), session.policy_status(old))?;
     let text = match &args.file {
-        Some(file) => Source { file: file.clone(), text: false }.read()?,
+        Some(file) => read_source(&Source { file: file.clone(), text: false }, TextKind::Contract, context)?,
         None if current.seal == Seal::Closed => {
             bail!("you cannot read the sealed text of {old}, so you cannot copy it")
         }

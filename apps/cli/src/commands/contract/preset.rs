@@ -28,7 +28,7 @@ use crate::{
 /// A new contract's text, and the few choices from which its terms follow.
 #[derive(Debug, clap::Args)]
 pub(super) struct PresetArgs {
-    /// Create the contract from this text, in Markdown, YAML or JSON, instead of proposing an existing draft
+    /// Create the contract from this text, in Markdown, Word, PDF, YAML or JSON, instead of proposing an existing draft
     #[arg(long, short, value_name = "FILE", requires_all = ["owners", "purpose"], conflicts_with = "base")]
     file: Option<PathBuf>,
     /// What the contract is for, which decides how `cgs data provide` imports tables
@@ -67,6 +67,10 @@ impl NodeHostArgs {
 }
 
 impl PresetArgs {
+    pub(super) fn has_file(&self) -> bool {
+        self.file.is_some()
+    }
+
     /// Writes the draft and prints its terms, if the options describe a new contract.
     pub(super) async fn create(&self, id: &str, session: &Session, context: &Context) -> Result {
         let Some(file) = &self.file else {

@@ -10,6 +10,7 @@ use toolkit::{
 };
 use workflows::{
     CurrentText, Seal, TextKind,
+    decisions::Section,
     draft_history::load_history,
     jobs::list_members,
     purpose::{self, Purpose},
@@ -121,7 +122,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     if let Some(voted) = voted {
         terms::describe(&mut terms, voted, status.as_ref(), &people);
         if !is_accepted {
-            for budget in terms::renewed_budgets(voted, session).await? {
+            for budget in workflows::terms::fetch_renewed_budgets(session, voted).await? {
                 terms.pair("budget", budget);
             }
         }
@@ -149,10 +150,10 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     let next =
         if is_party || is_accepted { next(&now, people.names(), session, context).await? } else { String::new() };
     let replacement = match voted.filter(|_| !is_accepted) {
-        Some(voted) => Replacement::fetch(session, voted, now.stated_purpose(), people.names()).await?,
+        Some(voted) => Replacement::fetch(session, voted, &now.stated_text(), people.names()).await?,
         None => None,
     };
-    let changes = replacement.as_ref().map(voting::format_replacement).unwrap_or_default();
+    let changes = voting::format_sections(replacement.map(Section::of_replacement).iter().flatten(), &people);
     context.show(&value, || {
         let mut table = draft::describe(&now, &people);
         table.append(&terms);
@@ -297,7 +298,7 @@ pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) 
         Some(file) => {
             let source = Source { file: file.clone(), text: args.text };
             // An update from a file without a purpose keeps the draft's purpose.
-            let (text, purpose) = purpose::split(&source.read()?);
+            let (text, purpose) = purpose::split(&draft::read_source(&source, TextKind::Contract, context)?);
             (file.display().to_string(), (text, purpose.or(old_purpose)))
         }
         None => {

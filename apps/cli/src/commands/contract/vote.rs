@@ -4,16 +4,15 @@ use toolkit::{
     error::{Result, argument},
     output::{confirmation, one_line},
 };
-use workflows::{Seal, TextKind};
+use workflows::{TextKind, decisions::OwnFiles};
 
-use super::read;
 use crate::{
     commands::proposal,
     context::{Context, Results, Session},
     support::{
-        draft::{OutputFile, TextTarget},
+        draft::TextTarget,
         review::ReviewArgs,
-        voting::{Choice, Reason},
+        voting::{Choice, LoadedProposal, Reason},
     },
 };
 
@@ -64,13 +63,11 @@ pub(super) async fn run(args: &VoteArgs, session: &Session, context: &Context) -
     if args.accept || args.reject {
         return target.vote(args.proposal.as_deref(), &choice(args.accept), args.unread).await;
     }
-    let (now, actions) = target.votable_actions(args.proposal.as_deref()).await?;
+    let (now, _) = target.votable_actions(args.proposal.as_deref()).await?;
     // The text must appear on the terminal that asks, even if standard output is redirected.
     let terminal = context.for_step(&session.profile, Results::AsNotes);
-    if now.seal != Seal::None {
-        read::show(&args.id, &OutputFile::default(), session, &terminal).await?;
-    }
-    proposal::show::describe(&session.proposal(&now.proposal).await?, actions, false, &[], session, &terminal).await?;
+    let proposal = LoadedProposal::load(&now.proposal, OwnFiles::default(), session).await?;
+    proposal::show::describe(&proposal, false, session, &terminal).await?;
     let subject = format!("\nYour vote on {}", one_line(&args.id));
     let Some(is_yes) = confirmation::ask_decision(&subject, "accept", "reject")? else {
         context.note("you have not voted");

@@ -16,6 +16,7 @@ use toolkit::{
 };
 use workflows::{
     DraftDetails, TextKind,
+    decisions::{Caller, SignedPdf},
     policy_change::PolicyChange,
     terms::extension::{ContractExtension, LargerBudget, NewPartyId},
 };
@@ -113,6 +114,15 @@ async fn submit(args: &ProposeArgs, session: &Session, context: &Context) -> Res
     if contract.seal != workflows::Seal::None {
         deployment_check::warn_if_undeployable(id, &contract.data, context);
     }
+    // Another member may have written the draft.
+    let pdf = SignedPdf::in_data(&contract.data).filter(|_| args.proposing.votes() && !args.preset.has_file());
+    let missing = pdf.map(|pdf| {
+        format!("{}. Propose without --vote, and then run `cgs review --copy FILE`", pdf.describe_missing())
+    });
+    Caller::OlderCommand
+        .overcome(missing, session)?
+        .iter()
+        .for_each(|warning| context.note(format!("warning: {warning}")));
     if !policy.is_empty() && contract.terms.is_none() {
         bail!(
             "{id} has no terms, so it must be accepted before its attestation policy can be proposed. Once it is \

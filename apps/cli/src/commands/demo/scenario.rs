@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::{
-    Action, Ballot, ClientError, Contract, ContractState, Invitation, Proposal, Service, Switch, TxId,
+    Action, ClientError, Contract, ContractState, Invitation, Proposal, Service, Switch, TxId,
     assessment::{Assessment, Expectations, Level, Verdict, assess_with_custody},
     custody::{Acknowledge, Risk},
     protection::TrustedPrograms,
@@ -15,6 +15,7 @@ use toolkit::{
     error::{CliError, Result},
     output::short,
 };
+use workflows::decisions::ProposalBallot;
 
 use super::{
     Timeline,
@@ -91,7 +92,7 @@ impl<'a> Scenario<'a> {
         helio.print_step("verifies and acknowledges the new service, becoming its first active member").await?;
         let members = [ADA.set_member_action(&of_ada)?, BIRCH.set_member_action(&of_birch)?];
         let proposal = helio.propose(&members).await?;
-        let proposal = helio.vote(&proposal.id, &Ballot::Accept).await?;
+        let proposal = ProposalBallot::for_own_actions(&proposal.id, None).sign(&helio).await?;
         expect(&proposal.state, "Accepted", "the proposal to add two members")?;
         let [ada, birch] = [ADA.name, BIRCH.name];
         helio.print_step(format!("adds {ada} and {birch} as members and sends them invitations")).await?;
@@ -174,7 +175,7 @@ impl<'a> Scenario<'a> {
         self.helio.print_step(format!("proposes the contract (proposal {})", short(&proposal.id))).await?;
         let vote = async |party: &Party| {
             let read = party.contract(CONTRACT).await?;
-            let after = party.vote(&read.proposal_id, &Ballot::Accept).await?;
+            let after = ProposalBallot::for_own_actions(&read.proposal_id, None).sign(party).await?;
             party.print_step(format!("reads the proposed contract and votes yes: {}", after.state)).await
         };
         vote(&self.helio).await?;
@@ -272,7 +273,7 @@ impl<'a> Scenario<'a> {
         let helio = &self.helio;
         let ask = async |action: &str, arguments: Value, reason: &str, wish: &str| {
             let proposal = helio.propose(&[Action::new(action, arguments)]).await?;
-            helio.vote_with_reason(&proposal.id, &Ballot::Accept, reason).await?;
+            ProposalBallot::for_own_actions(&proposal.id, Some(reason)).sign(helio).await?;
             helio.keep_pin().await?;
             helio.print_step(format!("proposes {wish}, which the other parties have yet to vote on")).await
         };

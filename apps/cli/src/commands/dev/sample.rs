@@ -11,7 +11,10 @@ use serde_json::{Value, json};
 use tabular::Table;
 use toolkit::error::{CliError, Result};
 use web_ui::SampleAnalysis;
-use workflows::tables::{NewTable, write_and_propose};
+use workflows::{
+    decisions::{Caller, DocumentBallot},
+    tables::{NewTable, write_and_propose},
+};
 
 use tables::{Owner, SampleTable};
 
@@ -115,9 +118,13 @@ async fn approve_analysis(owners: [SampleParty<'_>; 2]) -> Result {
     let approvers = owners.map(|owner| Approver { id: owner.id.to_owned(), kind: ApproverKind::Member });
     let draft =
         UserDraft { contract: CONTRACT, data: analysis(), approvers: Some(approvers.to_vec()), ..UserDraft::default() };
-    let proposal = write_and_propose(ANALYSIS, &draft, author).await?;
-    for owner in owners {
-        owner.service.decide_user_proposal(&proposal, UserBallot::Accepted).await?;
+    write_and_propose(ANALYSIS, &draft, author).await?;
+    let document = author.user_document(ANALYSIS).await?;
+    for SampleParty { service, .. } in owners {
+        DocumentBallot::check(&document, (UserBallot::Accepted, None), Caller::Review, service)
+            .await?
+            .sign(service)
+            .await?;
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ use toolkit::{
     members::MemberDirectory,
     output::{confirmation, one_line, visible},
 };
+use workflows::decisions::DocumentBallot;
 use workflows::jobs::{
     ApprovalFacts, Baseline, Catalogue, FileChangeKind, JobVersion, NewJob, VersionState, changed_facts, changed_files,
     visible_script,
@@ -98,11 +99,7 @@ async fn decide(
     reason: Option<&str>,
     session: &Session,
 ) -> Result<JobVersion> {
-    if ballot == UserBallot::Accepted {
-        version.decide(session, &version.digest, ballot).await?;
-    } else {
-        version.reject(session, &version.digest, reason).await?;
-    }
+    DocumentBallot::on_job(version, ballot, reason).sign(session).await?;
     let after = JobVersion::read(session, &version.contract, &version.document.id).await?;
     Ok(after.unwrap_or_else(|| version.clone()))
 }

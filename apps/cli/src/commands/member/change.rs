@@ -4,16 +4,14 @@ use std::path::{Path, PathBuf};
 
 use client::{Action, Member, REMOVAL_DAYS};
 use itertools::Itertools;
-use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use toolkit::{
     error::{Result, usage},
     files, key_files,
     members::{self, MemberDirectory},
 };
-use workflows::Departure;
+use workflows::decisions::{Viewer, departures};
 
-use super::shares;
 use crate::{
     context::{Context, Session},
     support::{
@@ -89,8 +87,9 @@ pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
         .online(async |session| {
             let people = session.people().await?;
             let member = people.find(&args.who)?;
-            let needs_own_vote = shares::why_removal_needs_own_vote(&[&member.id], &people, session).await?;
-            explain_removal(member, needs_own_vote.as_deref(), &people, session, context).await?;
+            let viewer = voting::viewer(&people, &session.constitution().await?, session);
+            let needs_own_vote = departures::why_removal_needs_own_vote(&[&member.id], viewer).await?;
+            explain_removal(member, needs_own_vote.as_deref(), viewer, context).await?;
             let successors = read_successor_keys(&args.recovery_keys, &people, context)?;
             if successors.is_none() {
                 check_holders(member, needs_own_vote.is_some(), &people, session, context).await?;
@@ -145,31 +144,6 @@ async fn change(
 
 // The consequences of removing a member, and how the removal is decided.
 
-/// Describes the consequences of a proposal that removes members or takes away their vote, one per line, starting with
-/// the affected contracts.
-pub(crate) async fn consequences(
-    actions: &[Action],
-    people: &MemberDirectory,
-    session: &Session,
-) -> Result<Vec<String>> {
-    let mut lines = Vec::new();
-    for id in workflows::departing_voters(actions, people.iter()) {
-        let contracts = session.contracts_of_member(id).await?;
-        let removed = actions.iter().any(|action| action.name == "remove_member");
-        lines.extend(Departure { name: people.name(id), contracts: &contracts, removed }.lines());
-    }
-    lines.extend(describe_successors(actions, people));
-    Ok(lines)
-}
-
-/// Describes who will hold the recovery shares after the removal of the last or second-to-last share holder.
-fn describe_successors(actions: &[Action], people: &MemberDirectory) -> Option<String> {
-    let keys = actions.iter().find_map(|action| action.args.as_ref()?.get("recovery_keys")?.as_array())?;
-    let ids = keys.iter().filter_map(|key| key.text("member_id"));
-    let names = ids.map(|id| people.name(id)).join(", ");
-    Some(format!("recovery shares: {names} will each receive one, and recovery will require the shares of all holders"))
-}
-
 /// Rejects a removal that would leave no recovery share holder, and explains what else is needed if only one holder
 /// would remain.
 async fn check_holders(
@@ -212,17 +186,16 @@ async fn check_holders(
 async fn explain_removal(
     member: &Member,
     needs_own_vote: Option<&str>,
-    people: &MemberDirectory,
-    session: &Session,
+    viewer: Viewer<'_>,
     context: &Context,
 ) -> Result {
     let action = Action::new("remove_member", json!({ "member_id": member.id }));
-    let mut text = consequences(&[action], people, session).await?.join("\n");
+    let mut text = departures::consequences(&[action], viewer).await?.join("\n");
     if member.decides() {
-        let name = people.name(&member.id);
+        let name = viewer.names.of(&member.id);
         let ways = if let Some(why) = needs_own_vote {
             why.to_owned()
-        } else if session.constitution().await? == sandbox::DEFAULT_CONSTITUTION {
+        } else if viewer.service.constitution().await? == sandbox::DEFAULT_CONSTITUTION {
             format!(
                 "If all members vote in favour, including {name}, the removal takes effect immediately. If {name} \
                  has lost its key, the votes of all other members are enough. The removal then takes effect after \

@@ -39,7 +39,7 @@ pub(crate) async fn run(context: &Context) -> Result {
             let people = MemberDirectory::new(members);
             if !context.output.is_json() {
                 for (id, removal) in &removals {
-                    context.note(people.describe_removal(id, removal));
+                    context.note(workflows::decisions::departures::describe_removal(people.name(id), removal.until));
                 }
             }
             context.show(&value, || table(&people, &removals, &dates, &keys, session.me()).to_string())

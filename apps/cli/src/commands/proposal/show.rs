@@ -1,98 +1,68 @@
-//! Shows a proposal: its actions, its votes, and its effect if it were accepted now.
+//! Shows a proposal: its votes, its description, and whatever else its actions contain.
 
-use std::collections::BTreeSet;
-
-use client::{Action, Ballot, ClientError, Effect, LogEntry, Proposal, Write};
-use deployment::MeasuredGuest;
-use operations::proposals::{self, failure_reason};
-use protocol::JsonFields as _;
+use client::{Action, Ballot, Effect, PersonalValue, Proposal, sealed_commitment};
 use serde::Serialize;
 use serde_json::Value;
 use toolkit::{
     error::Result,
-    members::MemberDirectory,
-    output::{Table, indent_continuation_lines, one_line, short},
-    time_format::format_minute,
+    output::{Table, one_line, short},
 };
 use workflows::{
-    RecordDescriber,
-    check::{ProposalFinding, check_actions},
-    decisions::ProposalChanges,
+    decisions::{OwnFiles, failure_reason},
+    description::recovery_shares,
+    format_minute,
 };
 
 use crate::{
-    commands::member::{change, shares},
     context::{Context, Session},
     support::{
-        deployment_check::{self, CheckedDeployment},
-        gate,
-        personal_data::CheckedPersonalData,
-        review,
-        voting::{self, FormattedTerms},
+        gate, review,
+        voting::{self, LoadedProposal},
     },
 };
 
-/// A proposal with all the details that `cgs proposal show` prints.
+/// The JSON form of a proposal.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ShownProposal<'a> {
     proposal: &'a Proposal,
-    actions: Vec<Action>,
-    votes: Vec<ShownVote>,
+    actions: &'a [Action],
+    votes: &'a [ShownVote<'a>],
     /// The personal data values whose digests appear in the actions.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    personal_data: Option<Value>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    personal_data: &'a [PersonalValue],
     /// The previewed effect, if the proposal is open.
     #[serde(skip_serializing_if = "Option::is_none")]
-    effect: Option<Effect>,
+    effect: Option<&'a Effect>,
     /// The reason why the effect is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
-    effect_unknown: Option<String>,
+    effect_unknown: Option<&'a String>,
     /// The contracts and rights that would end for the members that the proposal removes.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    leaving: Vec<String>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    leaving: &'a [String],
     /// The recovery shares that new members would receive.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     shares: Vec<String>,
     /// The deployments that the proposal would create.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deployments: Vec<Value>,
-    #[serde(skip)]
-    judged: Vec<CheckedDeployment>,
-    #[serde(skip)]
-    changes: ProposalChanges,
-    /// The actions, formatted as human-readable text.
-    #[serde(skip)]
-    readable: String,
-    /// The terms of proposed contracts.
-    #[serde(skip)]
-    terms: Vec<FormattedTerms>,
-    /// Whether to also show the signed and recorded forms of the terms.
-    #[serde(skip)]
-    has_details: bool,
-    /// The members whose votes count: the contract's parties, or all voting members.
-    #[serde(skip)]
-    deciders: BTreeSet<String>,
-    /// The signed requests and the decision, with times and reasons.
-    #[serde(skip)]
-    log: Vec<LogEntry>,
 }
 
 /// An active member's vote. `vote` is `None` if the member has not voted.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct ShownVote {
-    member_id: String,
+struct ShownVote<'a> {
+    member_id: &'a str,
     vote: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     time: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<String>,
+    reason: Option<&'a str>,
 }
 
 pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Session, context: &Context) -> Result {
-    let actions = session.proposal_actions(&proposal.id).await?;
-    describe(proposal, actions, has_details, &[], session, context).await?;
+    let loaded = LoadedProposal::load(&proposal.id, OwnFiles::default(), session).await?;
+    describe(&loaded, has_details, session, context).await?;
     if proposal.is_open() && !context.output.is_json() {
         let review = context.command(&format!("review {}", short(&proposal.id)));
         context.show(&(), || format!("\nvote: {review}"))?;
@@ -100,98 +70,64 @@ pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
     Ok(())
 }
 
-/// Prints everything about a proposal with these actions, and records that the user has read it. A proposed policy is
-/// compared with `guests`, if there are any.
+/// Prints everything about a proposal, and records that the user has read it.
 pub(crate) async fn describe(
-    proposal: &Proposal,
-    actions: Vec<Action>,
+    loaded: &LoadedProposal,
     has_details: bool,
-    guests: &[MeasuredGuest],
     session: &Session,
     context: &Context,
 ) -> Result {
-    let people = session.people().await?;
-    let personal = CheckedPersonalData::fetch(&proposal.id, &actions, session).await?;
-    let terms = voting::format_all_terms(&actions, session, &people).await?;
-    let without_terms: Vec<Action> = actions.iter().map(voting::without_terms).collect();
-    let shown_actions = if has_details { &actions } else { &without_terms };
-    let readable = voting::describe_actions(shown_actions, session).await? + &personal.text();
-    let counted = people.iter().filter(|member| member.is_counted());
-    let counted = counted.map(|member| member.id.as_str());
-    let deciders = session.deciders(&actions).await?.among(counted);
-    let log = session.proposal_log(&proposal.id).await?;
+    let details = &loaded.decision.details;
+    let proposal = &details.proposal;
     let mut votes = Vec::new();
-    for member in people.iter().filter(|member| member.is_active()) {
-        let of_member = |entry: &&LogEntry| entry.kind == "ballot" && entry.by.as_ref() == Some(&member.id);
-        // Only a member's first ballot counts. The log is ordered newest first, so search from its end.
-        let first = log.iter().rfind(of_member);
+    for member in loaded.people.iter().filter(|member| member.is_active()) {
+        let ballot = details.ballot(&member.id);
         votes.push(ShownVote {
-            member_id: member.id.clone(),
+            member_id: &member.id,
             vote: vote(session, proposal, &member.id).await?,
-            time: first.and_then(|ballot| ballot.time),
-            reason: first.and_then(|ballot| ballot.reason.clone()),
+            time: ballot.and_then(|ballot| ballot.time),
+            reason: ballot.and_then(|ballot| ballot.reason.as_deref()),
         });
     }
-    let mut shown = ShownProposal {
+    let shown = ShownProposal {
         proposal,
-        votes,
-        personal_data: personal.value(),
-        effect: None,
-        effect_unknown: None,
-        leaving: Vec::new(),
-        shares: Vec::new(),
-        deployments: Vec::new(),
-        judged: Vec::new(),
-        changes: ProposalChanges::default(),
-        readable,
-        terms,
-        has_details,
-        deciders,
-        log,
-        actions,
+        actions: &details.actions,
+        votes: &votes,
+        personal_data: &details.personal,
+        effect: details.known_effect(),
+        effect_unknown: details.effect.as_ref().and_then(|effect| effect.as_ref().err()),
+        leaving: &loaded.decision.departures,
+        shares: if proposal.is_open() { recovery_shares(&details.actions) } else { Vec::new() },
+        deployments: loaded.deployments().map(|checked| checked.value()).collect(),
     };
-    if proposal.is_open() {
-        // If the service refuses to preview the proposal's effect, show the refusal in the output instead of failing,
-        // so that the proposal itself can still be read.
-        match session.effect(&proposal.id).await {
-            Ok(effect) => shown.effect = Some(effect),
-            Err(ClientError::Refused { status: 401, .. }) => {
-                shown.effect_unknown = Some("only members can preview the effect".into());
-            }
-            Err(refused @ ClientError::Refused { .. }) => shown.effect_unknown = Some(refused.to_string()),
-            Err(other) => return Err(other.into()),
-        }
-        shown.judged =
-            deployment_check::check_proposed_deployments(&proposal.id, &shown.actions, guests, session, context)
-                .await?;
-        shown.deployments = shown.judged.iter().map(CheckedDeployment::value).collect();
-        shown.leaving = change::consequences(&shown.actions, &people, session).await?;
-        shown.leaving.extend(voting::decided_removals(&proposal.id, &people, session).await?);
-        let leaving = workflows::departing_voters(&shown.actions, people.iter());
-        let needs_own_vote = shares::why_removal_needs_own_vote(&leaving, &people, session).await?;
-        shown.leaving.extend(needs_own_vote);
-        shown.shares = workflows::description::recovery_shares(&shown.actions);
-        shown.changes = ProposalChanges::read(&shown.actions, session).await?;
-    }
-    let findings = match proposal.is_open() {
-        true => check_actions(&shown.actions, session).await,
-        false => Ok(Vec::new()),
-    };
-    // Show the proposal even if checking its actions failed. That error is returned after the proposal has been
-    // printed.
-    let warnings = findings.as_deref().unwrap_or_default();
-    context.show(&shown, || shown.text(&people, session.me(), warnings, context))?;
+    context.show(&shown, || {
+        let actions: String = details
+            .actions
+            .iter()
+            .map(|action| {
+                format_action(action, has_details || !proposal.is_open() && action.name == "set_constitution")
+            })
+            .collect();
+        let outlook = loaded.outlook.as_ref().map(|outlook| format!("\n{}\n", one_line(&outlook.to_string())));
+        format!(
+            "{}{}\nSigned actions, as reported by the service:\n{}{}",
+            head(loaded, &votes),
+            loaded.text(|_| true, session, context),
+            loaded.people.replace_ids_with_names(&actions),
+            outlook.unwrap_or_default()
+        )
+    })?;
     if context.output.is_json() && proposal.is_open() {
-        voting::note_changes(&shown.actions, session, context).await?;
+        voting::note_changes(&details.actions, session, context).await?;
     }
-    findings?.iter().for_each(|finding| context.note(finding));
+    loaded.warn(context);
     if proposal.is_open() {
-        match session.ballot_risks(&shown.actions).await {
+        match session.ballot_risks(&details.actions).await {
             Ok(risks) => gate::warn(&risks, context),
             Err(why) => context.note(format!("warning: could not check who could then decrypt your secrets: {why}")),
         }
     }
-    review::record_proposal(&proposal.id, &shown.actions, session, context)
+    review::record_proposal(&proposal.id, &details.actions, session, context)
 }
 
 async fn vote(session: &Session, proposal: &Proposal, member: &str) -> Result<Option<String>> {
@@ -206,182 +142,39 @@ async fn vote(session: &Session, proposal: &Proposal, member: &str) -> Result<Op
     }))
 }
 
-impl ShownProposal<'_> {
-    fn text(
-        &self,
-        people: &MemberDirectory,
-        me: Option<&str>,
-        warnings: &[ProposalFinding],
-        context: &Context,
-    ) -> String {
-        let mut text = self.head(people).to_string();
-        for line in &self.leaving {
-            text += &format!("\n{line}");
-        }
-        if !self.leaving.is_empty() {
-            text.push('\n');
-        }
-        for terms in &self.terms {
-            text += &format!("\n{}", terms.text);
-        }
-        text += "\nSigned actions, as reported by the service:\n";
-        text += &people.replace_ids_with_names(&self.readable);
-        if let Some(effect) = &self.effect {
-            let effect =
-                format_effect(effect, &self.actions, people, me, warnings, |write| self.is_already_shown(write));
-            text += &format!("\n{effect}");
-        }
-        if let Some(why) = &self.effect_unknown {
-            text += &format!("\nThe effect of this proposal is unknown: {}\n", indent_continuation_lines(why, 2));
-        }
-        for deployment in &self.judged {
-            text += &format!("\n{}", deployment.text());
-        }
-        if !self.terms.is_empty() && !self.has_details {
-            let details = context.command(&format!("proposal show {} --details", short(&self.proposal.id)));
-            text += &format!("\nto see the exact signed terms: {details}\n");
-        }
-        // These come last, so that a long contract or certificate cannot push them off the screen.
-        text + &voting::format_changes(&self.changes)
+fn head(LoadedProposal { decision, people, .. }: &LoadedProposal, votes: &[ShownVote<'_>]) -> Table {
+    let details = &decision.details;
+    let at = |time: Option<i64>| time.map(|time| format!(", {}", format_minute(time))).unwrap_or_default();
+    let mut head = Table::pairs();
+    head.pair("proposal", &details.proposal.id);
+    head.pair("by", format!("{}{}", people.name(&details.proposal.proposer_id), at(details.created_at())));
+    head.pair("state", format!("{}{}", details.proposal.state, at(details.decided_at())));
+    if let Some(failure) = &details.proposal.failure {
+        head.pair("failure", failure_reason(failure));
     }
-
-    /// Whether a write is for a proposed contract, or the contract that it replaces, whose text and terms have already
-    /// been shown.
-    fn is_already_shown(&self, write: &Write) -> bool {
-        let tables = ["public:ccf.gov.accepted_contracts", "public:ccf.gov.contract_terms"];
-        let key = write.key.as_ref().and_then(Value::as_str);
-        let is_of = |terms: &FormattedTerms| {
-            key == Some(&terms.contract) || (key.is_some() && key == terms.replaces.as_deref())
-        };
-        !self.has_details && tables.contains(&write.table.as_str()) && self.terms.iter().any(is_of)
+    let missing = details.missing_voters().unwrap_or_default();
+    for one in votes.iter().filter(|vote| vote.vote.is_some() || missing.iter().any(|id| id == vote.member_id)) {
+        let reason = one.reason.map(|reason| format!("\nreason: {}", one_line(reason))).unwrap_or_default();
+        let vote = one.vote.as_deref().unwrap_or("has not voted");
+        head.pair(people.name(one.member_id), format!("{vote}{}{reason}", at(one.time)));
     }
-
-    fn head(&self, people: &MemberDirectory) -> Table {
-        let mut head = Table::pairs();
-        head.pair("proposal", &self.proposal.id);
-        let at = |kind: &str| {
-            let time = self.log.iter().find(|entry| entry.kind == kind).and_then(|entry| entry.time);
-            time.map(|time| format!(", {}", format_minute(time))).unwrap_or_default()
-        };
-        head.pair("by", format!("{}{}", people.name(&self.proposal.proposer_id), at("proposal")));
-        let decided = if self.proposal.state == "Withdrawn" { at("withdrawal") } else { at("decision") };
-        head.pair("state", format!("{}{decided}", self.proposal.state));
-        if let Some(failure) = &self.proposal.failure {
-            head.pair("failure", proposals::failure_reason(failure));
-        }
-        let has_say = |vote: &&ShownVote| vote.vote.is_some() || self.deciders.contains(&vote.member_id);
-        for one in self.votes.iter().filter(has_say) {
-            let time = one.time.map(|time| format!(", {}", format_minute(time))).unwrap_or_default();
-            let reason = one.reason.as_ref();
-            let reason = reason.map(|reason| format!("\nreason: {}", one_line(reason)));
-            let vote = one.vote.as_deref().unwrap_or("has not voted");
-            head.pair(people.name(&one.member_id), format!("{vote}{time}{}", reason.unwrap_or_default()));
-        }
-        head
-    }
+    head
 }
 
-// Formatting of a proposal's effect.
-
-/// Formats the effect of an open proposal. `me` is the caller's member ID. Writes for which `is_told` returns true are
-/// shown elsewhere, and are not repeated.
-fn format_effect(
-    effect: &Effect,
-    actions: &[Action],
-    people: &MemberDirectory,
-    me: Option<&str>,
-    warnings: &[ProposalFinding],
-    is_told: impl Fn(&Write) -> bool,
-) -> String {
-    let records = RecordDescriber::new(people.names(), effect);
-    let mut text = String::from("If this proposal were accepted now:\n");
-    if let Some(failure) = &effect.failure {
-        text += &format!(
-            "\nit would FAIL and change nothing: {}\n",
-            indent_continuation_lines(&failure_reason(failure), 2)
-        );
-    } else if effect.writes.is_empty() && effect.effects.is_empty() {
-        text += "\nnothing would change\n";
-    }
-    for (member, failure) in &effect.vote_failures {
-        let name = one_line(people.name(member));
-        let why = failure_reason(failure);
-        text += &format!(
-            "\nthe ballot script from {name} fails and would not count: {}\n",
-            indent_continuation_lines(&why, 2)
-        );
-    }
-    let told = effect.writes.iter().filter(|write| is_told(write)).count();
-    if told > 0 && effect.failure.is_none() {
-        text += "\nthe text and terms above would come into force\n";
-    }
-    for write in effect.writes.iter().filter(|write| !is_told(write)) {
-        let difference = if is_record_of_leaver(write) {
-            String::new()
-        } else if repeats_proposed_key(write, actions) {
-            "(as in the signed actions above)\n".to_owned()
-        } else {
-            people.replace_ids_with_names(&text_diff::changes(write.before.as_ref(), write.after.as_ref()))
-        };
-        text += &format!("\n{}\n{difference}{}", records.describe(write), remarks(write, warnings));
-    }
-    for name in &effect.effects {
-        text += &format!("\nother effect: {}\n", one_line(workflows::describe_effect(name)));
-    }
-    format!("{text}\n{}\n", describe_missing_approvals(effect, people, me))
-}
-
-/// Whether a write only adds a certificate or key that a `set_member` action contains.
-fn repeats_proposed_key(write: &Write, actions: &[Action]) -> bool {
-    let added = write.after.as_ref().filter(|_| write.before.is_none()).and_then(Value::as_str);
-    let admissions = actions.iter().filter(|action| action.name == "set_member");
-    let keys =
-        admissions.flat_map(|action| ["cert", "encryption_pub_key"].map(|name| action.args.as_ref()?.text(name)));
-    keys.flatten().any(|key| Some(key.trim()) == added.map(str::trim))
-}
-
-/// Whether a write deletes a departing member's record that holds only keys or signatures.
-fn is_record_of_leaver(write: &Write) -> bool {
-    let kept = ["acks", "certs", "encryption_public_keys"];
-    let record = write.table.strip_prefix("public:ccf.gov.members.").unwrap_or_default();
-    write.after.is_none() && kept.contains(&record)
-}
-
-/// Formats explanatory notes about a write, one per line. Omits notes that already appear in `warnings`.
-fn remarks(write: &Write, warnings: &[ProposalFinding]) -> String {
-    let mut remarks = workflows::remarks(write);
-    remarks.retain(|remark| !warnings.iter().any(|warning| warning.text.contains(remark.as_str())));
-    let contract = write.key.as_ref().and_then(Value::as_str);
-    if let Some(contract) = contract.filter(|_| write.table == "public:ccf.gov.next_policies" && write.after.is_some())
-    {
-        remarks.push(
-            one_line(&format!("to keep the current policy: cgs policy cancel-replacement {contract}")).into_owned(),
-        );
-    }
-    remarks.iter().map(|remark| format!("({remark})\n")).collect()
-}
-
-/// Describes which members still need to approve the proposal.
-fn describe_missing_approvals(effect: &Effect, people: &MemberDirectory, me: Option<&str>) -> String {
-    let name = |id: &String| {
-        let mine = if me == Some(id) { " (you)" } else { "" };
-        format!("{}{mine}", people.name(id))
+/// Formats an action. Unless `is_whole`, it omits the texts and terms that the sections have shown.
+fn format_action(action: &Action, is_whole: bool) -> String {
+    let mut arguments = action.args.clone().unwrap_or_default();
+    let (place, shown): (&str, &[&str]) = match action.name.as_str() {
+        "set_contract" => ("/contract", &["data", "terms", "id", "state", "version", "proposalId"]),
+        "set_member_document" => ("/document", &["data"]),
+        "set_constitution" => ("", &["constitution"]),
+        _ => ("", &[]),
     };
-    let waiting = effect.waiting_for.as_ref().map(|ids| ids.iter().map(name).collect::<Vec<_>>());
-    match (effect.would_be.as_str(), waiting.as_deref()) {
-        ("Accepted" | "Failed", Some([])) => {
-            "No more approvals are needed. The next vote will resolve the proposal.".into()
-        }
-        ("Accepted" | "Failed", Some(names)) => format!("The proposal still needs approval from {}.", names.join(", ")),
-        ("Accepted" | "Failed", None) => {
-            "The proposal needs more approvals, but the service cannot list the members who must give them.".into()
-        }
-        ("Rejected", _) => "With the current votes, the constitution rejects the proposal.".into(),
-        _ => "Even if every active member approves, the votes are not enough yet. The proposal may be waiting for an \
-              invited member to join (a contract between all members waits up to 7 days for this). If a member has \
-              already voted against it, create a new proposal, because votes cannot be changed."
-            .into(),
+    if let Some(fields) = arguments.pointer_mut(place).and_then(Value::as_object_mut).filter(|_| !is_whole) {
+        fields.retain(|name, value| !shown.contains(&name.as_str()) || sealed_commitment(value).is_some());
     }
+    let arguments = if arguments.is_null() { String::new() } else { text_diff::lines(&arguments) };
+    format!("\n{} {arguments}\n", one_line(&action.name))
 }
 
 #[cfg(test)]
@@ -389,100 +182,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::people;
-
-    fn effect(value: Value) -> Effect {
-        let mut whole = json!({"proposalId": "p", "wouldBe": "Accepted", "waitingFor": []});
-        whole.as_object_mut().unwrap().extend(value.as_object().unwrap().clone());
-        serde_json::from_value(whole).unwrap()
-    }
 
     #[test]
-    fn changed_record_is_shown_as_diff() {
-        let shown = format_effect(
-            &effect(json!({
-                "writes": [{
-                    "table": "public:ccf.gov.members.info", "key": "aaaa1111", "format": "json",
-                    "before": {"member_data": {"identifier": "ada"}, "status": "Active"},
-                    "after": {"member_data": {"identifier": "ada", "isOperator": true}, "status": "Active"},
-                }],
-                "effects": ["rekeyLedger", "somethingNew"],
-                "waitingFor": ["aaaa1111", "bbbb"],
-            })),
-            &[],
-            &people(),
-            Some("aaaa1111"),
-            &[],
-            |_| false,
+    fn action_keeps_every_argument_that_no_section_shows() {
+        let shown = |name: &str, arguments: Value| format_action(&Action::new(name, arguments), false);
+        let contract =
+            shown("set_contract", json!({"contractId": "c", "contract": {"data": "text", "new": 2, "terms": {}}}));
+        assert!(contract.contains("\"new\": 2") && !contract.contains("text"), "{contract}");
+        let rules = shown("set_constitution", json!({"constitution": "export a", "reason": "hidden"}));
+        assert!(rules.contains("\"reason\": \"hidden\"") && !rules.contains("export"), "{rules}");
+        assert_eq!(
+            shown("set_x", json!({"constitution": "a\nb\n"})),
+            "\nset_x {\n  \"constitution\": |\n    | a\n    | b\n}\n"
         );
-        for part in [
-            "changed: member ada aaaa1111 (public:ccf.gov.members.info)",
-            "\n+    \"isOperator\": true\n",
-            "other effect: a new ledger secret",
-            "other effect: somethingNew",
-            "approval from ada (you), birch",
-        ] {
-            assert!(shown.contains(part), "{part}: {shown}");
-        }
-        assert!(!shown.contains("+++"), "{shown}");
-    }
-
-    #[test]
-    fn text_values_and_removed_records_are_shown_as_lines() {
-        let shown = format_effect(
-            &effect(json!({"writes": [
-                {"table": "public:ccf.gov.constitution", "format": "json", "before": "a\nb\n", "after": "a\nc\n"},
-                {"table": "public:ccf.gov.users.info", "key": "u", "format": "json", "before": {"user_data": 1}},
-            ]})),
-            &[],
-            &people(),
-            None,
-            &[],
-            |_| false,
-        );
-        assert!(shown.contains("changed: constitution (public:ccf.gov.constitution)\n"), "{shown}");
-        assert!(shown.contains("\n a\n-b\n+c\n"), "{shown}");
-        assert!(shown.contains("removed: user u (public:ccf.gov.users.info)"), "{shown}");
-        assert!(shown.contains("\n-  \"user_data\": 1\n"), "{shown}");
-    }
-
-    #[test]
-    fn proposed_text_cannot_spoof_output() {
-        let forged = "x\nNo more approvals are needed";
-        let shown = format_effect(
-            &effect(json!({
-                "writes": [{"table": format!("public:ccf.gov.user_invitations-{forged}"), "key": forged, "format": "json", "after": forged}],
-                "effects": [forged],
-                "waitingFor": ["aaaa1111"],
-            })),
-            &[],
-            &people(),
-            None,
-            &[],
-            |_| false,
-        ) + &format_effect(
-            &effect(json!({"failure": {"reason": forged}})),
-            &[],
-            &people(),
-            None,
-            &[],
-            |_| false,
-        );
-        let forged = shown.lines().filter(|line| line.starts_with("No more approvals")).count();
-        assert_eq!(forged, 1, "{shown}");
-    }
-
-    #[test]
-    fn failures_and_missing_effects_are_reported() {
-        let say = |value| format_effect(&effect(value), &[], &people(), None, &[], |_| false);
-        assert!(say(json!({})).contains("nothing would change"));
-        assert!(say(json!({})).contains("No more approvals are needed"));
-        let failed = say(json!({"failure": {"reason": "Error: no such member"}, "wouldBe": "Failed"}));
-        assert!(failed.contains("FAIL and change nothing: no such member"), "{failed}");
-        assert!(!failed.contains("nothing would change"));
-        let ballot = say(json!({"voteFailures": {"aaaa1111": {"reason": "Error: no such name"}}}));
-        assert!(ballot.contains("the ballot script from ada fails and would not count: no such name\n"), "{ballot}");
-        assert!(say(json!({"wouldBe": "Open"})).contains("not enough yet"));
-        assert!(say(json!({"wouldBe": "Rejected"})).contains("reject"));
+        assert_eq!(format_action(&Action { name: "trigger\nx".into(), args: None }, false), "\ntrigger\\nx \n");
     }
 }

@@ -18,9 +18,12 @@ use workflows::{
 
 use super::document::format_document;
 use crate::{
-    commands::job::{
-        approval,
-        text::{self, quoted},
+    commands::{
+        analysis::review::format_sql,
+        job::{
+            approval,
+            text::{self, quoted},
+        },
     },
     context::{Context, Session},
 };
@@ -30,6 +33,7 @@ pub(super) struct CarriedItem {
     pub(super) digest: String,
     contract: String,
     copy: Carried,
+    people: MemberDirectory,
 }
 
 enum Carried {
@@ -42,8 +46,9 @@ enum Carried {
 
 impl CarriedItem {
     pub(super) async fn load(contract: &str, kind: CarriedKind, name: &str, session: &Session) -> Result<Self> {
+        let people = session.people().await?;
         let found = match kind {
-            CarriedKind::Job => Carried::of_job(contract, name, session).await?,
+            CarriedKind::Job => Carried::of_job(contract, name, &people, session).await?,
             _ => Carried::of_document(contract, kind, name, session).await?,
         };
         let (from, copy) =
@@ -55,20 +60,27 @@ impl CarriedItem {
             digest: decisions::digest(&json!([contract, name, copy.data()])),
             contract: contract.to_owned(),
             copy,
+            people,
         })
     }
 
-    pub(super) fn show(&self, context: &Context) -> Result {
-        context.show(&(), || match &self.copy {
+    pub(super) async fn show(&self, context: &Context) -> Result {
+        let text = match &self.copy {
             Carried::Table(_) => {
                 let newest = self.copy.data().pop().unwrap_or_default();
                 quoted(&files::display_or_location(None, &newest))
             }
-            Carried::Analysis(_, decision) => format_document(&self.copy.data().pop().unwrap_or_default(), decision),
+            Carried::Analysis(plan, decision) => {
+                let data = self.copy.data().pop().unwrap_or_default();
+                let sql = plan.analyses.first().and_then(|analysis| analysis.sql.as_ref());
+                format_sql(sql, "its author", (&data, decision), context).await?
+                    + &format_document(&data, decision, self.people.names())
+            }
             Carried::Job(job, facts) => {
                 text::brief_code(&job.name, &job.definition) + &text::decision_facts(facts, &job.definition, context)
             }
-        })
+        };
+        context.show(&(), || text)
     }
 
     /// Proposes the copy and votes on it. Returns what follows.
@@ -92,12 +104,16 @@ impl CarriedItem {
 
 impl Carried {
     /// Returns the copy, and the contract that it comes from.
-    async fn of_job(contract: &str, name: &str, session: &Session) -> Result<Option<(String, Self)>> {
-        let (jobs, members) = tokio::try_join!(Box::pin(CarriedJob::read_all(session, contract)), session.members())?;
+    async fn of_job(
+        contract: &str,
+        name: &str,
+        people: &MemberDirectory,
+        session: &Session,
+    ) -> Result<Option<(String, Self)>> {
+        let jobs = Box::pin(CarriedJob::read_all(session, contract)).await?;
         let Some(CarriedJob { from, job }) = jobs.into_iter().find(|carried| carried.job.name == name) else {
             return Ok(None);
         };
-        let people = MemberDirectory::new(members);
         let facts = ApprovalFacts::of_definition(session, contract, &job.definition, people.names()).await?;
         Ok(Some((from, Self::Job(Box::new(job), facts))))
     }

@@ -1,21 +1,23 @@
 //! One decision of any kind: how it is loaded, shown, asked for and signed.
 
-use client::UserBallot;
-use deployment::MeasuredGuest;
+use client::{Ballot, UserBallot};
 use toolkit::{
     error::{Result, bail},
     output::confirmation,
 };
-use workflows::decisions::Subject;
+use workflows::decisions::{Caller, OwnFiles, Subject};
 
 use super::{
     carry_over::CarriedItem,
     document::ProposedDocument,
-    proposal::OpenProposal,
+    proposal,
     result::{PendingResult, ResultFiles},
     upgrade::{UpgradeArgs, WaitingUpgrade},
 };
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    support::voting::LoadedProposal,
+};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -26,7 +28,8 @@ pub(super) enum Verdict {
 
 /// What waits for a decision, as it was when it was loaded. Exactly this is shown and signed.
 pub(super) enum Decision {
-    Proposal(Box<OpenProposal>),
+    /// With its headline.
+    Proposal(Box<LoadedProposal>, String),
     Document(Box<ProposedDocument>),
     Result(Box<PendingResult>),
     CarryOver(Box<CarriedItem>),
@@ -62,12 +65,17 @@ impl Decision {
         subject: &Subject,
         files: ResultFiles,
         upgrade: &UpgradeArgs,
-        guests: &[MeasuredGuest],
+        own: OwnFiles<'_>,
         session: &Session,
     ) -> Result<Self> {
         let contract = contract.unwrap_or_default();
         Ok(match subject {
-            Subject::Proposal(id) => Self::Proposal(Box::pin(OpenProposal::load(id, guests, session)).await?.into()),
+            Subject::Proposal(id) => {
+                let loaded = LoadedProposal::load(id, own, session).await?;
+                let proposer = loaded.people.name(&loaded.decision.details.proposal.proposer_id);
+                let headline = format!("{proposer} proposes to {}.", loaded.decision.request);
+                Self::Proposal(loaded.into(), headline)
+            }
             Subject::Document(id) => Self::Document(Box::pin(ProposedDocument::load(id, session)).await?.into()),
             Subject::Upgrade(id) => Self::Upgrade(Box::pin(WaitingUpgrade::load(id, upgrade, session)).await?.into()),
             Subject::Result(id) => {
@@ -81,7 +89,7 @@ impl Decision {
 
     pub(super) fn kind(&self) -> &'static str {
         match self {
-            Self::Proposal(_) => "proposal",
+            Self::Proposal(..) => "proposal",
             Self::Document(document) => document.kind(),
             Self::Result(_) => "result",
             Self::CarryOver(_) => "carryOver",
@@ -92,7 +100,7 @@ impl Decision {
     /// Says in one sentence what the decision is about. The text can contain names that members chose.
     pub(super) fn headline(&self) -> &str {
         match self {
-            Self::Proposal(proposal) => &proposal.headline,
+            Self::Proposal(_, headline) => headline,
             Self::Document(document) => &document.headline,
             Self::Result(result) => &result.headline,
             Self::CarryOver(item) => &item.headline,
@@ -102,7 +110,7 @@ impl Decision {
 
     pub(super) fn digest(&self) -> &str {
         match self {
-            Self::Proposal(proposal) => proposal.digest(),
+            Self::Proposal(proposal, _) => &proposal.decision.digest,
             Self::Document(document) => document.digest(),
             Self::Result(result) => result.digest(),
             Self::CarryOver(item) => &item.digest,
@@ -118,10 +126,10 @@ impl Decision {
     pub(super) async fn show(&self, session: &Session, context: &Context) -> Result<bool> {
         context.show(&(), || toolkit::output::one_line(self.headline()).into_owned())?;
         match self {
-            Self::Proposal(proposal) => return Box::pin(proposal.show(session, context)).await,
-            Self::Document(document) => document.show(session, context)?,
+            Self::Proposal(loaded, _) => return Box::pin(proposal::show(loaded, session, context)).await,
+            Self::Document(document) => return Box::pin(document.show(session, context)).await,
             Self::Result(result) => return result.show(session, context).await,
-            Self::CarryOver(item) => item.show(context)?,
+            Self::CarryOver(item) => Box::pin(item.show(context)).await?,
             Self::Upgrade(upgrade) => return upgrade.show(session, context).await,
         }
         Ok(true)
@@ -131,7 +139,7 @@ impl Decision {
     /// must have been shown it before.
     pub(super) fn prepare_approval(&self, session: &Session, context: &Context) -> Result {
         match self {
-            Self::Proposal(proposal) => proposal.warn(context),
+            Self::Proposal(proposal, _) => proposal.warn(context),
             Self::Result(result) if !result.is_reviewed(session)? => {
                 bail!(
                     "nothing was signed, because you have not been shown the whole result. Run this command without --approve and --digest first"
@@ -173,8 +181,9 @@ impl Decision {
 
     fn takes_reason(&self) -> bool {
         match self {
-            Self::Proposal(_) | Self::Result(_) => true,
-            Self::Document(document) => document.is_job(),
+            Self::Proposal(proposal, _) => proposal.decision.sealed_contract.is_none(),
+            Self::Result(_) => true,
+            Self::Document(document) => document.takes_reason(),
             Self::CarryOver(_) | Self::Upgrade(_) => false,
         }
     }
@@ -182,12 +191,13 @@ impl Decision {
     /// Signs the verdict, and prints what follows.
     pub(super) async fn sign(&self, verdict: &Verdict, session: &Session, context: &Context) -> Result {
         let reason = verdict.reason();
-        if reason.is_some() && !self.takes_reason() {
+        if reason.is_some() && matches!(self, Self::CarryOver(_) | Self::Upgrade(_)) {
             bail!("nothing was signed, because the service records no reason for this item. Omit --reason");
         }
         let next = match self {
-            Self::Proposal(proposal) => {
-                return Box::pin(proposal.vote(verdict.ballot(), reason, session, context)).await;
+            Self::Proposal(proposal, _) => {
+                let ballot = if *verdict == Verdict::Approve { Ballot::Accept } else { Ballot::Reject };
+                return Box::pin(proposal.vote(ballot, reason, Caller::Review, session, context)).await;
             }
             Self::Upgrade(upgrade) if *verdict == Verdict::Approve => {
                 return Box::pin(upgrade.approve(session, context)).await;

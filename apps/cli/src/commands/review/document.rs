@@ -4,13 +4,12 @@ use client::{ContractState, Names, UserBallot, UserDocument};
 use serde_json::Value;
 use toolkit::{
     error::{Result, bail},
-    files,
     output::{Table, one_line},
 };
 use workflows::{
     TextKind,
-    analyses::Analysis,
-    decisions::{DocumentDecision, Subject, document_digest},
+    analyses::{Analysis, SqlSource},
+    decisions::{Caller, DocumentBallot, DocumentDecision, Subject, document_digest, takes_reason},
     jobs::{is_job, list_members},
 };
 
@@ -65,8 +64,8 @@ impl ProposedDocument {
         })
     }
 
-    pub(super) fn is_job(&self) -> bool {
-        matches!(self.content, Content::Job(_))
+    pub(super) fn takes_reason(&self) -> bool {
+        takes_reason(&self.document.data)
     }
 
     pub(super) fn kind(&self) -> &'static str {
@@ -84,26 +83,29 @@ impl ProposedDocument {
         }
     }
 
-    pub(super) fn show(&self, session: &Session, context: &Context) -> Result {
-        let UserDocument { id, contract_id, data, .. } = &self.document;
-        match &self.content {
-            Content::Job(job) => job.show_for_decision(session, context),
-            Content::Other(decision, _) => {
-                let approvers: Vec<&str> =
-                    self.document.approvers.iter().flatten().map(|approver| approver.id.as_str()).collect();
-                let approvers = list_members(&approvers, &self.names);
-                context
-                    .show(&(), || format!("{}approvers: {}", format_document(data, decision), one_line(&approvers)))?;
-                let text = ReviewText {
-                    noun: TextKind::UserDocument.name(),
-                    id,
-                    contract: Some(contract_id),
-                    data,
-                    terms: None,
-                };
-                text.record_read(session, context)
-            }
-        }
+    /// Prints the document, and returns whether it can be approved.
+    pub(super) async fn show(&self, session: &Session, context: &Context) -> Result<bool> {
+        let UserDocument { id, contract_id, data, labels, .. } = &self.document;
+        let decision = match &self.content {
+            Content::Job(job) => return job.show_for_decision(session, context).map(|()| true),
+            Content::Other(decision, _) => decision,
+        };
+        let sql = SqlSource::from_labels(labels.as_ref());
+        let author = self.names.of(&self.document.proposer_id);
+        let sql = analysis::review::format_sql(sql.as_ref(), author, (data, decision), context).await?;
+        let approvers: Vec<&str> =
+            self.document.approvers.iter().flatten().map(|approver| approver.id.as_str()).collect();
+        let approvers = list_members(&approvers, &self.names);
+        context.show(&(), || {
+            format!("{sql}{}approvers: {}", format_document(data, decision, &self.names), one_line(&approvers))
+        })?;
+        ReviewText { noun: TextKind::UserDocument.name(), id, contract: Some(contract_id), data, terms: None }
+            .record_read(session, context)?;
+        let approval =
+            DocumentBallot::check(&self.document, (UserBallot::Accepted, None), Caller::Review, session).await;
+        Ok(approval
+            .inspect_err(|why| context.note(format!("error: you cannot approve this document, because {why}")))
+            .is_ok())
     }
 
     /// Signs the ballot, and returns what follows.
@@ -118,13 +120,8 @@ impl ProposedDocument {
             return job.sign(ballot, reason, session, context).await;
         }
         let document = &self.document;
-        if ballot == UserBallot::Accepted && is_job(&document.data) {
-            bail!(
-                "nothing was signed, because this version of cgs cannot verify the job in {}",
-                one_line(&document.id)
-            );
-        }
-        let after = session.decide_user_document(document, ballot).await?;
+        let after =
+            DocumentBallot::check(document, (ballot, reason), Caller::Review, session).await?.sign(session).await?;
         let approvers = document.approvers.iter().flatten().map(|approver| approver.id.as_str());
         let missing: Vec<&str> =
             approvers.filter(|id| after.ballots.iter().all(|vote| vote.approver_id != *id)).collect();
@@ -146,20 +143,15 @@ fn is_analysis(data: &Value) -> bool {
 }
 
 /// Formats all of a document's data. An analysis has its query first, and then its meaning, its cost and the warnings.
-pub(super) fn format_document(data: &Value, decision: &DocumentDecision) -> String {
+pub(super) fn format_document(data: &Value, decision: &DocumentDecision, names: &Names) -> String {
     let mut table = Table::pairs();
-    let only_analysis = data.as_object().filter(|fields| fields.len() == 1).and_then(|fields| fields.get("analysis"));
-    let fields = only_analysis.and_then(Value::as_object);
-    let content = match fields.and_then(|fields| Some((fields, fields.get("text")?.as_str()?))) {
-        Some((fields, query)) => {
-            let mut settings = fields.clone();
-            // The cost gives every amount in its budget's unit, whereas the document stores thousandths.
-            settings.retain(|name, _| name != "text" && (name != "amounts" || decision.cost.is_none()));
-            table.pair("settings", one_line(&Value::from(settings).to_string()));
-            quoted(query)
+    let content = match Analysis::from_document(data).filter(|_| !is_job(data)) {
+        Some(query) => {
+            query.settings(names).iter().for_each(|(label, text)| table.pair(label, one_line(text)));
+            query.text
         }
-        None => quoted(&files::display_or_location(None, data)),
+        None => text_diff::lines(data),
     };
     analysis::review::describe(data, decision, &mut table);
-    format!("{content}{table}")
+    format!("{}{table}", quoted(&content))
 }

@@ -1,10 +1,11 @@
 //! `cgs service open`.
 
-use client::{Action, Ballot};
+use client::Action;
 use crypto::Certificate;
 use operations::proposals;
 use serde_json::json;
 use toolkit::error::Result;
+use workflows::decisions::ProposalBallot;
 
 use crate::{
     context::{Context, Session},
@@ -25,7 +26,8 @@ pub(super) async fn run(session: &Session, context: &Context) -> Result {
         Some(proposal) => proposal,
         None => session.propose(&[action]).await?,
     };
-    let after = if proposal.is_open() { session.vote(&proposal.id, &Ballot::Accept).await? } else { proposal };
+    let ballot = ProposalBallot::for_own_actions(&proposal.id, None);
+    let after = if proposal.is_open() { ballot.sign(session).await? } else { proposal };
     ProposalOutcome::fetch(session, after).await?.print(context)
 }
 

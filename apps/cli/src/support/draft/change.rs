@@ -148,7 +148,7 @@ impl DraftChange<'_> {
 impl TextTarget<'_> {
     /// Creates the draft or, if `base` is given, replaces that version.
     pub(crate) async fn write(mut self, source: &Source, base: Option<&Base>) -> Result {
-        let mut data = source.read()?;
+        let mut data = super::read_source(source, self.kind, self.context)?;
         // A file that was saved from the ledger or by an older client contains the purpose.
         if let Some(purpose) = self.kind.take_purpose(&mut data) {
             self.purpose.get_or_insert(PurposeChoice::new(Some(purpose)));

@@ -1,14 +1,17 @@
-use client::{Action, Ballot, PrivateActions, Proposal};
-use operations::{nodes::node_changes, proposals::failure_reason};
+use client::{Action, PrivateActions, Proposal};
+use operations::nodes::node_changes;
 use serde_json::{Map, Value, json};
 use toolkit::{
     error::{CliError, Exit, Result},
     members::MemberDirectory,
     output::{one_line, short},
 };
-use workflows::check::check_actions;
+use workflows::{
+    check::check_actions,
+    decisions::{ProposalBallot, departures::decided_removals, failure_reason},
+};
 
-use super::changes::note_changes;
+use super::note_changes;
 use crate::{
     context::{Context, Session},
     support::{personal_data::PublishPersonalDataArgs, review::ReviewText},
@@ -148,20 +151,9 @@ impl ProposeOptions {
         actions: &[Action],
     ) -> Result<ProposalOutcome> {
         let wanted = self.vote && made.is_open();
-        let after = if wanted { session.vote(&made.id, &Ballot::Accept).await? } else { made };
+        let after = if wanted { ProposalBallot::for_own_actions(&made.id, None).sign(session).await? } else { made };
         ProposalOutcome::from_actions(actions, after, session).await
     }
-}
-
-/// Describes each pending member removal that all other members have voted for in `proposal`.
-pub(crate) async fn decided_removals(
-    proposal: &str,
-    people: &MemberDirectory,
-    session: &Session,
-) -> Result<Vec<String>> {
-    let decided = session.removals().await?;
-    let by_this = decided.iter().filter(|(_, removal)| removal.proposal_id == proposal);
-    Ok(by_this.map(|(id, removal)| people.describe_removal(id, removal)).collect())
 }
 
 impl ProposalOutcome {
@@ -192,7 +184,7 @@ impl ProposalOutcome {
         let (members, deciders) = tokio::try_join!(session.members(), session.deciders(actions))?;
         let people = MemberDirectory::new(members);
         if actions.iter().any(|action| action.name == "remove_member") {
-            outcome.removals = decided_removals(id, &people, session).await?;
+            outcome.removals = decided_removals(id, session, people.names()).await?;
         }
         if actions.iter().any(|action| action.name == "set_contract") {
             let invited = people

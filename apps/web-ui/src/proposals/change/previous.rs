@@ -5,16 +5,21 @@ use client::{Action, Proposal};
 use futures_util::future::join_all;
 use serde_json::{Map, Value, json};
 
-use super::{ChangeSection, policies, policy_part, proposal_url, text::has_text};
+use workflows::decisions::ProposalDetails;
+
+use super::{ChangeSection, policy_part, proposal_url};
 use crate::{
     context::PageContext,
     document_view::{self, TimeLimit},
     error_page::Result,
-    proposals::{self, details::ProposalDetails},
+    proposals,
 };
 
 /// Maximum number of recent unsuccessful proposals to search.
 const MAX_COMPARED: usize = 10;
+
+const POLICY_ACTION: &str = "set_clean_room_policy";
+const UNCOMPARED: [&str; 4] = ["set_contract", "set_member_document", "set_constitution", "assert_service_identity"];
 
 /// The action arguments that identify an action's subject.
 const SUBJECT_ARGS: [&str; 9] =
@@ -37,7 +42,7 @@ fn subjects(actions: &[&Action]) -> Vec<String> {
 /// Returns the actions that are not compared through draft versions. They are sorted by subject, because two proposals
 /// may list them in different orders.
 fn comparable_actions(actions: &[Action]) -> Vec<&Action> {
-    let is_other = |action: &&Action| !has_text(action) && action.name != "assert_service_identity";
+    let is_other = |action: &&Action| !UNCOMPARED.contains(&action.name.as_str());
     let mut others: Vec<&Action> = actions.iter().filter(is_other).collect();
     others.sort_by_cached_key(|action| subject(action));
     others
@@ -85,7 +90,7 @@ fn comparison_sections(
         return vec![ChangeSection::new(title, note, askama::filters::Safe(link))];
     }
     let note = format!("Differences from the {state} proposal are highlighted");
-    let is_policy = |action: &&Action| action.name == policies::ACTION;
+    let is_policy = |action: &&Action| action.name == POLICY_ACTION;
     let mut parts = Vec::new();
     for (before, now) in before.iter().zip(now).filter(|(before, now)| before != now) {
         let claims = |action: &Action| -> Map<String, Value> {
@@ -116,7 +121,7 @@ mod tests {
     fn compared_with(before: &[Action], now: &[Action]) -> Vec<ChangeSection> {
         let proposal = json!({"proposalId": "ab", "proposalState": "Rejected", "proposerId": "m"});
         let proposal: Proposal = serde_json::from_value(proposal).unwrap();
-        comparison_sections(&proposal, &comparable_actions(before), &comparable_actions(now), TimeLimit::new())
+        comparison_sections(&proposal, &comparable_actions(before), &comparable_actions(now), TimeLimit::start())
     }
 
     #[test]
@@ -128,7 +133,7 @@ mod tests {
         assert!(same[0].note.ends_with("identical to the rejected proposal"));
         let policy = |debug: bool| {
             let claims = json!({"x-ms-sevsnpvm-is-debuggable": [debug]});
-            Action::new(policies::ACTION, json!({"contractId": "trial", "type": "add", "claims": claims}))
+            Action::new(POLICY_ACTION, json!({"contractId": "trial", "type": "add", "claims": claims}))
         };
         let parts = compared_with(&[policy(false)], &[policy(true)]);
         assert!(parts[0].body.0.contains("can see inside"), "{}", parts[0].body.0);

@@ -1,0 +1,126 @@
+//! Explains what will happen to a proposal with the current votes.
+
+use client::{Action, Effect, REMOVAL_DAYS};
+use itertools::Itertools;
+use protocol::JsonFields as _;
+use serde_json::Value;
+
+use super::{ProposalDetails, Viewer};
+use crate::Phrase;
+
+/// How long the vote on a contract without listed parties stays open for invited members (`constitution/resolve.js`).
+const INVITED_DAYS: u8 = 7;
+
+/// Returns the reason that the service has recorded for a failed proposal or ballot.
+pub fn failure_reason(failure: &Value) -> String {
+    failure.text("reason").map_or_else(|| failure.to_string(), client::plain_reason)
+}
+
+impl ProposalDetails {
+    /// Explains in sentences what an open proposal still needs, or why a proposal fails. Returns `None` for any other
+    /// decided proposal.
+    pub fn outlook(&self, viewer: Viewer<'_>) -> Option<Phrase> {
+        let because = |what: &str, why: String| Some(say(what).quote(why));
+        if let Some(failure) = &self.proposal.failure {
+            return because("The proposal was accepted, but it failed and made no changes: ", failure_reason(failure));
+        }
+        let effect = match self.effect.as_ref()? {
+            Ok(effect) => effect,
+            Err(why) => return because("The effect of this proposal is unknown: ", why.clone()),
+        };
+        if let Some(failure) = &effect.failure {
+            let what = "If this proposal were accepted now, it would fail and make no changes: ";
+            return because(what, failure_reason(failure));
+        }
+        let signed = say(match viewer.me.and_then(|me| self.vote_of(me)) {
+            Some(true) => "You approved this proposal. ",
+            Some(false) => "You rejected this proposal. ",
+            None => "",
+        });
+        let failed = effect.vote_failures.iter();
+        Some(failed.fold(signed.then(self.next_step(effect, viewer)), |outlook, (member, failure)| {
+            let outlook = outlook.text(" The ballot script from ").name(viewer.names.of(member));
+            outlook.text(" fails and would not count: ").quote(failure_reason(failure))
+        }))
+    }
+
+    fn next_step(&self, effect: &Effect, viewer: Viewer<'_>) -> Phrase {
+        let missing = match (effect.would_be.as_str(), self.missing_voters()) {
+            ("Rejected", _) => return say("With the current votes, the proposal would be rejected."),
+            ("Accepted" | "Failed", Some(missing)) => missing,
+            ("Accepted" | "Failed", None) => {
+                return say("This service's custom rules determine whose signatures are required.");
+            }
+            _ => return self.obstacle(viewer),
+        };
+        // The votes of removed members are not required, since they may have lost their keys.
+        let (removed, others): (Vec<String>, Vec<String>) =
+            missing.iter().cloned().partition(|id| viewer.has_shipped_rules && self.removes(id));
+        let is_mine = |ids: &[String]| matches!(ids, [one] if viewer.me == Some(one));
+        if missing.is_empty() {
+            return say("All required signatures are in place, so the next vote will decide the proposal.");
+        }
+        if is_mine(&missing) {
+            return say("Everyone else has signed. The proposal takes effect as soon as you sign.");
+        }
+        if removed.is_empty() {
+            return say("The proposal takes effect as soon as ").then(who_has(&missing, viewer)).text(" signed.");
+        }
+        let when = match others.is_empty() {
+            true => say("Everyone else has signed."),
+            false => say("The proposal stays open until ").then(who_has(&others, viewer)).text(" signed."),
+        };
+        let own = if is_mine(&removed) {
+            say(" Your signature")
+        } else {
+            say(" A signature from ").then(who(&removed, viewer))
+        };
+        when.then(own).text(&format!(
+            " is not required. Without it, the removal takes effect {REMOVAL_DAYS} days after everyone else has signed."
+        ))
+    }
+
+    fn removes(&self, id: &str) -> bool {
+        let is_named = |action: &Action| action.args.as_ref().and_then(|args| args.text("member_id")) == Some(id);
+        self.actions.iter().any(|action| action.name == "remove_member" && is_named(action))
+    }
+
+    /// Explains why a proposal would not be accepted even if all remaining members approved.
+    fn obstacle(&self, viewer: Viewer<'_>) -> Phrase {
+        let against = self.voters().into_iter().filter(|voter| voter.is_needed && voter.vote == Some(false));
+        let (mine, others): (Vec<String>, Vec<String>) =
+            against.map(|voter| voter.id).partition(|id| viewer.me == Some(id));
+        if !others.is_empty() {
+            return who_has(&others, viewer)
+                .text(" rejected this proposal, so it can no longer be accepted. A new proposal is needed.");
+        }
+        if !mine.is_empty() {
+            return say("It can no longer be accepted, so a new proposal is needed.");
+        }
+        let invited = viewer.members.iter().filter(|member| member.is_counted() && !member.is_active());
+        let invited: Vec<String> = invited.map(|member| member.id.clone()).collect();
+        if invited.is_empty() {
+            return say("The rules would not accept this proposal even if everyone else approved it.");
+        }
+        let at_most =
+            if viewer.has_shipped_rules { format!(" (for up to {INVITED_DAYS} days)") } else { String::new() };
+        say("The proposal also waits until ")
+            .then(who_has(&invited, viewer))
+            .text(&format!(" joined the service{at_most}."))
+    }
+}
+
+fn say(text: &str) -> Phrase {
+    Phrase::default().text(text)
+}
+
+/// Lists members by name, with the viewer last as "you".
+fn who(ids: &[String], viewer: Viewer<'_>) -> Phrase {
+    let others = ids.iter().filter(|id| viewer.me != Some(id)).map(|id| viewer.names.of(id)).sorted().collect_vec();
+    let you = (others.len() < ids.len()).then_some("you");
+    Phrase::default().names(others.into_iter().chain(you).collect_vec().into_iter())
+}
+
+fn who_has(ids: &[String], viewer: Viewer<'_>) -> Phrase {
+    who(ids, viewer).text(if matches!(ids, [one] if viewer.me != Some(one)) { " has" } else { " have" })
+}

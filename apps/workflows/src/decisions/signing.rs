@@ -1,0 +1,241 @@
+//! The checks that precede every ballot, and the only code that signs one for a front end.
+
+use client::{
+    Action, Ballot, ClientError, Proposal, Service, UserBallot, UserDocument, UserProposal, sealed_commitment,
+};
+use protocol::{JsonFields as _, codes};
+
+use super::{ProposalDecision, SignedPdf, document::takes_reason};
+use crate::{
+    check::unless_refused,
+    jobs::{JobVersion, is_job},
+};
+
+/// Why nothing was signed. Each text completes the sentence "Nothing was signed, because".
+#[derive(Debug, thiserror::Error)]
+pub enum SignError {
+    /// The subject is not what the voter, or the signed digests, say that it must be.
+    #[error("{0}")]
+    NotAsExpected(String),
+    /// Another party has changed the subject.
+    #[error("{0}")]
+    Changed(String),
+    /// The voter must change its request.
+    #[error("{0}")]
+    Invalid(String),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+}
+
+/// The kind of command or page that asks for a signature.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Caller {
+    /// `cgs review` or the web UI.
+    Review,
+    /// A command that scripts used before a check existed. Unless the profile is strict, that check only warns (D117).
+    OlderCommand,
+}
+
+/// A ballot on a proposal that has passed its checks.
+#[derive(Debug)]
+pub struct ProposalBallot {
+    proposal: String,
+    ballot: Ballot,
+    reason: Option<String>,
+    /// The check that only an older command passes.
+    pub warning: Option<String>,
+}
+
+/// A ballot on a job, a query or another user document that has passed its checks.
+#[derive(Debug)]
+pub struct DocumentBallot {
+    document: UserDocument,
+    job: Option<JobVersion>,
+    ballot: UserBallot,
+    reason: Option<String>,
+    /// The check that only an older command passes.
+    pub warning: Option<String>,
+}
+
+impl Caller {
+    /// Fails with the `obstacle`, or returns it as a warning if this caller is exempt.
+    pub fn overcome(self, obstacle: Option<String>, service: &Service) -> Result<Option<String>, SignError> {
+        match obstacle {
+            Some(why) if self == Self::Review || service.is_strict()? => Err(SignError::Invalid(why)),
+            obstacle => Ok(obstacle),
+        }
+    }
+}
+
+impl ProposalDecision {
+    /// Returns why `cgs review` and the web UI would not sign an approval.
+    pub fn obstacle(&self) -> Option<String> {
+        self.contradiction().or_else(|| self.missing_copy.as_ref().map(SignedPdf::describe_missing))
+    }
+
+    fn contradiction(&self) -> Option<String> {
+        self.mismatch.clone().or_else(|| crate::unverified_value_message(&self.details.personal))
+    }
+
+    /// Checks a ballot on exactly this proposal. A script counts as an approval.
+    pub fn ballot(
+        &self,
+        ballot: Ballot,
+        reason: Option<&str>,
+        caller: Caller,
+        service: &Service,
+    ) -> Result<ProposalBallot, SignError> {
+        if let Some(contract) = self.sealed_contract.as_ref().filter(|_| reason.is_some()) {
+            let why = format!(
+                "the reason for a vote is public, so it could reveal the sealed text of {contract}. Vote without a reason"
+            );
+            return Err(SignError::Invalid(why));
+        }
+        let mut warning = None;
+        if !matches!(ballot, Ballot::Reject) {
+            self.contradiction().map_or(Ok(()), |why| Err(SignError::NotAsExpected(why)))?;
+            warning = caller.overcome(self.obstacle(), service)?;
+        }
+        Ok(ProposalBallot {
+            proposal: self.details.proposal.id.clone(),
+            ballot,
+            reason: reason.map(str::to_owned),
+            warning,
+        })
+    }
+}
+
+impl ProposalBallot {
+    /// Creates the approval of actions that the caller has composed itself, and so needs no description of.
+    pub fn for_own_actions(proposal: &str, reason: Option<&str>) -> Self {
+        Self { proposal: proposal.to_owned(), ballot: Ballot::Accept, reason: reason.map(str::to_owned), warning: None }
+    }
+
+    pub async fn sign(&self, service: &Service) -> client::Result<Proposal> {
+        match &self.reason {
+            None => service.vote(&self.proposal, &self.ballot).await,
+            Some(reason) => service.vote_with_reason(&self.proposal, &self.ballot, reason).await,
+        }
+    }
+}
+
+impl DocumentBallot {
+    /// Checks a ballot on the document exactly as the voter was shown it.
+    pub async fn check(
+        document: &UserDocument,
+        (ballot, reason): (UserBallot, Option<&str>),
+        caller: Caller,
+        service: &Service,
+    ) -> Result<Self, SignError> {
+        if reason.is_some() && !(ballot == UserBallot::Rejected && takes_reason(&document.data)) {
+            return Err(SignError::Invalid("only the rejection of a job or a query can have a reason".into()));
+        }
+        let job = JobVersion::from_document(service, document.clone()).await?;
+        let is_unverified = ballot == UserBallot::Accepted && job.is_none() && is_job(&document.data);
+        let obstacle = is_unverified.then(|| {
+            format!("this version of cgs cannot verify the job in {}, which would read raw rows", document.id)
+        });
+        let warning = caller.overcome(obstacle, service)?;
+        Ok(Self { document: document.clone(), job, ballot, reason: reason.map(str::to_owned), warning })
+    }
+
+    /// Creates a ballot on a job that has already been verified.
+    pub fn on_job(job: &JobVersion, ballot: UserBallot, reason: Option<&str>) -> Self {
+        Self {
+            document: job.document.clone(),
+            job: Some(job.clone()),
+            ballot,
+            reason: reason.map(str::to_owned),
+            warning: None,
+        }
+    }
+
+    pub async fn sign(&self, service: &Service) -> client::Result<UserProposal> {
+        let reason = self.reason.as_deref();
+        match (&self.job, self.ballot) {
+            (Some(job), UserBallot::Accepted) => job.decide(service, &job.digest, self.ballot).await,
+            (Some(job), UserBallot::Rejected) => job.reject(service, &job.digest, reason).await,
+            (None, UserBallot::Accepted) => service.decide_user_document(&self.document, self.ballot).await,
+            (None, UserBallot::Rejected) => match service.reject_job(&self.document, reason).await {
+                // Version 0.3 ignores the reason for a query, and so finds that the signature covers something else.
+                Err(why) if reason.is_some() && why.code() == Some(codes::BALLOT_INVALID) => {
+                    Err(ClientError::Refused {
+                        status: 400,
+                        code: codes::UPGRADE_INCOMPLETE.into(),
+                        message:
+                            "This service is too old to record a reason for rejecting a query. Reject it without one."
+                                .into(),
+                    })
+                }
+                rejected => rejected,
+            },
+        }
+    }
+}
+
+impl SignedPdf {
+    pub fn describe_missing(&self) -> String {
+        format!("you have not supplied a copy of {:?} with the SHA-256 digest {}", self.name, self.sha256)
+    }
+}
+
+/// Returns a contract that the actions concern, and whose text is sealed.
+pub(super) async fn sealed_contract(actions: &[Action], service: &Service) -> client::Result<Option<String>> {
+    let mut seen = Vec::new();
+    for args in actions.iter().filter_map(|action| action.args.as_ref()) {
+        let Some(id) = args.text("contractId") else { continue };
+        let data = match args.pointer("/contract/data") {
+            None if seen.contains(&id) => continue,
+            None => unless_refused(service.contract(id).await)?.map(|contract| contract.data),
+            proposed => proposed.cloned(),
+        };
+        if data.as_ref().and_then(sealed_commitment).is_some() {
+            return Ok(Some(id.to_owned()));
+        }
+        seen.push(id);
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::decisions::details::tests::details;
+
+    fn decision() -> ProposalDecision {
+        ProposalDecision {
+            details: details(&json!([]), &json!({}), &[]),
+            request: crate::Phrase::default(),
+            digest: String::new(),
+            sections: Vec::new(),
+            findings: Vec::new(),
+            departures: Vec::new(),
+            is_complete: true,
+            missing_copy: None,
+            sealed_contract: None,
+            mismatch: None,
+        }
+    }
+
+    #[test]
+    fn approval_requires_every_personal_value() {
+        let obstacle = |state: &str| {
+            let value = json!({"digest": "d", "kind": "invitation", "id": "analyst", "field": "email", "state": state});
+            let mut decision = decision();
+            decision.details.personal = vec![serde_json::from_value(value).unwrap()];
+            decision.obstacle()
+        };
+        assert_eq!((decision().obstacle(), obstacle("verified")), (None, None));
+        assert!(obstacle("missing").unwrap().contains("does not have the email of invitation analyst"));
+        assert!(obstacle("forged").unwrap().contains("does not match what the proposer signed"));
+    }
+
+    #[test]
+    fn approval_requires_a_copy_of_the_pdf() {
+        let missing_copy = SignedPdf::in_data(&SignedPdf::to_data("study.pdf", b"%PDF"));
+        let obstacle = ProposalDecision { missing_copy, ..decision() }.obstacle().unwrap();
+        assert!(obstacle.contains(&crypto::sha256_hex("%PDF")), "{obstacle}");
+    }
+}

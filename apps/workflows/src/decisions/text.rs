@@ -1,0 +1,102 @@
+//! The contracts and member documents that a proposal contains.
+
+use client::{Action, DraftId, Names, Service, sealed_commitment};
+use protocol::JsonFields as _;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::{
+    TextKind,
+    purpose::{StatedText, read_recorded},
+    terms::comparison::Replacement,
+};
+
+/// The field of a contract's data that identifies a PDF file.
+const PDF_FIELD: &str = "cgs-pdf";
+
+/// A contract or a member document, as a proposal states it.
+#[derive(Debug, Clone)]
+pub struct ProposedText {
+    pub kind: TextKind,
+    pub id: String,
+    /// The contract to which a document belongs.
+    pub contract: Option<String>,
+    /// The version of the draft that was proposed.
+    pub version: Option<String>,
+    pub is_sealed: bool,
+    pub text: StatedText,
+    /// Null if there are none.
+    pub terms: Value,
+    /// The ID and the recorded data of the replaced contract, if another section compares the two texts.
+    pub compared_with: Option<(String, Value)>,
+}
+
+/// The PDF file that is a contract's text. cgs stores only its name and digest, so each voter needs a copy (D166).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignedPdf {
+    pub name: String,
+    pub sha256: String,
+}
+
+impl ProposedText {
+    /// Sends a request only for a sealed text.
+    pub async fn read_all(actions: &[Action], service: &Service) -> client::Result<Vec<Self>> {
+        let mut texts = Vec::new();
+        for action in actions {
+            let Some((kind, id, whole)) = draft_in(action) else { continue };
+            let data = whole.get("data").unwrap_or(&Value::Null);
+            let is_contract = kind == TextKind::Contract;
+            texts.push(Self {
+                kind,
+                id: id.to_owned(),
+                contract: whole.text("contractId").filter(|_| !is_contract).map(str::to_owned),
+                version: whole.text("version").map(str::to_owned),
+                is_sealed: is_contract && sealed_commitment(data).is_some(),
+                text: if is_contract { read_recorded(service, id, data).await? } else { Some((data.clone(), None)) },
+                terms: whole.get("terms").filter(|_| is_contract).cloned().unwrap_or_default(),
+                compared_with: None,
+            });
+        }
+        Ok(texts)
+    }
+
+    pub fn draft(&self) -> DraftId<'_> {
+        self.kind.draft(self.contract.as_deref(), &self.id)
+    }
+
+    /// Returns the text, unless it is sealed from the caller.
+    pub fn data(&self) -> Option<&Value> {
+        self.text.as_ref().map(|(data, _)| data)
+    }
+
+    pub fn pdf(&self) -> Option<SignedPdf> {
+        SignedPdf::in_data(self.data()?)
+    }
+
+    /// Returns `None` unless this contract replaces another.
+    pub async fn replacement(&self, service: &Service, names: &Names) -> client::Result<Option<Replacement>> {
+        Replacement::fetch(service, &self.terms, &self.text, names).await
+    }
+}
+
+impl SignedPdf {
+    /// Returns the contract's data for a file with this name and content.
+    pub fn to_data(name: &str, content: &[u8]) -> Value {
+        json!({ PDF_FIELD: Self { name: name.to_owned(), sha256: crypto::sha256_hex(content) } })
+    }
+
+    pub fn in_data(data: &Value) -> Option<Self> {
+        Self::deserialize(data.get(PDF_FIELD)?).ok()
+    }
+}
+
+/// Returns the kind, the ID and the whole draft of the contract or document that an action proposes.
+pub(super) fn draft_in(action: &Action) -> Option<(TextKind, &str, &Value)> {
+    let (kind, id) = match action.name.as_str() {
+        "set_contract" => (TextKind::Contract, "contractId"),
+        "set_member_document" => (TextKind::Document, "documentId"),
+        _ => return None,
+    };
+    let args = action.args.as_ref()?;
+    Some((kind, args.text(id)?, args.get(kind.noun())?))
+}

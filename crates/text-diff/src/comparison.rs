@@ -1,0 +1,186 @@
+//! Pairs the clauses of two versions of a document.
+
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
+
+use crate::{Clause, Role, clauses, roles};
+
+/// Time limit for the clause-level diff of two documents.
+const TIMEOUT: Duration = Duration::from_millis(50);
+
+/// Time budget shared by all diffs on one page or screen.
+const PAGE_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// A deadline that several diffs share. Once it expires, diffs are still correct but may be longer than necessary.
+#[derive(Debug, Clone, Copy)]
+pub struct TimeLimit(pub Instant);
+
+impl TimeLimit {
+    pub fn start() -> Self {
+        Self(Instant::now() + PAGE_TIMEOUT)
+    }
+
+    /// Returns the deadline for a single diff: `time` from now, or the shared deadline if that is sooner.
+    pub fn within(self, time: Duration) -> Instant {
+        self.0.min(Instant::now() + time)
+    }
+}
+
+/// One row of a diff: the corresponding clauses from the old and new versions.
+pub struct ClausePair<'a, 'b> {
+    pub before: Option<&'b Clause<'a>>,
+    pub after: Option<&'b Clause<'a>>,
+    /// Index of the clause in the new version.
+    pub at: Option<usize>,
+    /// Whether the number has changed for another reason than a clause that was added or removed above it.
+    pub is_renumbered: bool,
+    pub role: Role,
+}
+
+impl<'a, 'b> ClausePair<'a, 'b> {
+    /// Returns the new version of the clause, or the old version if the clause was removed.
+    pub fn clause(&self) -> Option<&'b Clause<'a>> {
+        self.after.or(self.before)
+    }
+
+    pub fn is_same(&self) -> bool {
+        let pair = self.before.zip(self.after);
+        !self.is_renumbered && pair.is_some_and(|(before, after)| before.text == after.text)
+    }
+
+    /// Returns the old and the new text, with their numbers if those differ.
+    pub fn texts(&self) -> [String; 2] {
+        [self.before, self.after]
+            .map(|clause| clause.map(|clause| clause_text(clause, self.is_renumbered)).unwrap_or_default())
+    }
+}
+
+/// Pairs up the corresponding clauses of two versions of a document.
+pub fn pair_clauses<'a, 'b>(
+    before: &'b [Clause<'a>],
+    after: &'b [Clause<'a>],
+    limit: TimeLimit,
+) -> Vec<ClausePair<'a, 'b>> {
+    let [old_counted, new_counted] = [before, after].map(sequential_flags);
+    let roles = roles(after);
+    let mut rows = Vec::new();
+    for change in compare(before, after, limit) {
+        let old = before.get(change.old_range()).unwrap_or_default();
+        let new = after.get(change.new_range()).unwrap_or_default();
+        let both = old.len().max(new.len());
+        let row = |place: usize| {
+            let before = old.get(place);
+            let after = new.get(place);
+            let is_counted = |counted: &[bool], start: usize| counted.get(start + place).copied().unwrap_or_default();
+            let are_counted = is_counted(&old_counted, change.old_range().start)
+                && is_counted(&new_counted, change.new_range().start);
+            let pair = before.zip(after);
+            let at = after.map(|_| change.new_range().start + place);
+            ClausePair {
+                before,
+                after,
+                at,
+                is_renumbered: pair
+                    .is_some_and(|(before, after)| has_significant_number_change(before, after, are_counted)),
+                role: at.and_then(|at| roles.get(at)).copied().unwrap_or(Role::Clause),
+            }
+        };
+        rows.extend((0..both).map(row));
+    }
+    rows
+}
+
+/// Diffs clauses by their text alone, because inserting a clause shifts the numbers of later clauses.
+fn compare<'a>(before: &[Clause<'a>], after: &[Clause<'a>], limit: TimeLimit) -> Vec<DiffOp> {
+    let [before, after] = [before, after].map(|all| all.iter().map(|clause| clause.text).collect::<Vec<_>>());
+    capture_diff_slices_deadline(Algorithm::Patience, &before, &after, Some(limit.within(TIMEOUT)))
+}
+
+/// Returns `true` if the clause's number changed in a way that the user must see. If both numbers are sequential
+/// (`are_counted`), the change only means that a preceding clause was added or removed, and is ignored. However, a line
+/// can also start with a price or a number of days, and a change to such a number must be shown. So must a
+/// change of indentation, which moves a clause below another.
+fn has_significant_number_change(before: &Clause<'_>, after: &Clause<'_>, are_counted: bool) -> bool {
+    match (before.own_number(), after.own_number()) {
+        (None, None) => false,
+        (Some(before_number), Some(after_number)) => {
+            before_number != after_number && !are_counted || before.indent() != after.indent()
+        }
+        _ => true,
+    }
+}
+
+/// Returns, for each clause, whether its number directly follows the previous clause number.
+fn sequential_flags(clauses: &[Clause<'_>]) -> Vec<bool> {
+    let mut last: Option<Vec<usize>> = None;
+    let is_counted = |clause: &Clause<'_>| {
+        let Some(number) = clause.own_number() else {
+            return false;
+        };
+        let digits = number.trim_start_matches(|c: char| !c.is_ascii_digit());
+        let parts: Vec<usize> = digits.split('.').filter_map(|part| part.parse().ok()).collect();
+        let is_next = is_next(last.as_deref().unwrap_or_default(), &parts);
+        last = Some(parts);
+        is_next
+    };
+    clauses.iter().map(is_counted).collect()
+}
+
+/// Returns `true` if `number` directly follows `before`. For example, `4.2`, `5` and `4.1.1` all follow `4.1`.
+/// Numbering starts at `1`.
+fn is_next(before: &[usize], number: &[usize]) -> bool {
+    let Some((last, section)) = number.split_last() else {
+        return false;
+    };
+    let earlier = before.get(section.len()).copied().unwrap_or_default();
+    before.get(..section.len()) == Some(section) && earlier.checked_add(1) == Some(*last)
+}
+
+/// Returns an identifying string for each clause, used to record which clauses the user has read. The string is the
+/// clause text, prefixed by its number if that number is not sequential.
+pub fn identities(data: &Value) -> Vec<String> {
+    let Value::String(text) = data else {
+        return vec![data.to_string()];
+    };
+    let clauses = clauses(text);
+    let counted = sequential_flags(&clauses);
+    let clauses = clauses.iter().zip(counted);
+    clauses.map(|(clause, is_counted)| clause_text(clause, !is_counted)).collect()
+}
+
+/// Returns the clause text, prefixed by the clause's own number if `has_number` is set.
+fn clause_text(clause: &Clause<'_>, has_number: bool) -> String {
+    match clause.own_number().filter(|_| has_number) {
+        Some(number) => format!("{number}. {}", clause.text),
+        None => clause.text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_follow_each_other_within_their_section() {
+        for (before, number, expected) in [
+            (vec![], vec![1], true),
+            (vec![4, 1], vec![4, 2], true),
+            (vec![4, 1], vec![5], true),
+            (vec![4, 1], vec![4, 1, 1], true),
+            (vec![4], vec![4, 2], false),
+            (vec![1], vec![30], false),
+            (vec![4, 1], vec![5, 2], false),
+        ] {
+            assert_eq!(is_next(&before, &number), expected, "{before:?} {number:?}");
+        }
+    }
+
+    #[test]
+    fn indenting_a_clause_changes_it() {
+        let [before, after] = ["1. Use\n2. Sale\n", "1. Use\n   2. Sale\n"].map(clauses);
+        let rows = pair_clauses(&before, &after, TimeLimit::start());
+        assert_eq!(rows.iter().map(ClausePair::is_same).collect::<Vec<_>>(), [true, false]);
+    }
+}
