@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import html
 import re
 from dataclasses import dataclass
-from http.cookiejar import CookieJar
 from typing import TYPE_CHECKING
-from urllib.parse import urlencode
-from urllib.request import HTTPCookieProcessor, ProxyHandler, Request, build_opener
 
-from organisations import CLAIMS, HOST, PATIENTS, Organisation, partners
+from organisations import CLAIMS, HOST, PATIENTS, partners
+from web_pages import Browser
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -39,7 +36,7 @@ DECISIONS = [
             "ada, birch and helio (only the parties vote",
             "released only after ada and birch have approved it",
             "no hardware protects the data on a trusted host",
-            "birch can read the results of study before you approve them",
+            "ada and birch review each result first and could keep a copy",
         ],
     ),
     Decision(
@@ -54,8 +51,6 @@ DECISIONS = [
             "or any version that ada grants later",
             "At most 3 runs",
             "Released output can be opened by ada, birch and helio",
-            "ada can replace it with any file",
-            'Its operator, "helio", can read ada/patients',
         ],
     ),
     Decision(
@@ -84,7 +79,7 @@ DECISIONS = [
     Decision(
         "proposal",
         [(HOST, f"cgs contract amend stats --file other.md --until 2099-01-01 --budget '{BUDGET}' --vote")],
-        ["Anything may leave.", "the last day is 31 December 2098", "privacy of people carries over", BUDGET],
+        ["Changes to the text of stats", "Anything may leave.", "Changes to the terms of stats", "the last day is 31 December 2098", "privacy of people carries over", BUDGET],
     ),
     Decision(
         "proposal",
@@ -92,31 +87,6 @@ DECISIONS = [
         ["CODE", "cedar receives a recovery share", "nothing is accepted without its vote"],
     ),
 ]
-
-
-class Browser:
-    """Reads the pages of a member's `cgs ui`."""
-
-    def __init__(self, member: Organisation) -> None:
-        _, log = member.start("cgs ui --no-browser", "/ui/open?key=")
-        [link] = re.findall(r"http://\S+/ui/open\S+", log.read_text())
-        self.origin = link.partition("/ui/")[0]
-        self.opener = build_opener(ProxyHandler({}), HTTPCookieProcessor(CookieJar()))
-        self.opener.open(link)
-
-    def read(self, path: str) -> str:
-        """Returns a page's text."""
-        return html.unescape(re.sub(r"<[^>]*>", "", self.source(path)))
-
-    def source(self, path: str) -> str:
-        return str(self.opener.open(self.origin + path).read(), "utf-8")
-
-    def submit(self, path: str, step: str) -> None:
-        """Submits the hidden fields of the page's form whose address ends in `step`."""
-        [(address, form)] = re.findall(rf'action="([^"]*/{step})">(.*?)</form>', self.source(path), re.DOTALL)
-        hidden = re.findall(r'type="hidden" name="(\w+)" value="([^"]*)"', form)
-        body = urlencode({name: html.unescape(value) for name, value in hidden}).encode()
-        self.opener.open(Request(self.origin + address, body, {"Origin": self.origin}))
 
 
 def normalised(text: str) -> str:
@@ -167,7 +137,14 @@ def test_terminal_and_web_ui_show_the_same_facts(tmp_path: Path) -> None:
                     # Pages state the same amounts without naming their unit.
                     facts = [fact.replace("rho ", "") for fact in facts]
                     assert BUDGET not in text
+                    assert not re.search(r"\s--[a-z]", text), text
+                # Ada has accepted a service without a TEE and the trusted host, and controls its own input.
+                assert not re.search("copy of the service|ada can replace|The job can run on a trusted host", text), text
                 missing += [f"{place}: {fact}\n{text}" for fact in facts if normalised(fact) not in normalised(text)]
+
+            if decision.kind == "job":
+                detailed = ada.run("cgs review --verbose")
+                assert "ada can replace it with any file" in detailed and '"helio", can read ada/patients' in detailed
 
             # A script signs only what has this digest.
             [approve] = re.findall(r"^to approve: (.*)$", shown["terminal"], re.MULTILINE)

@@ -85,9 +85,12 @@ def test_pilot_from_nothing_to_a_fourth_party(tmp_path: Path) -> None:
         reader = Reader(everybody)
         first = reader.follow("## 1.", "## 6.")
         lines = [line for line in first.split("\n")[:-1] if not INCIDENTAL.match(line)]
-        print(f"{len(lines)} lines")
+        # A progress bar is overwritten, so nobody reads it.
+        words = [word for line in lines for word in line.rpartition("\r")[2].split()]
+        warnings = [line for line in lines if re.match("(warning|risk):", line, re.IGNORECASE)]
+        print(f"{len(lines)} lines, {len(words)} words, {len(warnings)} warnings")
         assert (reader.commands["## 1."], reader.files) == (15, 6)
-        assert len(lines) <= 150
+        assert len(lines) <= 150 and len(words) <= 1300 and len(warnings) <= 7
 
         # On its own, a query also needs the four commands that create the service and its requests, and no more.
         answer = reader.follow("## 6.", "## Next month")
@@ -123,6 +126,7 @@ def test_pilot_from_nothing_to_a_fourth_party(tmp_path: Path) -> None:
 
         ending = reader.follow("## End the pilot", "As Helio, stop")
         assert "no inconsistencies found" in ending
+        assert "“study” was replaced by “study-2”" in ending and "“study-2” is suspended. “birch”" in ending
         assert "ContractDisabled" in everybody["ada"].run(f"cgs result open study {run}", code=4)
         reader.follow("As Helio, stop", "## If something")
         assert not SUPERSEDED.search("".join(reader.said))

@@ -236,11 +236,15 @@ pub(crate) async fn render_next_steps(
     if now.kind == TextKind::Contract {
         warnings.extend(removed_terms(now, visit).await?);
         let exposure = visit.service().copy_exposure(&now.id, now.terms.as_ref()).await?;
-        warnings.extend(exposure.iter().map(Into::into));
+        warnings.extend(workflows::risks::rank(exposure.as_slice(), visit.service()).await);
     }
     let next = NextSteps {
         is_job: now.kind == TextKind::UserDocument && workflows::jobs::is_job(&now.data),
-        warnings: warnings.iter().map(|warning| text_diff::sentence(&warning.text)).collect(),
+        warnings: warnings
+            .iter()
+            .filter(|warning| !warning.is_implied)
+            .map(|warning| text_diff::sentence(&warning.text))
+            .collect(),
         now,
         form_token: visit.site.form_token(),
         me: visit.me(),

@@ -20,7 +20,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
-use crate::policy_lint;
+use crate::{policy_lint, risks};
 pub(crate) use members::proposed_threshold;
 pub use replacement::check_replacement;
 pub(crate) use replacement::check_replacements;
@@ -31,6 +31,9 @@ pub struct ProposalFinding {
     pub severity: Severity,
     /// A single-line message without a final full stop. It can contain text written by members.
     pub text: String,
+    /// Whether the member has already accepted this risk, or a greater one. Only detailed output repeats it (D169).
+    #[serde(skip)]
+    pub is_implied: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -65,7 +68,8 @@ pub(crate) struct ServiceState {
 
 /// Returns the errors, warnings and notes for one proposal's actions.
 pub async fn check_actions(actions: &[Action], service: &Service) -> client::Result<Vec<ProposalFinding>> {
-    let mut findings = ServiceState::read(actions, service).await?.check(actions);
+    let findings = ServiceState::read(actions, service).await?.check(actions);
+    let mut findings = Box::pin(risks::rank_trusted_hosts(findings, actions, service)).await?;
     findings.extend(check_replacements(actions, service).await?);
     findings.extend(check_custody(actions, service).await);
     Ok(findings)
@@ -79,7 +83,7 @@ pub(crate) fn check_custody<'a>(
 ) -> Pin<Box<dyn Future<Output = Vec<ProposalFinding>> + Send + 'a>> {
     Box::pin(async move {
         let warnings = service.ballot_warnings(actions).await;
-        warnings.iter().map(ProposalFinding::from).collect()
+        risks::rank(&warnings, service).await
     })
 }
 
@@ -100,7 +104,7 @@ impl ProposalFinding {
     }
 
     fn new(severity: Severity, text: impl AsRef<str>) -> Self {
-        Self { severity, text: one_line(text.as_ref()).into_owned() }
+        Self { severity, text: one_line(text.as_ref()).into_owned(), is_implied: false }
     }
 
     pub(crate) fn note(text: impl AsRef<str>) -> Self {

@@ -20,7 +20,7 @@
 //! | `deployments` | Checks the template or guest image that a policy admits, on request and before a vote |
 //! | `tasks` | The open tasks of each contract and of the caller, and who can do them |
 //! | `decisions` | Loads, checks, describes and signs what a member approves or rejects |
-//! | `risks` | The three questions about who else could get an owner's data |
+//! | `risks` | The three questions about who else could get an owner's data, and the warnings that they imply |
 //! | `log` | Service log entries in plain language, for lists and for the web UI |
 //! | `consortium` | Compares a consortium file with a running service |
 //! | `policy_change`, `policy_description`, `policy_lint` | Clean room policies: changes, plain language and mistakes |

@@ -1,6 +1,16 @@
-//! The three questions under which an owner decides who else could get its data.
+//! The three questions under which an owner decides who else could get its data, and which warnings they make redundant.
 
-use client::custody::{Risk, RiskFinding};
+use client::{
+    Action, Service,
+    custody::{Concern, Risk, RiskFinding},
+};
+use protocol::JsonFields as _;
+use serde_json::Value;
+
+use crate::{
+    check::{ProposalFinding, Severity, arguments_of, unless_refused},
+    policy_lint::describe_trusted_hosts,
+};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RiskQuestion {
@@ -47,6 +57,55 @@ impl RiskQuestion {
             Self::CleanRoomHost => "Do you trust the clean room's host with your data?",
         }
     }
+}
+
+/// Converts the advice about a member's deposits into findings. If a request fails, the warning stays a warning.
+pub async fn rank(warnings: &[RiskFinding], service: &Service) -> Vec<ProposalFinding> {
+    let mut findings = Vec::new();
+    for warning in warnings {
+        let mut finding = ProposalFinding::from(warning);
+        match warning.concern {
+            // The host of a node without a TEE needs no copy of the service to do any of this.
+            Concern::UnreviewedResults | Concern::CustomWorkload => {
+                finding.is_implied = service.quote().await.is_ok_and(|quote| quote.is_virtual());
+            }
+            Concern::QuorumWithoutOwner if service.deposits().await.is_ok_and(|deposits| deposits.is_empty()) => {
+                finding.severity = Severity::Note;
+            }
+            _ => {}
+        }
+        findings.push(finding);
+    }
+    findings
+}
+
+/// Turns the warning about a contract's trusted hosts into a note unless they gain access to any data. A new contract has
+/// none yet, because each owner is asked when it provides data, and a replacement can keep the hosts that it had.
+pub(crate) async fn rank_trusted_hosts(
+    mut findings: Vec<ProposalFinding>,
+    actions: &[Action],
+    service: &Service,
+) -> client::Result<Vec<ProposalFinding>> {
+    let mut contracts = arguments_of(actions, "set_contract");
+    let (Some(contract), None) = (contracts.next(), contracts.next()) else {
+        return Ok(findings);
+    };
+    let policies: Vec<&Value> = arguments_of(actions, "set_clean_room_policy").collect();
+    if policies.iter().any(|policy| policy.text("contractId") != contract.text("contractId")) {
+        return Ok(findings);
+    }
+    let mut harmless: Vec<String> =
+        policies.iter().filter_map(|policy| describe_trusted_hosts(policy.get("claims")?.as_object()?)).collect();
+    if let Some(replaced) =
+        contract.pointer("/contract/terms/replaces").and_then(Value::as_str).filter(|_| !harmless.is_empty())
+    {
+        let before = unless_refused(service.policy(replaced).await)?;
+        harmless = before.and_then(|policy| describe_trusted_hosts(&policy.claims)).into_iter().collect();
+    }
+    for finding in findings.iter_mut().filter(|finding| harmless.contains(&finding.text)) {
+        finding.severity = Severity::Note;
+    }
+    Ok(findings)
 }
 
 #[cfg(test)]

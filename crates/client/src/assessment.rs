@@ -318,7 +318,7 @@ async fn assess_without_verifiers(
         findings.extend(differences.map(|finding| Finding::new(Level::Warning, finding.what, finding.text)));
     }
     let names = Names::new(&members);
-    findings.extend(custody::findings(&report, &names, is_strict, requires_all_shares));
+    findings.extend(custody::findings(&report, &names, is_strict));
     let upcoming = report.quorums.after_activation.as_ref();
     let threshold = upcoming.map_or(judged.recovery_threshold, |quorum| quorum.threshold);
     findings.push(shares::check_recovery_threshold(&Judged { recovery_threshold: threshold, ..judged.clone() }));

@@ -28,6 +28,13 @@ pytest_runs! {
         ..DEFAULT
     },
 
+    #[ignore = "needs the SDKs, Node.js"]
+    signatures: Run {
+        directory: "tests/packages",
+        files: Files::Only(&["test_signed_texts.py", "test_signed_fields.py"]),
+        ..DEFAULT
+    },
+
     #[ignore = "needs the SDKs, Node.js, bubblewrap, a working job sandbox"]
     collaborations: Run { directory: "tests/packages", files: Files::Only(&["test_collaboration.py"]), ..DEFAULT },
 

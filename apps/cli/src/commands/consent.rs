@@ -15,8 +15,8 @@ use crate::{
     support::countersigning,
 };
 
-/// What continues after consent to a contract is withdrawn.
-const WITHDRAWAL_LIMITS: &str = "\
+/// How long access continues after consent to a contract is withdrawn.
+const SESSION_LIFETIMES: &str = "\
 note: no new key or token is released, but clean rooms keep the keys and data they have already received. Open reads \
 and cloud sessions last until they end:
   S3 sessions for granted data   15 minutes. A trusted host's operator can choose as long as your storage allows
@@ -25,8 +25,7 @@ and cloud sessions last until they end:
 session opened with them
 To end that access sooner, revoke it with the cloud provider.";
 
-/// The contract's keys and tokens are still released after consent to one of its documents is withdrawn.
-const DOCUMENT_WITHDRAWAL_LIMITS: &str = "note: clean rooms keep the keys and data they have already received. Tokens \
+const WITHDRAWAL_LIMITS: &str = "note: clean rooms keep the keys and data they have already received. Tokens \
     and cloud sessions that were already issued remain valid until they expire; to end that access sooner, revoke it \
     with the cloud provider";
 
@@ -123,10 +122,7 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
         }
     }
     if to == Switch::Disabled {
-        context.note(match one.document {
-            Some(_) => DOCUMENT_WITHDRAWAL_LIMITS,
-            None => WITHDRAWAL_LIMITS,
-        });
+        context.note(if context.verbose && one.document.is_none() { SESSION_LIFETIMES } else { WITHDRAWAL_LIMITS });
         countersigning::note_copies(&[one.withdrawal()], session, context);
     }
     Ok(())

@@ -75,7 +75,7 @@ async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> R
         context.note(format!("note: proposal {}: {}", short(&item.id), toolkit::output::one_line(&summary)));
     }
     let findings = check_actions(&actions, session).await?;
-    for finding in findings.iter().filter(|finding| finding.severity != Severity::Note) {
+    for finding in findings.iter().filter(|finding| finding.severity != Severity::Note && !finding.is_implied) {
         context.note(format!("warning: proposal {}: {}", short(&item.id), finding.text));
     }
     Ok(())

@@ -143,6 +143,12 @@ fn offer_digest(error: CliError) -> CliError {
     }
 }
 
+/// Prints findings to standard error. Those that the member has already accepted need `--verbose` or JSON output.
+pub(crate) fn print(findings: &[ProposalFinding], context: &Context) {
+    let shows_all = context.verbose || context.output.is_json();
+    findings.iter().filter(|finding| shows_all || !finding.is_implied).for_each(|finding| context.note(finding));
+}
+
 /// Records that a decision has stated these warnings, so that later deposits do not repeat them.
 pub(crate) fn record_shown(findings: &[ProposalFinding], context: &Context) -> Result {
     let profiles = context.profiles()?;

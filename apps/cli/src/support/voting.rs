@@ -18,7 +18,7 @@ use workflows::{
 
 use crate::{
     context::{Context, Session},
-    support::{deployment_check::CheckedDeployment, review, service_key},
+    support::{deployment_check::CheckedDeployment, gate, review, service_key},
 };
 pub(crate) use proposing::{
     ProposalOutcome, ProposeOptions, finish, print_findings, propose, propose_action, propose_with_personal_data,
@@ -125,7 +125,7 @@ impl LoadedProposal {
     }
 
     pub(crate) fn warn(&self, context: &Context) {
-        self.decision.findings.iter().for_each(|finding| context.note(finding));
+        gate::print(&self.decision.findings, context);
     }
 
     pub(crate) fn deployments(&self) -> impl Iterator<Item = CheckedDeployment> {

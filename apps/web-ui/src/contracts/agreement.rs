@@ -11,7 +11,7 @@ use protocol::JsonFields as _;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::join;
-use workflows::{CurrentText, purpose::is_for_queries};
+use workflows::CurrentText;
 
 use super::{
     annexes::{Annex, AnnexCache},
@@ -93,8 +93,6 @@ struct AgreementPage<'a> {
     obstacle: Option<&'a str>,
     /// Whether `cgs dev` serves this page.
     is_simulation: bool,
-    /// Whether the contract's clean room is the query engine.
-    is_for_questions: bool,
 }
 
 /// The attestation policy for the contract's clean rooms.
@@ -189,7 +187,6 @@ pub(super) async fn page(visit: &PageContext, annexes: &AnnexCache, now: &Curren
         next: drafts::render_next_steps(now, visit, obstacle.as_ref()).await?,
         obstacle: obstacle.as_ref().map(|obstacle| obstacle.why.as_str()),
         is_simulation: visit.site.simulation().is_some(),
-        is_for_questions: is_for_queries(now.purpose, &now.known_terms()) && is_agreed,
     };
     Ok(approval_page(StatusCode::OK, &page))
 }

@@ -102,7 +102,7 @@ pub(super) struct JobDetails<'a> {
 impl JobDetails<'_> {
     fn warnings(&self, is_general: bool) -> Vec<&Warning> {
         let all = self.facts.warnings.iter();
-        all.filter(|warning| warning.kind.is_general() == is_general)
+        all.filter(|warning| warning.kind.is_general() == is_general && !warning.is_implied)
             .sorted_by_key(|warning| !warning.kind.is_prominent())
             .collect()
     }

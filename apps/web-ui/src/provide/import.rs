@@ -260,3 +260,15 @@ pub(super) async fn sign(
     files.remove(&draft.file.id);
     Ok(redirect_to(&provided_url(&draft.current)))
 }
+
+/// Replaces the options that the importer's messages mention with this page's fields.
+fn name_fields(message: &str) -> String {
+    let fields = [
+        ("--column", "“Column types”"),
+        ("--header", "“Column names”"),
+        ("--sheet", "“Sheet”"),
+        ("--encoding", "“Character encoding”"),
+        ("--raw", "the command line"),
+    ];
+    fields.iter().fold(message.to_owned(), |message, (option, field)| message.replace(option, field))
+}

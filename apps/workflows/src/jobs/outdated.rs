@@ -98,8 +98,7 @@ pub(super) fn outdated_note(job: &Job, granted: &[GrantedInput], names: &Names) 
         _ => format!("The inputs {listed} are"),
     };
     let could_follow = replaced.iter().any(|input| !input.later_versions && !input.is_code);
-    let advice =
-        if could_follow { " With --later-versions, an approval also covers an input's future versions." } else { "" };
+    let advice = if could_follow { " An approval can also cover an input's later versions." } else { "" };
     Some(format!(
         "{subject} no longer granted in a version that this job can read, so the job cannot run. Propose it again \
          for the current data.{advice}"
@@ -136,7 +135,9 @@ impl fmt::Display for StoppedJob {
             (_, runs) => format!("{runs} runs left"),
         };
         let reason = match self.reason {
-            StopReason::Pinned => "stops until it is approved again, because it was proposed without --later-versions",
+            StopReason::Pinned => {
+                "stops until it is approved again, because its approval does not cover later versions"
+            }
             StopReason::OtherFormat => "stops until it is approved again, because it reads only the previous format",
             StopReason::OtherColumns => {
                 "stays approved and will read the new version, but was written for the previous columns. It can fail or \

@@ -100,7 +100,7 @@ pub fn explain_start_failure(code: &str) -> String {
         "InputReplaced" => {
             "An input is no longer the version that the owners approved. The runner may have been given another file of \
              the same name. Otherwise, its owner must provide the approved file again, or the job must be proposed and \
-             approved again. With --later-versions, an approval also covers an input's future versions."
+             approved again. An approval can also cover an input's later versions."
         }
         "KeyDoesNotOpen" => {
             "The runner could not decrypt an input. Its owner must put the granted file where the runner reads it, or \

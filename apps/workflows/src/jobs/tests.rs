@@ -86,8 +86,13 @@ fn project(environment: &str, files: &[(&str, &str)]) -> JobDefinition {
 }
 
 fn approval_under(admission: Admission, definition: &JobDefinition, tables: Vec<PublishedTable>) -> ApprovalFacts {
-    let surroundings =
-        Surroundings { tables, granted: Some(granted()), has_same_result_terms: true, admission: Some(admission) };
+    let surroundings = Surroundings {
+        me: None,
+        tables,
+        granted: Some(granted()),
+        has_same_result_terms: true,
+        admission: Some(admission),
+    };
     ApprovalFacts::new(definition, &surroundings, &Names::new(&members()))
 }
 

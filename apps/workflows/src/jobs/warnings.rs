@@ -73,6 +73,9 @@ pub struct Warning {
     /// The [path](SourceFile::path) of the file that the warning is about, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
+    /// Whether the viewer has already accepted this risk, or is its only cause. Only detailed output repeats it (D169).
+    #[serde(skip)]
+    pub is_implied: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -130,6 +133,8 @@ pub struct TouchedBudget {
 
 /// The state of a contract that bears on an approval.
 pub(super) struct Surroundings {
+    /// The viewer's member ID.
+    pub(super) me: Option<String>,
     pub(super) tables: Vec<PublishedTable>,
     /// `None` if the viewer is not allowed to list the grants.
     pub(super) granted: Option<Vec<GrantedInput>>,
@@ -197,6 +202,7 @@ impl ApprovalFacts {
     ) -> client::Result<Self> {
         let terms = read_terms(service, contract).await?;
         let surroundings = Surroundings {
+            me: service.connection().identity().ok().map(|identity| identity.id().to_owned()),
             // Every table belongs to a budget, so a contract without budgets has no usable tables.
             tables: if terms.budgets.is_empty() {
                 Vec::new()
@@ -245,7 +251,7 @@ impl ApprovalFacts {
                         member ID has changed, the job cannot run and must be proposed again.";
             approval.warn(WarningKind::TermsChanged, text.to_owned());
         }
-        approval.add_placement(&definition.job, surroundings.admission.as_ref(), names);
+        approval.add_placement(&definition.job, surroundings, names);
         approval.warn_about_private_outputs(&definition.job, names);
         approval.warn_about_spark(definition.job.kind);
         for (kind, text) in GENERAL_WARNINGS {
@@ -261,7 +267,7 @@ impl ApprovalFacts {
     fn warn_about_file(&mut self, file: &SourceFile, subject: &str) {
         let mut warn = |kind, text| {
             let file = Some(file.path.clone());
-            self.warnings.push(Warning { kind, text, file });
+            self.warnings.push(Warning { kind, text, file, is_implied: false });
         };
         let place = |found: &HiddenCharacter| format!("U+{:04X} on line {}", u32::from(found.character), found.line);
         if let Some(places) = list_places(file.hidden_characters.iter().map(place).collect()) {
@@ -302,8 +308,8 @@ impl ApprovalFacts {
         }
     }
 
-    fn add_placement(&mut self, job: &Job, admission: Option<&Admission>, names: &Names) {
-        let Some(admission) = admission else {
+    fn add_placement(&mut self, job: &Job, surroundings: &Surroundings, names: &Names) {
+        let Some(admission) = &surroundings.admission else {
             let text = "You cannot read the contract's attestation policy, which decides where the job runs and who \
                         can read its inputs there.";
             return self.warn(WarningKind::UnknownRunner, text.to_owned());
@@ -317,8 +323,12 @@ impl ApprovalFacts {
         for text in placement.machines {
             self.facts.push(Fact::new(FactKind::Placement, text));
         }
+        // An owner allows trusted hosts for each input separately, and has then been told what they can do.
+        let mut own = job.inputs.values().filter(|input| surroundings.me.as_ref() == Some(&input.owner)).peekable();
+        let is_implied =
+            own.peek().is_some() && own.all(|input| admission.on_trusted_hosts.contains(&input.secret_id()));
         for text in placement.trusted_hosts {
-            self.warn(WarningKind::TrustedHost, text);
+            self.warnings.push(Warning { kind: WarningKind::TrustedHost, text, file: None, is_implied });
         }
         for text in placement.unprotected {
             self.warn(WarningKind::UnprotectedRunner, text);
@@ -378,7 +388,8 @@ impl ApprovalFacts {
                 "The input {name} is not pinned. Without another approval, {owner} can replace it with any file, \
                  including one that is designed to single out a person in another input."
             );
-            self.warn(WarningKind::LaterVersions, text);
+            let is_implied = surroundings.me.as_ref() == Some(&input.owner);
+            self.warnings.push(Warning { kind: WarningKind::LaterVersions, text, file: None, is_implied });
         }
         let tables = surroundings.tables.iter();
         for table in tables.filter(|table| table.describes(&input.owner, &input.data)) {
@@ -398,7 +409,7 @@ impl ApprovalFacts {
     }
 
     fn warn(&mut self, kind: WarningKind, text: String) {
-        self.warnings.push(Warning { kind, text, file: None });
+        self.warnings.push(Warning { kind, text, file: None, is_implied: false });
     }
 }
 

@@ -20,12 +20,7 @@ pub const EARLIER_HOLDERS: &str = "earlier share holders such as the founder";
 
 /// Returns the findings about custody. An invalid origin affects the verdict, and so do a strict profile's wrong recovery
 /// key and unproven custody.
-pub(super) fn findings(
-    report: &CustodyReport,
-    names: &Names,
-    is_strict: bool,
-    requires_all_shares: bool,
-) -> Vec<Finding> {
+pub(super) fn findings(report: &CustodyReport, names: &Names, is_strict: bool) -> Vec<Finding> {
     let is_refused = |risk: &RiskFinding| risk.risk == Some(Risk::UnprovenCustody) && risk.is_blocking();
     // Without an attested program, the caller has not asked for proof.
     let is_attested = report.risks.iter().all(|risk| risk.concern != Concern::UnattestedProgram);
@@ -54,14 +49,7 @@ pub(super) fn findings(
     }
     if let Some(groups) = quorums.without_caller.describe(names) {
         let text = format!("your deposits could be decrypted without you by {groups}");
-        findings.push(match upcoming {
-            Some(_) if requires_all_shares => Finding::new(Level::Warning, QUORUMS, text),
-            Some(_) => {
-                let advice = "To make the threshold include your share, join or activate with --require-all-shares";
-                Finding::new(Level::Warning, QUORUMS, format!("{text}. {advice}"))
-            }
-            None => Finding::new(Level::Note, QUORUMS, text),
-        });
+        findings.push(Finding::new(if upcoming.is_some() { Level::Warning } else { Level::Note }, QUORUMS, text));
     }
     findings.extend(describe_deposits(&quorums.deposits, names));
     findings.extend(describe_constitutions(report));

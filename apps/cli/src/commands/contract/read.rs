@@ -174,7 +174,7 @@ async fn warn_of_risks(now: &CurrentText, terms: Option<&Value>, session: &Sessi
     } else if let Some(warning) = workflows::policy_lint::describe_trusted_hosts(&session.policy(id).await?.claims) {
         context.note(format!("warning: {warning}"));
     }
-    gate::warn(session.copy_exposure(id, terms).await?.as_slice(), context);
+    gate::print(&workflows::risks::rank(session.copy_exposure(id, terms).await?.as_slice(), session).await, context);
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use toolkit::{
     output::one_line,
 };
 use workflows::jobs::{
-    ApprovalFacts, EnvironmentChoice, InputName, JobOptions, Lock, Parameter, PreparedJob, StoreChoice,
+    ApprovalFacts, EnvironmentChoice, InputName, JobOptions, Lock, Parameter, PreparedJob, StoreChoice, WarningKind,
     parse_parameters,
 };
 
@@ -139,7 +139,13 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
             if version.definition == job.definition {
                 approval::record_read(version, session, context)?;
             }
-            let mut summary = text::decision_facts(&facts, &job.definition, context);
+            // The author has asked for later versions itself.
+            let mut chosen = facts.clone();
+            chosen
+                .warnings
+                .iter_mut()
+                .for_each(|warning| warning.is_implied |= warning.kind == WarningKind::LaterVersions);
+            let mut summary = text::decision_facts(&chosen, &job.definition, context);
             let mut decided = None;
             if args.vote {
                 // The author sees what it signs even if the signature fails.

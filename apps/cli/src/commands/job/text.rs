@@ -106,9 +106,9 @@ pub(crate) fn decision_facts(approval: &ApprovalFacts, definition: &JobDefinitio
         return format!("{}{}", facts(&approval.facts), warnings(approval));
     }
     let mut specific = approval.clone();
-    specific.warnings.retain(|warning| !warning.kind.is_general());
+    specific.warnings.retain(|warning| !warning.kind.is_general() && !warning.is_implied);
     format!(
-        "{}note: {} For the defaults and details, add --verbose.\n{}",
+        "{}note: {} For details, add --verbose.\n{}",
         facts(&approval.essentials(definition)),
         ApprovalFacts::GENERAL_RISK,
         warnings(&specific)

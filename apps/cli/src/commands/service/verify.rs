@@ -3,10 +3,10 @@ use std::path::PathBuf;
 use client::{
     Invitation, Member,
     assessment::{
-        Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, RECOVERY_DRILLS, RESUME,
-        SERVICE_KEY, Verdict, assess_for_activation,
+        Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, QUORUMS, RECOVERY_DRILLS,
+        RESUME, RISK, SERVICE_KEY, Verdict, assess_for_activation,
     },
-    custody::{Concern, CustodyReport, Risk},
+    custody::{Concern, CustodyReport, Risk, RiskFinding},
     protection::{Protection, ServiceProtection},
 };
 use itertools::Itertools;
@@ -149,12 +149,21 @@ async fn verify(
     // Record the result before printing it, so that a closed pipe cannot hide a mismatch from the profile.
     let outcome = session.record_verification(&assessment, &report, invitation.as_ref(), &args.accept).await?;
     let has_passed = outcome == Verdict::Verified;
+    let mut is_quorum_warned =
+        assessment.findings.iter().any(|finding| finding.what == QUORUMS && finding.level == Level::Warning);
     if args.is_step && has_passed && !context.verbose && is_ordinary_without_tee(&assessment) {
         // A founder that is still alone has nobody else to be warned about.
-        let warnings = further_warnings(&assessment.findings).filter(|_| assessment.members.len() > 1);
+        let is_implied = needs_founder_to_decrypt(&assessment, &report, session).await?;
+        let warnings = further_warnings(&assessment.findings)
+            .filter(|finding| !is_implied || ![QUORUMS, RISK].contains(&finding.what));
+        let warnings = warnings.filter(|_| assessment.members.len() > 1);
         warnings.for_each(|finding| context.note(format!("warning: {}", one_line(&finding.text))));
+        is_quorum_warned &= !is_implied;
     } else {
         print(&assessment, &protection, &report, has_passed, context)?;
+    }
+    if is_quorum_warned && !args.requires_all_shares {
+        context.note("note: to make the threshold include your share, join or activate with --require-all-shares");
     }
     match outcome {
         Verdict::Verified => Ok((assessment, report)),
@@ -170,6 +179,21 @@ fn is_ordinary_without_tee(assessment: &Assessment) -> bool {
     assessment.judged.platform == VIRTUAL_PLATFORM
         && assessment.constitution == sandbox::DEFAULT_CONSTITUTION
         && assessment.members.iter().all(is_equal)
+}
+
+/// Returns whether the only risks are groups of share holders that include the founder. Without a TEE, the founder has run
+/// the first node, and so has had every key. A deposit still asks about a member that could decrypt it alone.
+async fn needs_founder_to_decrypt(assessment: &Assessment, report: &CustodyReport, session: &Session) -> Result<bool> {
+    let founders = workflows::terms::presets::founders(session).await?.unwrap_or_default();
+    let others =
+        assessment.members.iter().filter(|member| session.me() != Some(&member.id) && !founders.contains(&member.id));
+    let is_known = |risk: &RiskFinding| {
+        risk.concern == Concern::SoleDecryptor || risk.concern.is_covered_by(Risk::VirtualPlatform)
+    };
+    // Any group of two or more then includes the founder.
+    Ok(others.count() <= 1
+        && report.quorums.sole_decryptors.iter().all(|decryptor| founders.contains(&decryptor.member))
+        && report.risks.iter().filter(|risk| risk.risk.is_some()).all(is_known))
 }
 
 /// Returns the warnings that do not follow from the host's power over a node without a TEE.

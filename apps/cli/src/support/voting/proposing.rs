@@ -14,7 +14,7 @@ use workflows::{
 use super::note_changes;
 use crate::{
     context::{Context, Session},
-    support::{personal_data::PublishPersonalDataArgs, review::ReviewText},
+    support::{gate, personal_data::PublishPersonalDataArgs, review::ReviewText},
 };
 
 /// A proposal's state after a request, and the members that have yet to vote.
@@ -68,7 +68,7 @@ async fn check_before_proposing(actions: &[Action], session: &Session, context: 
         return Err(CliError::usage(error.text.clone()));
     }
     note_changes(actions, session, context).await?;
-    findings.iter().for_each(|finding| context.note(finding));
+    gate::print(&findings, context);
     Ok(())
 }
 
@@ -77,7 +77,7 @@ async fn check_before_proposing(actions: &[Action], session: &Session, context: 
 pub(crate) async fn print_findings(actions: &[Action], session: &Session, context: &Context) -> Result {
     let findings = check_actions(actions, session).await?;
     note_changes(actions, session, context).await?;
-    findings.iter().for_each(|finding| context.note(finding));
+    gate::print(&findings, context);
     Ok(())
 }
 

@@ -20,6 +20,6 @@ pub(super) async fn describe_and_check(
     let replayable = operations::nonce::warnings(actions, visit.service()).await?;
     findings.extend(replayable.into_iter().map(ProposalFinding::warning));
     let (errors, others): (Vec<_>, Vec<_>) = findings.into_iter().partition(ProposalFinding::is_error);
-    words.warnings.extend(others.iter().map(finding_sentence));
+    words.warnings.extend(others.iter().filter(|finding| !finding.is_implied).map(finding_sentence));
     Ok((words, errors.first().map(finding_sentence)))
 }

@@ -197,7 +197,7 @@ impl Checker<'_> {
             }
         };
         let text = one_line(text.trim_end_matches('.')).into_owned();
-        entry.findings.push(ProposalFinding { severity, text });
+        entry.findings.push(ProposalFinding { severity, text, is_implied: false });
         severity == Severity::Error
     }
 }

@@ -18,7 +18,11 @@ pub(super) fn block_conflicts(entries: &mut [PlannedEntry]) {
             && let Some(text) = conflict(&entry.name, &old, &replaced)
         {
             entry.step = Step::Blocked(Obstacle::Invalid);
-            entry.findings.push(ProposalFinding { severity: Severity::Error, text: one_line(&text).into_owned() });
+            entry.findings.push(ProposalFinding {
+                severity: Severity::Error,
+                is_implied: false,
+                text: one_line(&text).into_owned(),
+            });
         }
     }
 }
