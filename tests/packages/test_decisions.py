@@ -35,8 +35,8 @@ DECISIONS = [
             "Only totals leave the clean room.",
             "ada, birch and helio (only the parties vote",
             "released only after ada and birch have approved it",
-            "no hardware protects the data on a trusted host",
-            "ada and birch review each result first and could keep a copy",
+            '"helio" (key',
+            "they read it first, and could keep a copy",
         ],
     ),
     Decision(
@@ -48,7 +48,7 @@ DECISIONS = [
         [
             "SELECT count(*) FROM patients",
             "The script runs as SQL",
-            "or any version that ada grants later",
+            "or a later one from ada",
             "At most 3 runs",
             "Released output can be opened by ada, birch and helio",
         ],
@@ -56,7 +56,7 @@ DECISIONS = [
     Decision(
         "result",
         [(HOST, "cgs room run study"), ("birch", "cgs job run study count --wait")],
-        ['a trusted host run by "helio"', "helio will be able to read all files and the log"],
+        ["trusted host", "helio can read all files and the log"],
     ),
     Decision(
         "proposal",

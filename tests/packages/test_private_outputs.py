@@ -138,7 +138,7 @@ def test_only_the_recipient_gets_the_model_after_all_others_approve(study: Study
     run = birch("job run study train --wait").strip()
     review = f"result review study {run}"
     for reviewer, when in (("cedar", "once you and 1 more reviewer approve"), ("ada", "as soon as you approve")):
-        access = "birch will be able to read the shared files, the log and their own private outputs"
+        access = "birch can read the shared files, the log and their own private outputs"
         assert f"{access} {when}, even if they then reject" in study.call(reviewer, review).stderr
         assert "ResultNotApproved" in birch(review, REFUSED)
         shown = study.assert_hidden(reviewer, f"{review} --approve", reviewer)

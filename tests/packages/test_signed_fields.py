@@ -123,13 +123,13 @@ def cases(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cases]:
         everybody.found("ada", "birch")
         ada, birch = everybody["ada"], everybody["birch"]
         (ada.home / "patients.csv").write_text(PATIENTS)
-        for contract, purpose, person in (("study", "jobs", ""), ("stats", "queries", "--person patient")):
+        for contract, purpose, options in (("study", "jobs", "--share-columns"), ("stats", "queries", "--person patient")):
             (everybody[HOST].home / "text.md").write_text("Only totals leave the clean room.\n")
             terms = f"--for {purpose} --owner ada --owner birch --until 2090-01-01"
             everybody[HOST].run(f"cgs contract propose {contract} --file text.md {terms} --host-here --vote")
             for owner in (ada, birch):
                 owner.type("cgs review")
-            ada.run(f"cgs data provide {contract} patients.csv --allow-trusted-host --share-columns {person}")
+            ada.run(f"cgs data provide {contract} patients.csv --allow-trusted-host {options}")
         (birch.home / "count.sql").write_text("SELECT count(*) FROM patients WHERE ward = $ward\n")
         birch.run("cgs job propose study count.sql --runs 3 --title Count --parameter ward=heart,lungs")
         (birch.home / "wards.txt").write_text("people in patients\nwith patients.ward is $ward\n")

@@ -57,13 +57,8 @@ impl Purpose {
     /// Explains the purpose to a voter. It is shown beside the terms, so it must not read as a restriction.
     pub fn meaning(self) -> &'static str {
         match self {
-            Self::Jobs => {
-                "jobs, so cgs imports each owner's tables for scripts. The service does not enforce the purpose"
-            }
-            Self::Queries => {
-                "queries, so cgs publishes each owner's tables for private queries. The service does not enforce the \
-                 purpose"
-            }
+            Self::Jobs => "jobs, so tables are imported for scripts (not enforced)",
+            Self::Queries => "queries, so tables are published for private queries (not enforced)",
         }
     }
 

@@ -1,11 +1,13 @@
 //! The three questions under which an owner decides who else could get its data, and which warnings they make redundant.
 
+use attestation::TrustedOperator;
 use client::{
     Action, Service,
     custody::{Concern, Risk, RiskFinding},
 };
+use itertools::Itertools;
 use protocol::JsonFields as _;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::{
     check::{ProposalFinding, Severity, arguments_of, unless_refused},
@@ -94,16 +96,20 @@ pub(crate) async fn rank_trusted_hosts(
     if policies.iter().any(|policy| policy.text("contractId") != contract.text("contractId")) {
         return Ok(findings);
     }
-    let mut harmless: Vec<String> =
-        policies.iter().filter_map(|policy| describe_trusted_hosts(policy.get("claims")?.as_object()?)).collect();
-    if let Some(replaced) =
-        contract.pointer("/contract/terms/replaces").and_then(Value::as_str).filter(|_| !harmless.is_empty())
-    {
-        let before = unless_refused(service.policy(replaced).await)?;
-        harmless = before.and_then(|policy| describe_trusted_hosts(&policy.claims)).into_iter().collect();
-    }
-    for finding in findings.iter_mut().filter(|finding| harmless.contains(&finding.text)) {
-        finding.severity = Severity::Note;
+    let replaced =
+        contract.pointer("/contract/terms/replaces").and_then(Value::as_str).filter(|_| !policies.is_empty());
+    let harmless: Vec<Map<String, Value>> = match replaced {
+        Some(replaced) => Vec::from_iter(unless_refused(service.policy(replaced).await)?.map(|policy| policy.claims)),
+        None => policies.iter().filter_map(|policy| policy.get("claims")?.as_object().cloned()).collect(),
+    };
+    for claims in &harmless {
+        let warning = describe_trusted_hosts(claims);
+        let hosts = TrustedOperator::listed_in(claims).iter().join(" or ");
+        for finding in findings.iter_mut().filter(|finding| Some(&finding.text) == warning.as_ref()) {
+            *finding = ProposalFinding::note(format!(
+                "the trusted host {hosts} has no TEE, and can read the data of owners that allow it"
+            ));
+        }
     }
     Ok(findings)
 }

@@ -131,7 +131,7 @@ const AFTER_LAST_DAY: &str = "the contract expires at midnight UTC, after which 
 fn describe_expiry(valid_until: Option<&str>) -> Phrase {
     let phrase = Phrase::default();
     let Some(text) = valid_until else {
-        return phrase.text("no end date; the contract remains in force until the parties replace it");
+        return phrase.text("no end date");
     };
     if let Some(day) = last_day(text) {
         return phrase.text(&format!("the last day is {day}; {AFTER_LAST_DAY}"));
@@ -146,7 +146,7 @@ fn describe_expiry(valid_until: Option<&str>) -> Phrase {
 pub fn parties(parties: &[String], names: &Names) -> Phrase {
     Phrase::default()
         .names(sorted_names(parties, names).into_iter())
-        .text(" (only the parties vote, and any party can stop the contract)")
+        .text(" (only the parties vote, and each can stop the contract)")
 }
 
 /// Explains what happens to a contract that is being replaced. Worded to follow that contract's name.
@@ -239,12 +239,14 @@ pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
     let has = if needs == 1 { " has" } else { " have" };
     let phrase = Phrase::default().text("each result is released only after ");
     let phrase = if needs == reviewers.len() { phrase } else { phrase.text(&format!("{needs} of ")) };
+    let are_all_first = first.len() > 1 && first == reviewers;
     let phrase = phrase.names(reviewers.into_iter()).text(has).text(" approved it");
     let phrase = match first.len() {
         0 if !terms.is_reviewable() => {
             phrase.text("; no result can be approved until the contract is extended to specify who reviews first")
         }
         0 => phrase,
+        _ if are_all_first => phrase.text("; they read it first, and could keep a copy"),
         count => {
             let look = if count == 1 { "reviews" } else { "review" };
             let phrase = phrase.text("; ").names(first.into_iter());
@@ -322,7 +324,7 @@ mod tests {
             format!("{}: {}{}", fact.label, phrases.join(" / "), fact.value.as_deref().unwrap_or_default())
         };
         let expected = [
-            "Parties: ada and birch (only the parties vote, and any party can stop the contract)",
+            "Parties: ada and birch (only the parties vote, and each can stop the contract)",
             "End: the last day is 30 June 2027; the contract expires at midnight UTC, after which clean rooms no \
              longer receive keys",
             "Release limits: 20 secrets / 5 tokens an hour",

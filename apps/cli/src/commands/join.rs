@@ -237,7 +237,7 @@ fn check_members(members: &[Member], me: &str, given: &[NamedCode]) -> Result {
                 "there is no terminal to confirm the members on. Pass --code NAME=CODE for each other member"
             ));
         }
-        if confirmation::ask("Do these codes match the ones that the members gave you?")? != Some(true) {
+        if confirmation::ask("Did the members read you these codes?")? != Some(true) {
             bail!("you have not joined. To join later, run this command again");
         }
         return Ok(());

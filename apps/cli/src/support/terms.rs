@@ -89,15 +89,15 @@ mod tests {
         });
         let mut table = Table::pairs();
         describe(&mut table, &terms, None, &people());
-        let text = table.to_string();
+        let text = strict_input::visible::collapse_whitespace(&table.to_string());
         for line in [
-            "parties:  ada and birch (bbbb) (only the parties vote, and any party can stop the contract)",
-            "expires:  2027-06-30 00:00 UTC; key releases stop at that time",
-            "limit:    20 releases of secret key of ada",
-            "limit:    1 token an hour",
-            "moon:     {\"full\":true}",
-            "text:     sealed, so only the parties and their clean rooms can read it",
-            "results:  each result is released only after ada and birch (bbbb) have approved it; results go to \
+            "parties: ada and birch (bbbb) (only the parties vote, and each can stop the contract)",
+            "end: the last day is 29 June 2027; the contract expires at midnight UTC",
+            "release limits: 20 releases of secret key of ada",
+            "release limits: 1 token an hour",
+            "moon: {\"full\":true}",
+            "text: sealed, so only the parties and their clean rooms can read it",
+            "results: each result is released only after ada and birch (bbbb) have approved it; results go to \
              birch (bbbb)",
         ] {
             assert!(text.contains(line), "{text}");

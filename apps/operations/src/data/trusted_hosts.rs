@@ -65,11 +65,7 @@ impl TrustedHosts {
 
     /// Describes whom an owner trusts by giving the permission, which also applies after later votes.
     pub fn describe(&self) -> String {
-        format!(
-            "the operator of every trusted host that the parties have admitted ({}), or admit later under this \
-             contract or its replacement",
-            self.names()
-        )
+        format!("{}, and by any trusted host that this contract or a replacement admits later", self.names())
     }
 
     pub(super) fn names(&self) -> String {

@@ -27,7 +27,7 @@ pub fn ask_line(question: &str) -> io::Result<Option<String>> {
 /// Asks for one of two decisions that cannot be undone, and returns whether it is `yes`. Any other answer postpones
 /// the decision.
 pub fn ask_decision(subject: &str, yes: &str, no: &str) -> io::Result<Option<bool>> {
-    let answer = ask_line(&format!("{subject}: type {yes} or {no}, or press Enter to decide later:"))?;
+    let answer = ask_line(&format!("{subject}: {yes}, {no}, or Enter to decide later:"))?;
     let answer = answer.unwrap_or_default().to_lowercase();
     let is_decided = answer == yes || answer == no;
     if !is_decided && !answer.is_empty() {

@@ -455,7 +455,7 @@ mod tests {
         assert_eq!(approval.wants, "release model");
         assert_eq!(
             approval.follows,
-            "R&D will be able to open the file once you and 1 more reviewer approve. An approval cannot be undone."
+            "R&D can open the file once you and 1 more reviewer approve. An approval cannot be undone."
         );
         assert_eq!(view.intent("/ui/r/reject", &[]).unwrap().wants, "permanently reject model");
         assert_eq!(view.open_form.as_deref(), Some("/ui/r/file"));

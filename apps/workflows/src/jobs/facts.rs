@@ -108,7 +108,7 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
     }
     add(FactKind::Limits, describe_limits(job));
     let runs = if job.runs == 1 { "run" } else { "runs" };
-    add(FactKind::Runs, format!("At most {} {runs}. A run counts even if the script fails.", job.runs));
+    add(FactKind::Runs, format!("At most {} {runs}, including any that fail.", job.runs));
     if let Some(output) = error_output(job) {
         let text = match output {
             // Only the field makes an older runner refuse the job.
@@ -214,7 +214,7 @@ fn input_fact(identifier: &str, input: &JobInput, names: &Names) -> Fact {
         let text = format!("{source}, pinned to version {version}. It is code that the other owners have not read.");
         Fact::new(FactKind::CodeInput, text)
     } else if input.later_versions {
-        let text = format!("{source}, in version {version} or any version that {owner} grants later.");
+        let text = format!("{source}, in version {version} or a later one from {owner}.");
         Fact::new(FactKind::Input, text)
     } else {
         Fact::new(FactKind::Input, format!("{source}, pinned to version {version}."))

@@ -194,7 +194,7 @@ impl Target {
         };
         let remark = match announced {
             None => format!(". No announcement from a {noun} was found, so ask the operator to start one with it"),
-            Some(_) if matching.is_some() => format!(", which the contract's {noun} announced"),
+            Some(_) if matching.is_some() => format!(", as the {noun} does"),
             Some(other) => format!(
                 ", but the contract's latest {noun} announced {}. Runs will wait for a runner with the job's \
                  environment",

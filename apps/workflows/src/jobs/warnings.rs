@@ -164,8 +164,8 @@ impl WarningKind {
 
 impl ApprovalFacts {
     /// Stands for the [general](WarningKind::is_general) warnings where they are not listed.
-    pub const GENERAL_RISK: &str = "A job reads raw rows without noise, and can leak them to its first reviewer or through \
-        its timing, even if you reject the output. Its code and parameters are public for ever.";
+    pub const GENERAL_RISK: &str = "A job can leak raw rows to its first reviewer or through its timing, even if you \
+        reject the output. Its code and parameters are public for ever.";
 
     /// Returns the facts without those that only repeat a default, the contract's terms or a warning.
     pub fn essentials(&self, definition: &JobDefinition) -> Vec<Fact> {
@@ -386,7 +386,7 @@ impl ApprovalFacts {
         if input.later_versions {
             let text = format!(
                 "The input {name} is not pinned. Without another approval, {owner} can replace it with any file, \
-                 including one that is designed to single out a person in another input."
+                 even one that singles out a person in another input."
             );
             let is_implied = surroundings.me.as_ref() == Some(&input.owner);
             self.warnings.push(Warning { kind: WarningKind::LaterVersions, text, file: None, is_implied });

@@ -217,8 +217,7 @@ def _serve_in(
         return 1
     if not is_in_memory(workspace.private):
         log.warning(
-            "the job runner writes unencrypted inputs and outputs to %s. Unless that disk is encrypted, use a tmpfs as "
-            "the working directory (--work-dir of `cgs room run`)",
+            "the job runner writes unencrypted data to %s. Use an encrypted disk or a tmpfs (--work-dir)",
             workspace.private,
         )
     try:

@@ -178,10 +178,7 @@ async fn ask_about_trusted_hosts(
     let hosts = TrustedHosts::read(session, contract).await?;
     let secret = format!("{}_{}", session.me().unwrap_or_default(), current.name);
     if hosts.is_permission_needed() && !session.trusted_host_secrets(contract).await?.contains(&secret) {
-        let cause = format!(
-            "no hardware protects your data in this contract's clean rooms, so it can be read by {}",
-            hosts.describe()
-        );
+        let cause = format!("without a TEE, your data can be read by {}", hosts.describe());
         key.trusted_host = gate::ask(RiskQuestion::CleanRoomHost, &[&cause], context.output)?.then_some(true);
     }
     Ok(())
@@ -303,7 +300,7 @@ fn describe_table(content: &Content) -> (Value, &'static str) {
                 "report": table.plan.report(),
             });
             match table.shares_columns {
-                true => (value, " as a table for jobs, whose columns the parties can see"),
+                true => (value, " as a table with shared columns"),
                 false => (value, " as a table for jobs, without showing its columns to the parties (--share-columns)"),
             }
         }
@@ -332,7 +329,7 @@ fn describe(provided: &Provided, store: &ProfileStore, is_brief: bool) -> String
         None => provided.services.describe(),
     };
     if let ProfileStore::Folder(folder) = store {
-        text += "\nthe clean room's operator needs this encrypted data in its directory:";
+        text += "\nthe clean room's operator needs this file:";
         for name in [&provided.object].into_iter().chain(provided.parts.as_ref().map(|parts| &parts.folder)) {
             let separator = if provided.parts.is_some() { "\n  " } else { " " };
             text += &format!("{separator}{}", folder.join(name).display());

@@ -108,7 +108,7 @@ pub(crate) fn decision_facts(approval: &ApprovalFacts, definition: &JobDefinitio
     let mut specific = approval.clone();
     specific.warnings.retain(|warning| !warning.kind.is_general() && !warning.is_implied);
     format!(
-        "{}note: {} For details, add --verbose.\n{}",
+        "{}note: {} See --verbose.\n{}",
         facts(&approval.essentials(definition)),
         ApprovalFacts::GENERAL_RISK,
         warnings(&specific)
@@ -169,7 +169,7 @@ pub(super) fn what_follows(
             let parameters = version.definition.parameters.keys();
             let values: String = parameters.map(|name| format!(" --set {}=VALUE", shell_word(name))).collect();
             let run = context.command(&format!("{}{values} --review", command("run", version)));
-            format!("the job is approved, so you can run it: {run}")
+            format!("you can run the approved job: {run}")
         }
         VersionState::Draft => format!("this version cannot run. To propose another: {}", propose()),
     }

@@ -137,7 +137,7 @@ async fn invite_senders(requests: &[JoinRequest], args: &InviteArgs, session: &S
             let file = invitation_file(request);
             write(&request.member_id, &url, &file, session).await?;
             let name = people.name(&request.member_id);
-            lines.push(format!("send {} to {name}, who accepts it with `cgs join` or in the web UI", file.display()));
+            lines.push(format!("send {} to {name}", file.display()));
             invitations.push(json!({ "name": name, "memberId": request.member_id, "file": file }));
         }
     }

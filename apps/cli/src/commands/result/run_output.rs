@@ -65,7 +65,10 @@ impl OutputRequest<'_> {
             Ok((answer, output))
         })
         .await?;
-        if let Some(description) = &answer.result.description {
+        // The text names a trusted host beside the run.
+        if let Some(description) =
+            answer.result.description.as_ref().filter(|_| context.verbose || context.output.is_json())
+        {
             note_origin(description, context);
         }
         let entries = [&output.stdout, &output.stderr].into_iter().chain(&output.files);
@@ -147,11 +150,15 @@ impl OutputRequest<'_> {
             ));
         }
         let mut table = Table::pairs();
-        let files = pluralise(output.files.len() as u64, "output file");
+        let host = answer.result.description.as_ref().and_then(|description| description.trusted_host.as_ref());
+        let host = host.map(|operator| format!(", on the trusted host {operator:?}")).unwrap_or_default();
         table.pair(
             "run",
-            format!("{} of the job {}, version {}, with {files}", answer.result.id, self.run.name, self.run.number),
+            format!("{} of the job {}, version {}{host}", answer.result.id, self.run.name, self.run.number),
         );
+        if output.files.is_empty() {
+            table.pair("output files", "none");
+        }
         if !answer.question.parameters.is_empty() {
             table.pair("parameters", format_values(&answer.question));
         }

@@ -233,8 +233,8 @@ async fn serve(
     let (stop, stopped) = oneshot::channel::<()>();
     let mut serving = pin!(api.listen(async { stopped.await.unwrap_or_default() })?);
     context.note(format!(
-        "warning: the sidecar at {address} has no authentication. While it runs, every user of this machine can \
-         obtain the clean room's data and secrets"
+        "warning: the sidecar at {address} has no authentication, so every user of this machine can obtain the data and \
+         secrets"
     ));
     let saving = async {
         loop {

@@ -149,7 +149,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
         table.pair("your code", &code);
         table.pair("private keys", me.directory().display());
         let next = context.follow_up().command_as(&me.profile, "member invite REQUEST...");
-        format!("{table}next, with the partners' files from `cgs join --name NAME`: {next}")
+        format!("{table}next, once the partners have run `cgs join`: {next}")
     })
 }
 

@@ -59,7 +59,7 @@ pub fn readers_after_approval(
             more => format!("once you and {more} more reviewers approve"),
         };
         let caveat = if decides_later { ", even if they then reject the result" } else { "" };
-        ReaderGroup { names, predicate: format!("will be able to {access} {when}{caveat}.") }
+        ReaderGroup { names, predicate: format!("can {access} {when}{caveat}.") }
     };
     groups.into_iter().map(describe).collect()
 }

@@ -90,7 +90,7 @@ fn decide_sharing(args: &JobTableArgs, table: &ImportedTable, current: &CurrentD
     if let Some(shares) = given.or(before.filter(|shares| !shares || !current.lacks_names_of(table))) {
         return Ok(shares);
     }
-    match confirmation::ask("show these names and types, but no values, to the contract's parties?")? {
+    match confirmation::ask("show these names and types to the parties?")? {
         None if before.is_some() => bail!(
             "nothing was provided, because the parties would see the names of new columns. Pass --share-columns or \
              --no-share-columns"
