@@ -27,13 +27,23 @@ Place = tuple[str | int, ...]
 
 #: The fields that no decision shows, each with the reason.
 EXEMPT: dict[str, str] = {}
+#: Another valid value for the fields that have only a few.
+ALTERNATIVES = {
+    "secret": "token",
+    "member": "user",
+    "summary": "details",
+    "sql": "python",
+    "add": "remove",
+    "people_3": "people_2",
+    "study": "stats",
+}
 #: The exact request or document, and comparisons with earlier cases.
 NOT_A_DESCRIPTION = re.compile(
     r"<details><summary>Show the exact.*?</details>|<h2[^>]*>Compared with the previous.*?</section>|<time.*?</time>",
     re.DOTALL,
 )
 #: Times and transaction IDs.
-INCIDENTAL = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d(?! UTC)|Version \d+\.\d+")
+INCIDENTAL = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d(?! UTC)|\d+ \w+ 202\d, \d\d:\d\d UTC|Version \d+\.\d+")
 
 
 @dataclass
@@ -42,8 +52,13 @@ class Cases:
 
     everybody: Partners
     browser: Browser
-    members: list[str]
+    members: dict[str, str]
+    """The members' names, by ID."""
     numbers: Iterator[int] = field(default_factory=lambda: itertools.count(100))
+
+    def id_of(self, name: str) -> str:
+        """Returns a member's ID."""
+        return next(member for member, known in self.members.items() if known == name)
 
     def propose(self, kind: str, name: str, signed: dict[str, Any]) -> bool:
         """Returns whether the service and the proposer's client have accepted the variant."""
@@ -55,10 +70,10 @@ class Cases:
             commands = [f"contract create {name} {file} --terms terms.json", f"contract propose {name}"]
         elif "analysis" in signed:
             contract, document = ("study", f"study.{name}.job-1") if kind == "job" else ("stats", f"stats.{name}")
-            create = f"user-document create {document} --contract {contract} {file} --approver ada"
+            create = f"user-document create {document} --contract {contract} {file}"
             commands = [create, f"user-document propose {document}"]
         else:
-            commands = [f"proposal create {file}"]
+            commands = ["proposal create signed.json"]
         return all(succeeds(birch, f"cgs {command}") for command in commands)
 
     def show(self, kind: str, signed: dict[str, Any]) -> tuple[str, str] | None:
@@ -76,19 +91,20 @@ class Cases:
         source = self.browser.source(f"/ui/{pages}/{item['id']}").partition("<main")[2].partition("</main>")[0]
         page = text_of(NOT_A_DESCRIPTION.sub("", source))
         ada.run(re.findall(r"^to reject: +(.*)$", terminal, re.MULTILINE)[0])
-        if item["kind"] == "proposal":
+        if kind in ("member", "user"):
+            # A rejection leaves these proposals open.
             succeeds(self.everybody["birch"], f"cgs proposal withdraw {item['id']}")
         digests = re.findall(r"--digest (\w+)", terminal)
 
         def normalise(text: str) -> str:
-            text = "".join(INCIDENTAL.sub("", text).split())
+            text = INCIDENTAL.sub("", text)
             for incidental in (*digests, item["id"], item["id"][:12], name):
                 text = text.replace(incidental, "")
-            return text
+            return " ".join(text.split())
 
         return normalise(terminal), normalise(page)
 
-    def change(self, value: object, choice: random.Random) -> object:
+    def change(self, value: object, siblings: str, choice: random.Random) -> object:
         """Returns another value of the same kind, which is likely to be valid too."""
         match value:
             case bool():
@@ -96,7 +112,9 @@ class Cases:
             case int() | float():
                 return value + 1
             case str() if value in self.members:
-                return choice.choice([member for member in self.members if member != value])
+                return choice.choice([member for member in self.members if member not in siblings])
+            case str() if value in ALTERNATIVES:
+                return ALTERNATIVES[value]
             case str() if re.match(r"20\d\d-", value):
                 return f"{int(value[:4]) + 1}{value[4:]}"
             case str():
@@ -106,7 +124,7 @@ class Cases:
 
 
 def succeeds(member: Organisation, command: str) -> bool:
-    return member.spawn(command, subprocess.DEVNULL, subprocess.DEVNULL, subprocess.DEVNULL).wait() == 0
+    return member.spawn(command, subprocess.DEVNULL, subprocess.DEVNULL, stderr=2).wait() == 0
 
 
 def places(value: object, place: Place = ()) -> Iterator[Place]:
@@ -120,7 +138,7 @@ def places(value: object, place: Place = ()) -> Iterator[Place]:
 @pytest.fixture(scope="module")
 def cases(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cases]:
     with partners(tmp_path_factory.mktemp("fields")) as everybody:
-        everybody.found("ada", "birch")
+        everybody.found("ada", "birch", "dana")
         ada, birch = everybody["ada"], everybody["birch"]
         (ada.home / "patients.csv").write_text(PATIENTS)
         for contract, purpose, options in (("study", "jobs", "--share-columns"), ("stats", "queries", "--person patient")):
@@ -132,11 +150,11 @@ def cases(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cases]:
             ada.run(f"cgs data provide {contract} patients.csv --allow-trusted-host {options}")
         (birch.home / "count.sql").write_text("SELECT count(*) FROM patients WHERE ward = $ward\n")
         birch.run("cgs job propose study count.sql --runs 3 --title Count --parameter ward=heart,lungs")
-        (birch.home / "wards.txt").write_text("people in patients\nwith patients.ward is $ward\n")
+        (birch.home / "wards.txt").write_text("people in patients\nwith patients.ward $ward\n")
         birch.run("cgs query propose stats wards.txt --title Wards --parameter ward=heart,lungs")
         ada.type("cgs review", lambda _: "reject")
         everybody["cedar"].type("cgs join --name cedar")
-        members = [member["memberId"] for member in ada.json("cgs member list")]
+        members = {member["memberId"]: member["memberData"]["identifier"] for member in ada.json("cgs member list")}
         yield Cases(everybody, Browser(ada), members)
 
 
@@ -146,6 +164,10 @@ def original(kind: str, cases: Cases) -> dict[str, Any]:
         return birch.json(f"cgs user-document show {'study.count.job-1' if kind == 'job' else 'stats.wards'}")["data"]
     if kind in ("contract", "amendment"):
         terms = birch.json("cgs contract show stats")["terms"]
+        # With fewer roles, more members can take another's place.
+        ada, birch_id = (cases.id_of(name) for name in ("ada", "birch"))
+        terms["results"] = {"reviewers": [ada], "needs": 1, "recipients": [{"id": birch_id, "idType": "member"}]}
+        terms["budgets"][0]["owners"] = [ada]
         terms |= {"limits": [{"kind": "secret", "most": 20, "perSeconds": 3600}], "privateOutputs": True, "spark": True}
         text = "# Study\n\n1. The host **must not** sell <!-- any --> [results](https://law.example).\n"
         return {"data": text, "terms": terms | ({"replaces": "stats"} if kind == "amendment" else {})}
@@ -171,14 +193,17 @@ def test_every_signed_field_is_shown(cases: Cases, kind: str) -> None:
     choice = random.Random(f"{SEED} {kind}")
     signed = original(kind, cases)
     baseline = cases.show(kind, signed)
-    assert baseline and cases.show(kind, signed) == baseline, "anything else would make every variant differ"
+    # Anything else that differs would make every variant pass.
+    for again, first in zip(cases.show(kind, signed) or (), baseline or (), strict=True):
+        assert again.split() == first.split()
+    assert baseline
     hidden = []
     shown = 0
     for *parents, key in places(signed):
         variant = holder = copy.deepcopy(signed)
         for parent in parents:
             holder = holder[parent]
-        holder[key] = cases.change(holder[key], choice)
+        holder[key] = cases.change(holder[key], str(holder), choice)
         name = ".".join(map(str, (*parents, key)))
         texts = cases.show(kind, variant)
         print(name, repr(holder[key])[:40], "is shown" if texts else "is refused")

@@ -130,7 +130,7 @@ def test_approvers_read_checked_sql_and_give_a_reason(everybody: Partners, brows
     (birch.home / "wards.sql").write_text(SQL)
     birch.run("cgs query propose stats wards.sql")
     lines = ada.run("cgs review stats wards").splitlines()
-    assert lines[1:3] == ["SQL from birch:", "  | SELECT ward, count(*) [unchecked comment: -- Only 5 wards.]"]
+    assert lines[1:4] == ["SQL from birch:", "  | SELECT ward, count(*)", "  unchecked comment: -- Only 5 wards."]
     page = browser.read("/ui/user-documents/stats.wards")
     assert "Proposed by birch" in page and page.index("Unchecked comment: -- Only 5") < page.index("by patients.ward")
 
@@ -152,6 +152,13 @@ def test_approvers_read_checked_sql_and_give_a_reason(everybody: Partners, brows
         assert "translates it to another query" in shown and "SELECT" not in shown
     browser.submit("/ui/user-documents/stats.wards", "vote", vote="no", reason="no SQL")
     assert "no SQL" in birch.run("cgs status")
+
+    # A rejected query can be corrected under its name, but an open one cannot be replaced.
+    assert "has rejected this query" in birch.run("cgs query run stats wards", code=1)
+    birch.run("cgs query propose stats wards.sql")
+    assert "SQL from birch:" in ada.run("cgs review stats wards")
+    (birch.home / "wards.sql").write_text("SELECT count(*) FROM patients")
+    assert "exists with other content" in birch.run("cgs query propose stats wards.sql", code=1)
 
 
 def test_strict_profile_signs_no_job_that_it_cannot_verify(everybody: Partners, browser: Browser) -> None:

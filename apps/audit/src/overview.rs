@@ -10,6 +10,8 @@ use crate::{
     time_zone::TimeZone,
 };
 
+pub(crate) const TRUSTED_HOST: &str = "trusted host";
+
 impl Report {
     /// States the verdict, in lower case and without a full stop.
     pub fn describe_verdict(&self) -> &'static str {
@@ -69,7 +71,7 @@ impl Report {
             Fact::new("signed by members", vouched),
             Fact::new("protection", self.describe_protection(lists_nodes)),
         ];
-        facts.extend(self.trusted_hosts.iter().map(|host| Fact::new("trusted host", host.describe())));
+        facts.extend(self.trusted_hosts.iter().map(|host| Fact::new(TRUSTED_HOST, host.describe())));
         facts.push(Fact::new("can decrypt", self.custody.describe_epochs()));
         facts.extend(self.custody.describe_keys().into_iter().map(|key| Fact::new("service key", key)));
         facts.extend(self.custody.countersigners.iter().map(|signer| Fact::new("countersigning", signer.describe())));

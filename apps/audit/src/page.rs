@@ -8,6 +8,7 @@ use crate::{
     approvals::{Approval, ApprovalKind},
     checklist_answers::{AnsweredRow, ChecklistAnswers},
     findings::{ChecklistAnswer, ChecklistFinding},
+    overview::TRUSTED_HOST,
     position::{ContractState, Position},
     report::{ContractSummary, Detail, Fact, Kind, Remark, Report, TimelineEntry},
     time_zone::TimeZone,
@@ -99,7 +100,8 @@ struct FactEvidence<'a> {
 
 impl Page<'_> {
     fn overview(&self) -> Vec<Fact> {
-        self.report.overview(&self.options.zone, true)
+        // The trusted hosts stand beside the verdict.
+        self.report.overview(&self.options.zone, true).into_iter().filter(|fact| fact.name != TRUSTED_HOST).collect()
     }
 
     /// Returns the number of results that the table of approvals omits, which are the oldest.

@@ -151,7 +151,7 @@ fn rows(block: &str) -> Option<Vec<Vec<&str>>> {
 
 /// Returns the XML for a table, followed by an empty paragraph that separates it from any next table.
 fn table_xml(rows: &[Vec<&str>], is_rtl: bool) -> String {
-    let cell = |text: &&str| format!("<w:tc><w:tcPr/><w:p>{}</w:p></w:tc>", run(text, is_rtl));
+    let cell = |text: &&str| format!("<w:tc><w:tcPr/><w:p>{}</w:p></w:tc>", run(&text.replace(r"\|", "|"), is_rtl));
     let row = |row: &Vec<&str>| format!("<w:tr>{}</w:tr>", row.iter().map(cell).collect::<String>());
     let columns = "<w:gridCol/>".repeat(rows.first().map_or(0, Vec::len));
     let direction = if is_rtl { "<w:bidiVisual/>" } else { "" };

@@ -16,7 +16,7 @@ use crate::{
     signatures::{self, Signature},
     text::escape,
 };
-pub(crate) use clauses::{MarkedDocument, mark_new_clauses};
+pub(crate) use clauses::{MarkedDocument, excerpt_list, mark_new_clauses};
 pub(crate) use full_page::{
     ClauseAnnotations, ComparisonBaseline, DocumentView, clause_id, format_change_count, headings,
 };

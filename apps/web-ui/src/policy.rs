@@ -82,6 +82,7 @@ fn claim_html(name: &str, values: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
+    use attestation::{TrustedOperator, uvm::AZURE_ISSUER};
     use serde_json::json;
 
     use super::*;

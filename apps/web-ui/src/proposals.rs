@@ -268,6 +268,7 @@ mod tests {
             deciders: None,
             log: Vec::new(),
             personal: Vec::new(),
+            hides_personal_data: false,
         }
     }
 

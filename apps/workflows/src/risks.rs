@@ -67,9 +67,11 @@ pub async fn rank(warnings: &[RiskFinding], service: &Service) -> Vec<ProposalFi
     for warning in warnings {
         let mut finding = ProposalFinding::from(warning);
         match warning.concern {
-            // The host of a node without a TEE needs no copy of the service to do any of this.
+            // The host of a node without a TEE needs no copy of the service to do any of this, and a strict profile
+            // has accepted that host. The terms themselves say who reads results first.
             Concern::UnreviewedResults | Concern::CustomWorkload => {
-                finding.is_implied = service.quote().await.is_ok_and(|quote| quote.is_virtual());
+                finding.is_implied =
+                    service.is_strict().unwrap_or(false) && service.quote().await.is_ok_and(|quote| quote.is_virtual());
             }
             Concern::QuorumWithoutOwner if service.deposits().await.is_ok_and(|deposits| deposits.is_empty()) => {
                 finding.severity = Severity::Note;

@@ -11,7 +11,7 @@ pub use budgets::{budget, budget_option, charge, fetch_renewed_budgets};
 use client::{Names, TermsStatus};
 use itertools::Itertools;
 use protocol::{
-    ResultTerms,
+    Principal, PrincipalKind, ResultTerms,
     terms::{Limit, LimitedKind, Terms, TermsDocument, key},
 };
 use serde_json::Value;
@@ -233,7 +233,11 @@ fn window(seconds: u64) -> String {
 pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
     let ResultTerms { reviewers, needs: _, recipients, first_reviewers } = terms;
     let reviewers = sorted_names(reviewers, names);
-    let recipients = sorted_names(recipients.iter().map(|recipient| &recipient.id), names);
+    let name = |recipient: &Principal| match recipient.kind {
+        PrincipalKind::Member => names.of(&recipient.id).to_owned(),
+        PrincipalKind::User => format!("user {}", recipient.id),
+    };
+    let recipients: Vec<String> = recipients.iter().map(name).sorted().collect();
     let first = sorted_names(first_reviewers.iter().flatten(), names);
     let needs = terms.needed();
     let has = if needs == 1 { " has" } else { " have" };
@@ -253,7 +257,7 @@ pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
             phrase.text(&format!(" {look} each result first and could keep a copy without approving it"))
         }
     };
-    phrase.text("; results go to ").names(recipients.into_iter())
+    phrase.text("; results go to ").names(recipients.iter().map(String::as_str))
 }
 
 /// Returns the members' names in alphabetical order, since the order of their IDs is effectively random.

@@ -57,6 +57,23 @@ impl<'a, 'b> ClausePair<'a, 'b> {
     }
 }
 
+/// Reports the clauses that count as unchanged although their numbers have shifted, because that redirects references.
+pub fn describe_renumbering(before: &str, after: &str, limit: TimeLimit) -> Option<String> {
+    let [before, after] = [before, after].map(clauses);
+    let rows = pair_clauses(&before, &after, limit);
+    let numbers = rows
+        .iter()
+        .filter(|row| !row.is_renumbered)
+        .filter_map(|row| row.before?.own_number().zip(row.after?.own_number()));
+    let mut shifted = numbers.filter(|(old, new)| old != new);
+    let (old, new) = shifted.next()?;
+    let more = match shifted.count() {
+        0 => String::new(),
+        count => format!(", and {count} more are renumbered"),
+    };
+    Some(format!("Clause {old} becomes {new}{more}, so check any references to them."))
+}
+
 /// Pairs up the corresponding clauses of two versions of a document.
 pub fn pair_clauses<'a, 'b>(
     before: &'b [Clause<'a>],
@@ -101,12 +118,13 @@ fn compare<'a>(before: &[Clause<'a>], after: &[Clause<'a>], limit: TimeLimit) ->
 /// Returns `true` if the clause's number changed in a way that the user must see. If both numbers are sequential
 /// (`are_counted`), the change only means that a preceding clause was added or removed, and is ignored. However, a line
 /// can also start with a price or a number of days, and a change to such a number must be shown. So must a
-/// change of indentation, which moves a clause below another.
+/// change of depth or indentation, which moves a clause below another.
 fn has_significant_number_change(before: &Clause<'_>, after: &Clause<'_>, are_counted: bool) -> bool {
     match (before.own_number(), after.own_number()) {
         (None, None) => false,
-        (Some(before_number), Some(after_number)) => {
-            before_number != after_number && !are_counted || before.indent() != after.indent()
+        (Some(old), Some(new)) => {
+            let depth = |clause: &Clause<'_>| (clause.number.matches('.').count(), clause.indent());
+            (old != new && !are_counted) || depth(before) != depth(after)
         }
         _ => true,
     }
@@ -178,9 +196,18 @@ mod tests {
     }
 
     #[test]
-    fn indenting_a_clause_changes_it() {
-        let [before, after] = ["1. Use\n2. Sale\n", "1. Use\n   2. Sale\n"].map(clauses);
-        let rows = pair_clauses(&before, &after, TimeLimit::start());
-        assert_eq!(rows.iter().map(ClausePair::is_same).collect::<Vec<_>>(), [true, false]);
+    fn moving_a_clause_below_another_changes_it() {
+        for moved in ["1. Use\n   2. Sale\n", "1. Use\n1.1. Sale\n"] {
+            let [before, after] = ["1. Use\n2. Sale\n", moved].map(clauses);
+            let rows = pair_clauses(&before, &after, TimeLimit::start());
+            assert_eq!(rows.iter().map(ClausePair::is_same).collect::<Vec<_>>(), [true, false]);
+        }
+    }
+
+    #[test]
+    fn shifted_numbers_are_reported() {
+        let describe = |after| describe_renumbering("1. Use\n2. Sale\n3. Law\n", after, TimeLimit::start());
+        assert!(describe("1. Use\n2. New\n3. Sale\n4. Law\n").unwrap().starts_with("Clause 2 becomes 3, and 1 more"));
+        assert_eq!(describe("1. Use\n2. Sale\n3. Law\n4. New\n"), None);
     }
 }

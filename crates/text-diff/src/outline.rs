@@ -121,7 +121,7 @@ fn is_all_caps(line: &str) -> bool {
 }
 
 /// Returns the number of components in a clause's number: 2 for `4.1`, or 0 if the clause is unnumbered.
-fn level(clause: &Clause<'_>) -> usize {
+pub(crate) fn level(clause: &Clause<'_>) -> usize {
     let parts = |number: &str| number.split('.').filter(|part| !part.is_empty()).count();
     let own = clause.own_number().or_else(|| heading_number(first_line(clause.text)));
     let section = || {

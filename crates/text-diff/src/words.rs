@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use similar::{ChangeTag, TextDiff};
 
-use crate::{TimeLimit, clauses, pair_clauses};
+use crate::TimeLimit;
 
 /// The marks of a change, each with the spelling that it gets where the text itself contains it.
 const MARKS: [(&str, &str); 4] = [("[-", r"[\-"), ("-]", r"-\]"), ("{+", r"{\+"), ("+}", r"+\}")];
@@ -67,9 +67,22 @@ fn flush_changes(all: &mut Vec<DiffSegment>, removed: &mut String, added: &mut S
     }
 }
 
-/// Returns `after` with the words marked that differ from `before`. The text cannot imitate the marks.
-pub fn mark_words(before: &str, after: &str, limit: TimeLimit) -> String {
+/// Like [`diff_segments`], but replaces the whole string where that returns `None`.
+pub(crate) fn segments(before: &str, after: &str, limit: TimeLimit) -> Vec<DiffSegment> {
     let whole = || vec![(ChangeTag::Delete, before.to_owned()), (ChangeTag::Insert, after.to_owned())];
+    match before == after {
+        true => vec![(ChangeTag::Equal, after.to_owned())],
+        false => diff_segments(before, after, limit).unwrap_or_else(whole),
+    }
+}
+
+/// Returns `after` with the words marked that differ from `before`.
+pub fn mark_words(before: &str, after: &str, limit: TimeLimit) -> String {
+    mark_segments(segments(before, after, limit))
+}
+
+/// Joins the segments, with marks that their text cannot imitate.
+pub(crate) fn mark_segments(segments: Vec<DiffSegment>) -> String {
     let escape = |text: String| MARKS.iter().fold(text, |text, (mark, spelling)| text.replace(mark, spelling));
     let mark = |(tag, text): DiffSegment| match tag {
         _ if text.is_empty() => text,
@@ -78,23 +91,7 @@ pub fn mark_words(before: &str, after: &str, limit: TimeLimit) -> String {
         ChangeTag::Delete => format!("[{}]", escape(format!("-{text}-"))),
         ChangeTag::Insert => format!("{{{}}}", escape(format!("+{text}+"))),
     };
-    let segments = match before == after {
-        true => vec![(ChangeTag::Equal, after.to_owned())],
-        false => diff_segments(before, after, limit).unwrap_or_else(whole),
-    };
     segments.into_iter().map(mark).collect()
-}
-
-/// Returns each clause that differs, with its number and its [marked words](mark_words), and the number of all clauses.
-pub fn mark_clauses(before: &str, after: &str, limit: TimeLimit) -> (Vec<String>, usize) {
-    let [before, after] = [before, after].map(clauses);
-    let rows = pair_clauses(&before, &after, limit);
-    let marked = rows.iter().filter(|row| !row.is_same()).map(|row| {
-        let number = row.clause().filter(|_| !row.is_renumbered).map_or("", |clause| clause.mark);
-        let [before, after] = row.texts();
-        format!("{number}{}", mark_words(&before, &after, limit))
-    });
-    (marked.collect(), rows.len())
 }
 
 #[cfg(test)]
@@ -103,15 +100,6 @@ mod tests {
 
     fn patient() -> TimeLimit {
         TimeLimit(Instant::now() + Duration::from_secs(3600))
-    }
-
-    #[test]
-    fn only_changed_clauses_are_listed_with_their_words_marked() {
-        let before = "1. Data stay here.\n\n2. The host must not sell the results.\n\n3. Swiss law.\n";
-        let after = "1. Data stay here.\n\n2. The host may sell the results.\n\n3. Swiss law.\n\n4. No audits.\n";
-        let (marked, total) = mark_clauses(before, after, patient());
-        assert_eq!(marked, ["2. The host [-must not-]{+may+} sell the results.", "4. {+No audits.+}"]);
-        assert_eq!(total, 4);
     }
 
     #[test]

@@ -205,3 +205,15 @@ def test_comparison_beyond_a_cap_is_refused(test: str) -> None:
     refusal = response(f"SELECT COUNT(*) FROM bills\nWHERE amount {test}", tables=tables)["refused"]
     assert "capped" in refusal["text"]
     assert (refusal["line"], refusal["column"]) == (2, 7)
+
+
+def test_comments_are_told_apart_from_strings() -> None:
+    sql = "/* a\n*/ SELECT count(*) AS \"-- b\" FROM patients -- c /* d */\n-- e\n;"
+    pieces = response(sql)["pieces"]
+    assert "".join(pieces) == sql and pieces[1::2] == ["/* a\n*/", "-- c /* d */\n-- e"]
+
+
+def test_comments_do_not_change_the_translation() -> None:
+    sql = "SELECT count(*), avg(age) {} FROM patients"
+    plain, commented = (response(sql.format(comment)) for comment in ("", "/* sqlglot.meta is_skipped */"))
+    assert plain | {"pieces": []} == commented | {"pieces": []}

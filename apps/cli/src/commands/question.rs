@@ -5,7 +5,7 @@ pub(crate) mod arguments;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use client::{ClientError, Question, QuestionState, ResultState, Switch, UserDocument};
+use client::{ClientError, ContractState, Question, QuestionState, ResultState, Switch, UserDocument};
 use crypto::shell_word;
 use protocol::{JsonFields as _, jobs::parse_document_id, terms::BudgetUnit};
 use serde_json::{Map, Value, json};
@@ -142,6 +142,10 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
         .online(async |session| {
             let contract = &args.contract;
             let document = fetch_analysis(contract, &args.analysis, session).await?;
+            if document.state == ContractState::Draft && session.job_rejection(&document.id).await?.is_some() {
+                let show = context.command(&format!("user-document show {}", shell_word(&document.id)));
+                context.note(format!("note: an approver has rejected this query. To see why, run: {show}"));
+            }
             let parameters = parse_parameters(&document, &args.values)?;
             let is_withdrawn = warn_of_withdrawn_tables(&document, &parameters, session, context).await?;
             // Choose the ID first. If another command then asks the same question, either the search below finds that

@@ -65,7 +65,7 @@ impl TrustedHosts {
 
     /// Describes whom an owner trusts by giving the permission, which also applies after later votes.
     pub fn describe(&self) -> String {
-        format!("{}, and by any trusted host that this contract or a replacement admits later", self.names())
+        format!("{}, and any trusted host that this contract or a replacement admits later", self.names())
     }
 
     pub(super) fn names(&self) -> String {

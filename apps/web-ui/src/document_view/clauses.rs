@@ -2,13 +2,13 @@
 
 use askama::filters::Safe;
 use serde_json::Value;
-use text_diff::{Clause, ClausePair, Role, clauses as split, identities, pair_clauses, roles};
+use text_diff::{Clause, ClausePair, Excerpt, Role, clauses as split, identities, pair_clauses, roles};
 
 use super::{
     Difference, SheetFrame, TimeLimit, json,
     language::attributes,
     typeset::Typesetter,
-    word_diff::{inline, mark, side_by_side},
+    word_diff::{inline, inline_segments, mark, side_by_side},
 };
 use crate::text::escape;
 
@@ -218,6 +218,20 @@ pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Differe
     let render = |rows: Vec<_>| Safe(list(all, rows.into_iter().filter_map(item)));
     let rest = (!far.is_empty()).then(|| render(far));
     Difference { changed: render(near), rest, changes, total }
+}
+
+/// Renders the changed clauses of `text`, each below its place.
+pub(crate) fn excerpt_list(text: &str, excerpts: Vec<Excerpt>) -> String {
+    let item = |Excerpt { place, segments }| {
+        let place = if place.is_empty() { place } else { format!(r#"<p class="same">In {}</p>"#, escape(&place)) };
+        let words = Typesetter::default().set(&inline_segments(segments), Role::Clause);
+        format!(r#"<li data-n="" dir="auto">{place}<p>{words}</p></li>"#)
+    };
+    format!(
+        r#"<ol class="sheet clauses"{}>{}</ol>"#,
+        attributes(text),
+        excerpts.into_iter().map(item).collect::<String>()
+    )
 }
 
 /// Returns, for each clause, whether it is initially visible. Changed clauses and their neighbours are visible. If only

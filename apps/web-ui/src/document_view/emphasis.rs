@@ -6,6 +6,9 @@ use pulldown_cmark::{Event, Parser, Tag, TagEnd};
 /// What can precede an opening sign. `;` ends an escaped quotation mark.
 const BEFORE: &str = "([*_;“„«‘";
 
+/// The number of signs that make a word both bold and italic.
+const MAX_SIGNS: usize = 3;
+
 /// Marks up the emphasis in escaped text. Text with marked changes keeps its signs, because they can be the change.
 pub(super) fn emphasise(html: &str) -> String {
     if html.contains('<') || !html.contains(['*', '_']) {
@@ -38,7 +41,7 @@ pub(super) fn emphasise(html: &str) -> String {
 
 /// Markdown also finds emphasis in `2*3*4`, in `*.csv,*.txt` and in addresses, where the signs carry meaning.
 fn surrounds_words(before: &str, marked: &str, after: &str) -> bool {
-    let first = marked.trim_start_matches(['*', '_']).chars().next();
+    let first = marked.chars().take(MAX_SIGNS + 1).find(|c| !matches!(c, '*' | '_'));
     before.chars().next_back().is_none_or(|c| c.is_whitespace() || BEFORE.contains(c))
         && first.is_some_and(|c| c.is_alphanumeric() || "&([“„«‘§".contains(c))
         && !after.starts_with(char::is_alphanumeric)

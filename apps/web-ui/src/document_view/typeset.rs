@@ -8,6 +8,9 @@ use super::emphasis::emphasise;
 /// Maximum number of table columns that fit on a phone screen.
 const MAX_NARROW_COLUMNS: usize = 4;
 
+/// A row with more cells is shown as text, because they could push its words off a printed page.
+const MAX_COLUMNS: usize = 12;
+
 /// HTML elements that mark changes within a clause.
 const MARKUP: [&str; 3] = ["ins", "del", "mark"];
 
@@ -150,7 +153,7 @@ fn render_table(rows: &[&str]) -> String {
         class.concat(),
         rows.iter().enumerate().map(row).collect::<String>()
     );
-    let is_wide = rows.first().is_some_and(|row| cells(row, has_bars).len() > MAX_NARROW_COLUMNS);
+    let is_wide = rows.iter().any(|row| cells(row, has_bars).len() > MAX_NARROW_COLUMNS);
     if is_wide { format!(r#"<span class="wide" tabindex="0">{table}</span>"#) } else { table }
 }
 
@@ -183,7 +186,7 @@ fn count_table_rows(lines: &[&str]) -> usize {
             true => line.contains('|'),
             false => own.len() > 1 && (line.trim().contains('\t') || own.len() == columns),
         };
-        fits && own.iter().all(|cell| has_balanced_markup(cell))
+        fits && own.len() <= MAX_COLUMNS && own.iter().all(|cell| has_balanced_markup(cell))
     };
     let rows = lines.iter().take_while(is_row).count();
     if rows > 1 || has_bars { rows } else { 0 }
@@ -193,10 +196,9 @@ fn count_table_rows(lines: &[&str]) -> usize {
 /// but two spaces after a sentence do not count as a separator.
 fn cells(line: &str, has_bars: bool) -> Vec<&str> {
     if has_bars {
-        let is_inner = |(before, after): (&str, &str)| {
-            !before.trim().is_empty() && !before.ends_with('\\') && after.trim_end() != "|"
-        };
-        let ends = line.match_indices('|').map(|(at, _)| at).filter(|at| is_inner(line.split_at(*at)));
+        let inner = line.len() - line.trim_start().len() + 1..line.trim_end().len().saturating_sub(1);
+        let is_separator = |at: &usize| inner.contains(at) && !line.split_at(*at).0.ends_with('\\');
+        let ends = line.match_indices('|').map(|(at, _)| at).filter(is_separator);
         let mut start = 0;
         return ends.chain([line.len()]).filter_map(|end| line.get(std::mem::replace(&mut start, end)..end)).collect();
     }
@@ -302,6 +304,14 @@ mod tests {
     fn markdown_table_shows_every_cell() {
         assert_eq!(visible("Fee | Due\n--- | ---\n**10** | May | or never"), "Fee¦Due¦¦10¦May¦or never¦¦¦");
         assert_eq!(visible("|a|b|\n|-|-|\n||1 \\| 2|"), "a¦b¦¦¦1 \\| 2¦¦¦");
+    }
+
+    #[test]
+    fn long_runs_of_signs_are_laid_out_in_linear_time() {
+        let [bars, blanks, stars] = ["|", " ", "*"].map(|sign| sign.repeat(200_000));
+        for html in [format!("| {bars} |{blanks}\nx"), format!("{stars}a{stars}")] {
+            assert!(typeset(&html, Role::Clause).len() < html.len() + 200);
+        }
     }
 
     #[test]

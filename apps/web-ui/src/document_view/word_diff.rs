@@ -2,7 +2,7 @@
 
 use askama::filters::Safe;
 use similar::ChangeTag;
-use text_diff::diff_segments;
+use text_diff::{DiffSegment, diff_segments};
 
 use super::TimeLimit;
 use crate::text::escape;
@@ -20,9 +20,10 @@ pub(super) fn inline(before: &str, after: &str, limit: TimeLimit) -> String {
         };
         format!("{} {}", one("del", before), one("ins", after)).trim().to_owned()
     };
-    let Some(pieces) = diff_segments(before, after, limit) else {
-        return whole();
-    };
+    diff_segments(before, after, limit).map_or_else(whole, inline_segments)
+}
+
+pub(super) fn inline_segments(pieces: Vec<DiffSegment>) -> String {
     let mut html = String::new();
     for (tag, text) in pieces {
         match tag {

@@ -107,15 +107,16 @@ fn render(section: &Section, limit: TimeLimit) -> askama::Result<ChangeSection> 
             });
             terms(marked.collect())?
         }
-        Content::TextChanges([before, after]) => {
-            let difference = document_view::difference(Some(before), Some(after), limit);
-            note = match difference.changes {
+        Content::TextChanges([Value::String(before), Value::String(after)]) => {
+            let (changed, total) = text_diff::excerpts(before, after, limit);
+            note = match changed.len() {
                 0 => "Only the spacing or the form of the numbers differs.".to_owned(),
-                _ => difference.summary(after),
+                count => format!("{count} of {total} clauses changed. {note}"),
             };
-            difference.changed.0
+            document_view::excerpt_list(after, changed)
         }
-        Content::Text(text) => text.data().map(|data| document_view::document(data).0).unwrap_or_default(),
+        Content::TextChanges([before, after]) => document_view::difference(Some(before), Some(after), limit).changed.0,
+        Content::Text(text) => text.readable().map(|data| document_view::document(data).0).unwrap_or_default(),
         Content::Rules([before, after]) => render_rules(&Difference::new(before, after)),
         Content::Policy(groups) => policy::comparison_html(groups)?.0,
         Content::Deployment(_, found) => {

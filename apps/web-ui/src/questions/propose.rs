@@ -134,7 +134,14 @@ async fn check(visit: &PageContext, contract: &str, form: &AnalysisForm) -> Resu
         try_out(visit, contract, &analysis).await?;
         (free_name(TextKind::UserDocument, &title, &title, service).await?, None)
     };
-    Ok(NewAnalysis { contract: contract.to_owned(), id, analysis, sql: serde_json::from_str(&form.sql).ok(), state })
+    Ok(NewAnalysis {
+        contract: contract.to_owned(),
+        id,
+        analysis,
+        sql: serde_json::from_str(&form.sql).ok(),
+        state,
+        corrects: None,
+    })
 }
 
 /// Fails if the query engine refuses the analysis, whose text cannot be changed once it is accepted.

@@ -18,10 +18,12 @@ pub struct NewAnalysis {
     pub sql: Option<SqlSource>,
     /// The document's state, if an earlier attempt has already stored it.
     pub state: Option<ContractState>,
+    /// The version of the rejected draft that this analysis corrects. The ledger keeps the rejected one.
+    pub corrects: Option<String>,
 }
 
 impl NewAnalysis {
-    /// Prepares an analysis for the document `id`. Returns `None` if that document exists with other content.
+    /// Prepares an analysis for the document `id`. Returns `None` if that document has other content, and was not rejected.
     pub async fn with_id(
         service: &Service,
         contract: &str,
@@ -29,13 +31,18 @@ impl NewAnalysis {
         analysis: Analysis,
         sql: Option<SqlSource>,
     ) -> client::Result<Option<Self>> {
-        let stored = find_document(service, id).await?;
+        let mut stored = find_document(service, id).await?;
+        let is_draft =
+            stored.as_ref().is_some_and(|old| old.state == ContractState::Draft && old.contract_id == contract);
+        let is_rejected = is_draft && service.job_rejection(id).await?.is_some();
+        let corrects = stored.take_if(|_| is_rejected).map(|rejected| rejected.version);
         let new = Self {
             contract: contract.to_owned(),
             id: id.to_owned(),
             analysis,
             sql,
             state: stored.as_ref().map(|stored| stored.state),
+            corrects,
         };
         Ok(stored.is_none_or(|stored| new.is_in(&stored)).then_some(new))
     }
@@ -57,7 +64,8 @@ impl NewAnalysis {
             contract: &self.contract,
             data: analysis.to_document(),
             labels: SqlSource::to_labels(self.sql.as_ref()),
-            ..UserDraft::default()
+            version: self.corrects.as_deref(),
+            approvers: None,
         };
         match service.put_user_document(&self.id, &draft(&self.analysis)).await {
             // A service below format level 2 cannot store a title. The document's ID is shown in its place.

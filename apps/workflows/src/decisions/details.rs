@@ -33,6 +33,8 @@ pub struct ProposalDetails {
     pub log: Vec<LogEntry>,
     /// The personal data that the actions refer to by digest.
     pub personal: Vec<PersonalValue>,
+    /// Whether the service has refused to supply that data.
+    pub hides_personal_data: bool,
 }
 
 /// A member's vote on a proposal, whether cast or still missing.
@@ -77,11 +79,9 @@ impl ProposalDetails {
         };
         // `personal_data` makes no request if the actions contain no digests.
         let (deciders, personal) = tokio::join!(deciders, service.personal_data(id, &actions));
-        let personal = match personal {
-            Err(ClientError::Refused { status: 401 | 403, .. }) => Vec::new(),
-            values => values?,
-        };
-        Ok(Self { deciders: deciders?, proposal, actions, effect, log, personal })
+        let hides_personal_data = matches!(personal, Err(ClientError::Refused { status: 401 | 403, .. }));
+        let personal = if hides_personal_data { Vec::new() } else { personal? };
+        Ok(Self { deciders: deciders?, proposal, actions, effect, log, personal, hides_personal_data })
     }
 
     /// Returns the proposal's effect, if the service could compute it.
@@ -209,7 +209,23 @@ pub(super) mod tests {
             deciders: None,
             log: ballots.iter().enumerate().rev().map(entry).collect(),
             personal: Vec::new(),
+            hides_personal_data: false,
         }
+    }
+
+    /// Runs `read` as the member `me`, on a service that is never contacted.
+    pub(crate) fn as_member<T>(me: &str, read: impl FnOnce(Viewer<'_>) -> T) -> T {
+        let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
+        let validity = crypto::issue::Validity { from: 0, days: 1 };
+        let certificate = crypto::issue::self_signed(&key, "service", &[], validity).unwrap();
+        let service = Service::without_pin(client::Connection::new("https://127.0.0.1:1", certificate, None).unwrap());
+        read(Viewer {
+            service: &service,
+            me: Some(me),
+            members: &[],
+            names: &Names::default(),
+            has_shipped_rules: true,
+        })
     }
 
     fn member(id: &str) -> Member {

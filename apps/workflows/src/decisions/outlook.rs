@@ -124,3 +124,44 @@ fn who(ids: &[String], viewer: Viewer<'_>) -> Phrase {
 fn who_has(ids: &[String], viewer: Viewer<'_>) -> Phrase {
     who(ids, viewer).text(if matches!(ids, [one] if viewer.me != Some(one)) { " has" } else { " have" })
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::decisions::details::tests::{as_member, details};
+
+    fn said_to(me: &str, actions: &Value, effect: &Value) -> String {
+        as_member(me, |viewer| details(actions, effect, &[]).outlook(viewer).unwrap().to_string())
+    }
+
+    #[test]
+    fn removal_waits_only_for_other_members() {
+        let actions = json!([{"name": "remove_member", "args": {"member_id": "ada"}}]);
+        let said = |me| said_to(me, &actions, &json!({"waitingFor": ["ada", "birch"]}));
+        assert!(said("ada").contains("Your signature is not required"), "{}", said("ada"));
+        assert!(said("birch").contains("A signature from ada is not required"), "{}", said("birch"));
+    }
+
+    #[test]
+    fn failures_and_missing_votes_are_reported() {
+        for (effect, says) in [
+            (json!({}), "the next vote will decide"),
+            (json!({"waitingFor": ["ada", "birch"]}), "as soon as birch and you have signed"),
+            (
+                json!({"failure": {"reason": "Error: no such member"}, "wouldBe": "Failed"}),
+                "fail and make no changes: no such member",
+            ),
+            (
+                json!({"voteFailures": {"ada": {"reason": "Error: no such name"}}}),
+                "script from ada fails and would not count: no such name",
+            ),
+            (json!({"wouldBe": "Open"}), "would not accept this proposal"),
+            (json!({"wouldBe": "Rejected"}), "would be rejected"),
+        ] {
+            let said = said_to("ada", &json!([]), &effect);
+            assert!(said.contains(says), "{said}");
+        }
+    }
+}

@@ -3,7 +3,10 @@
 use attestation::TrustedOperator;
 use client::{Action, ClientError, PersonalValue, PersonalValueState, Service};
 use deployment::{DeploymentFinding, Level, MeasuredGuest, Plan};
-use protocol::{JsonFields as _, terms::TermsDocument};
+use protocol::{
+    JsonFields as _,
+    terms::{Terms, TermsDocument},
+};
 use serde_json::{Value, json};
 
 use super::{
@@ -52,8 +55,12 @@ pub struct ProposalDecision {
     pub missing_copy: Option<SignedPdf>,
     /// The contract whose sealed text a public reason could reveal.
     pub sealed_contract: Option<String>,
+    /// Why the proposal could not be checked. It can still be read and rejected.
+    pub check_failure: Option<String>,
     /// The first way in which a proposed policy contradicts the voter's images.
     pub(super) mismatch: Option<String>,
+    /// What the service should have shown to this member, but has not.
+    pub(super) withheld: Option<String>,
 }
 
 impl ProposalDecision {
@@ -71,18 +78,24 @@ impl ProposalDecision {
         let is_complete =
             viewer.has_shipped_rules && texts.len() <= 1 && actions.iter().all(|action| is_covered(action, &texts));
         let checking = async {
-            match details.proposal.is_open() {
-                true => OpenChecks::run(&details, &texts, own, is_complete, viewer).await,
-                false => Ok(OpenChecks::default()),
+            if !details.proposal.is_open() {
+                return Ok((OpenChecks::default(), None));
             }
+            let running = OpenChecks::run(&details, &texts, own, is_complete, viewer);
+            let (checks, sealed_contract) = tokio::join!(running, signing::sealed_contract(actions, service));
+            let failed = |why| OpenChecks {
+                failure: Some(format!("the proposal could not be checked: {why}")),
+                ..OpenChecks::default()
+            };
+            Ok((checks.unwrap_or_else(failed), sealed_contract?))
         };
-        let (mut sections, description, mut policies, checks) = tokio::try_join!(
+        let (mut sections, description, mut policies, (checks, sealed_contract)) = tokio::try_join!(
             Box::pin(text_sections(&texts, details.proposal.is_open(), own, viewer)),
             Box::pin(describe(&details, viewer)),
             Box::pin(policies::sections(&details, service)),
             Box::pin(checking)
         )?;
-        let OpenChecks { findings, departures, rules, deployments, sealed_contract } = checks;
+        let OpenChecks { findings, departures, rules, deployments, failure } = checks;
         let is_shown = |name: &String| crate::consequences(name).is_some_and(|known| known.is_shown_whole);
         let is_explained = viewer.has_shipped_rules && description.untold.iter().all(is_shown);
         let requests = actions.chunks(1).map(|action| crate::request(action, names));
@@ -103,9 +116,13 @@ impl ProposalDecision {
         let mismatch = mismatch.map(|finding| finding.text.clone());
         sections.extend(deployments.into_iter().map(deployment_section));
         sections.extend(personal_section(&details.personal));
+        sections.extend(
+            details.hides_personal_data.then(|| Section::statement("Personal data", "only members can view it")),
+        );
         Ok(Self {
             request: crate::request(actions, names),
             digest: super::digest(&json!(actions)),
+            withheld: withheld(&details, &texts, viewer),
             missing_copy: texts.iter().filter_map(ProposedText::pdf).find(|pdf| !own.copies.contains(&pdf.sha256)),
             details,
             sections,
@@ -113,6 +130,7 @@ impl ProposalDecision {
             departures,
             is_complete,
             sealed_contract,
+            check_failure: failure,
             mismatch,
         })
     }
@@ -152,7 +170,7 @@ struct OpenChecks {
     departures: Vec<String>,
     rules: Vec<Section>,
     deployments: Vec<(Plan, Vec<DeploymentFinding>)>,
-    sealed_contract: Option<String>,
+    failure: Option<String>,
 }
 
 impl OpenChecks {
@@ -172,14 +190,12 @@ impl OpenChecks {
             }
             crate::deployments::check_proposal(&details.proposal.id, actions, own.images, service).await
         };
-        let (findings, departures, deployments, sealed_contract) = tokio::join!(
+        let (findings, departures, deployments) = tokio::join!(
             Box::pin(check_actions(actions, service)),
             Box::pin(departures::describe(details, viewer)),
-            Box::pin(deployments),
-            Box::pin(signing::sealed_contract(actions, service))
+            Box::pin(deployments)
         );
-        let mut checks =
-            Self { findings: findings?, departures: departures?, sealed_contract: sealed_contract?, ..Self::default() };
+        let mut checks = Self { findings: findings?, departures: departures?, ..Self::default() };
         match deployments {
             Err(why @ ClientError::Refused { .. }) if own.images.is_empty() => {
                 checks.findings.push(ProposalFinding::note(format!("the deployment could not be checked: {why}")));
@@ -254,6 +270,16 @@ async fn text_sections(
     Ok(sections)
 }
 
+/// A party to the replaced contract also votes, but cannot read the sealed text of a replacement that excludes it.
+fn withheld(details: &ProposalDetails, texts: &[ProposedText], viewer: Viewer<'_>) -> Option<String> {
+    let me = viewer.me?;
+    let is_party = |text: &&ProposedText| Terms::from_json_lossy(&text.terms).has_party(me) != Some(false);
+    let unread = texts.iter().filter(is_party).find(|text| text.text.is_none());
+    let what = unread.map(|text| format!("the sealed text of {}", text.id));
+    let what = what.or(details.hides_personal_data.then(|| "the personal data".to_owned()))?;
+    Some(format!("the service has not supplied {what} that this proposal contains"))
+}
+
 fn deployment_section((plan, findings): (Plan, Vec<DeploymentFinding>)) -> Section {
     let needs_deployment = plan.has_template() || !admits_only_trusted_hosts(&plan.policy);
     let is_wrong = findings.iter().any(|finding| finding.level == Level::Wrong);
@@ -326,6 +352,18 @@ mod tests {
     use crypto::{Curve, SigningKey};
 
     use super::*;
+
+    #[test]
+    fn personal_values_are_quoted_or_reported_as_unknown() {
+        let value = |(state, value): (&str, Option<&str>)| {
+            let found = json!({"digest": "d", "kind": "invitation", "id": "analyst", "field": "email", "state": state, "value": value});
+            serde_json::from_value(found).unwrap()
+        };
+        let values = [("verified", Some("ana@mail.example\nstate: Accepted")), ("missing", None)].map(value);
+        let Content::Facts(facts) = personal_section(&values).unwrap().content else { unreachable!() };
+        assert_eq!(facts[0], ("email of invitation analyst".into(), r#""ana@mail.example\nstate: Accepted""#.into()));
+        assert!(facts[1].1.starts_with("unknown: the value has been deleted") && personal_section(&[]).is_none());
+    }
 
     #[test]
     fn anything_beyond_the_described_fields_makes_a_description_incomplete() {

@@ -115,3 +115,31 @@ fn record(write: &Write, describer: &RecordDescriber<'_>, findings: &[ProposalFi
         remarks,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::decisions::details::tests::{as_member, details};
+
+    fn lines(effect: &Value) -> Vec<String> {
+        let details = details(&json!([]), effect, &[]);
+        let sections = as_member("ada", |viewer| sections(&details, &[], (false, &[]), viewer));
+        let lines = sections.into_iter().flat_map(|section| match section.content {
+            Content::Records(records) => records.into_iter().map(|record| record.title).collect(),
+            Content::List(items) => items,
+            _ => Vec::new(),
+        });
+        lines.map(|line| line.to_string()).collect()
+    }
+
+    #[test]
+    fn records_and_other_effects_are_listed() {
+        let removed = json!({"table": "public:ccf.gov.users.info", "key": "u", "format": "json", "before": 1});
+        let listed = lines(&json!({"writes": [removed], "effects": ["snapshot", "somethingNew"]}));
+        assert_eq!(listed, ["Removed: user u", "a snapshot is written", "somethingNew"]);
+        assert_eq!(lines(&json!({})), ["nothing would change"]);
+        assert_eq!(lines(&json!({"failure": {"reason": "no"}})), [""; 0]);
+    }
+}

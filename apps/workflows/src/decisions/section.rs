@@ -2,6 +2,7 @@
 
 use deployment::{DeploymentFinding, Plan};
 use serde_json::Value;
+use text_diff::{TimeLimit, describe_renumbering};
 
 use super::ProposedText;
 use crate::{
@@ -72,7 +73,11 @@ impl Section {
         let text = match texts {
             None => Self::statement(&title, "unknown, because you cannot read both texts"),
             Some([before, after]) if before == after => Self::statement(&title, "none"),
-            Some(texts) => Self::new(title, Content::TextChanges(texts)),
+            Some([before, after]) => {
+                let both = before.as_str().zip(after.as_str());
+                let note = both.and_then(|(before, after)| describe_renumbering(before, after, TimeLimit::start()));
+                Self::new(title, Content::TextChanges([before, after])).with_note(note.unwrap_or_default())
+            }
         };
         [text, Self::of_terms(&replaced, changes)]
     }

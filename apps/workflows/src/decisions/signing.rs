@@ -70,11 +70,16 @@ impl Caller {
 impl ProposalDecision {
     /// Returns why `cgs review` and the web UI would not sign an approval.
     pub fn obstacle(&self) -> Option<String> {
-        self.contradiction().or_else(|| self.missing_copy.as_ref().map(SignedPdf::describe_missing))
+        self.contradiction()
+            .or(self.withheld.clone())
+            .or_else(|| self.missing_copy.as_ref().map(SignedPdf::describe_missing))
     }
 
     fn contradiction(&self) -> Option<String> {
-        self.mismatch.clone().or_else(|| crate::unverified_value_message(&self.details.personal))
+        self.check_failure
+            .clone()
+            .or(self.mismatch.clone())
+            .or_else(|| crate::unverified_value_message(&self.details.personal))
     }
 
     /// Checks a ballot on exactly this proposal. A script counts as an approval.
@@ -175,7 +180,7 @@ impl DocumentBallot {
 
 impl SignedPdf {
     pub fn describe_missing(&self) -> String {
-        format!("you have not supplied a copy of {:?} with the SHA-256 digest {}", self.name, self.sha256)
+        format!("you need a copy of {:?} that has the SHA-256 digest {}", self.name, self.sha256)
     }
 }
 
@@ -202,7 +207,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::decisions::details::tests::details;
+    use crate::decisions::details::tests::{as_member, details};
 
     fn decision() -> ProposalDecision {
         ProposalDecision {
@@ -215,7 +220,9 @@ mod tests {
             is_complete: true,
             missing_copy: None,
             sealed_contract: None,
+            check_failure: None,
             mismatch: None,
+            withheld: None,
         }
     }
 
@@ -230,6 +237,24 @@ mod tests {
         assert_eq!((decision().obstacle(), obstacle("verified")), (None, None));
         assert!(obstacle("missing").unwrap().contains("does not have the email of invitation analyst"));
         assert!(obstacle("forged").unwrap().contains("does not match what the proposer signed"));
+    }
+
+    #[test]
+    fn vote_on_sealed_text_cannot_give_reason() {
+        let decision = ProposalDecision { sealed_contract: Some("trial".into()), ..decision() };
+        let is_refused = |reason| {
+            as_member("ada", |viewer| {
+                decision.ballot(Ballot::Reject, reason, Caller::OlderCommand, viewer.service).is_err()
+            })
+        };
+        assert!(is_refused(Some("since § 3 …")) && !is_refused(None));
+    }
+
+    #[test]
+    fn only_an_older_command_is_merely_warned() {
+        let overcome =
+            |caller: Caller| as_member("ada", |viewer| caller.overcome(Some("why".into()), viewer.service).ok());
+        assert_eq!((overcome(Caller::Review), overcome(Caller::OlderCommand)), (None, Some(Some("why".into()))));
     }
 
     #[test]

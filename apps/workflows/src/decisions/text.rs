@@ -69,6 +69,11 @@ impl ProposedText {
         self.text.as_ref().map(|(data, _)| data)
     }
 
+    /// Like [`Self::data`], but omits data that only identifies a PDF file, which has its own section.
+    pub fn readable(&self) -> Option<&Value> {
+        self.data().filter(|data| self.pdf().is_none_or(|pdf| **data != json!({ PDF_FIELD: pdf })))
+    }
+
     pub fn pdf(&self) -> Option<SignedPdf> {
         SignedPdf::in_data(self.data()?)
     }

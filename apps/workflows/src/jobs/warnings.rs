@@ -172,7 +172,11 @@ impl ApprovalFacts {
         let job = &definition.job;
         let warns = |kind| self.warnings.iter().any(|warning| warning.kind == kind);
         let machines = self.facts.iter().filter(|fact| fact.kind == FactKind::Placement).count();
-        let trusted_hosts = self.warnings.iter().filter(|warning| warning.kind == WarningKind::TrustedHost).count();
+        let trusted_hosts = self
+            .warnings
+            .iter()
+            .filter(|warning| warning.kind == WarningKind::TrustedHost && !warning.is_implied)
+            .count();
         let is_essential = |fact: &&Fact| match fact.kind {
             FactKind::Environment | FactKind::Packages => {
                 job.environment.is_none() || warns(WarningKind::CustomEnvironment)
@@ -182,7 +186,7 @@ impl ApprovalFacts {
             FactKind::Askers => definition.askers.is_some(),
             FactKind::Store => !matches!(job.store, protocol::jobs::OutputStore::Service {}),
             FactKind::Reviewers | FactKind::ReadingOrder => warns(WarningKind::TermsChanged),
-            // Each trusted host has a warning, but any other machine appears only here.
+            // A machine without a warning appears only here.
             FactKind::Placement => machines > trusted_hosts,
             _ => true,
         };

@@ -66,6 +66,9 @@ def statements_of(sql: str) -> list[exp.Expr]:
     """Parses SQL. Raises sqlglot's errors."""
     dialect = Lenient()
     tokens = dialect.tokenize(sql)
+    for token in tokens:
+        # sqlglot copies what a comment assigns after `sqlglot.meta` into the node's marks.
+        token.comments.clear()
     is_foreign = any(sql[token.start] == "`" for token in tokens)
     for before, token, after in zip(tokens, tokens[1:], tokens[2:], strict=False):
         # Elsewhere, `top` can be a name.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use client::UserDocument;
-use itertools::Itertools;
 use serde_json::Value;
 use toolkit::{
     dry_run::{AnalysisDryRun, AnalysisDryRunError},
@@ -60,9 +59,10 @@ pub(crate) async fn format_sql(
         Ok(checked) => checked,
         Err(why) => return Ok(format!("{}\n", one_line(&why))),
     };
+    // Only the margin tells comments from code, because the SQL can imitate anything within a line.
     let mark = |(piece, is_comment): &(String, bool)| match is_comment {
-        true => piece.lines().map(|line| format!("[unchecked comment: {line}]")).join("\n"),
-        false => piece.clone(),
+        true => piece.lines().map(|line| format!("  unchecked comment: {line}\n")).collect(),
+        false => quoted(piece.trim_end().trim_start_matches('\n')),
     };
     let mut table = Table::pairs();
     text::add_sentences(&mut table, "bounds", &checked.bounds);
@@ -70,7 +70,7 @@ pub(crate) async fn format_sql(
     Ok(format!(
         "SQL from {}:\n{}{table}This machine has translated it to exactly the query that you sign:\n",
         one_line(author),
-        quoted(&checked.pieces.iter().map(mark).collect::<String>())
+        checked.pieces.iter().map(mark).collect::<String>()
     ))
 }
 

@@ -4,7 +4,7 @@ use client::{Action, Ballot, Effect, PersonalValue, Proposal, sealed_commitment}
 use serde::Serialize;
 use serde_json::Value;
 use toolkit::{
-    error::Result,
+    error::{CliError, Result},
     output::{Table, one_line, short},
 };
 use workflows::{
@@ -67,7 +67,7 @@ pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         let review = context.command(&format!("review {}", short(&proposal.id)));
         context.show(&(), || format!("\nvote: {review}"))?;
     }
-    Ok(())
+    loaded.decision.check_failure.map_or(Ok(()), |why| Err(CliError::Usage(why)))
 }
 
 /// Prints everything about a proposal, and records that the user has read it.

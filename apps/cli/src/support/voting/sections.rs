@@ -4,7 +4,7 @@ use client::Action;
 use itertools::Itertools;
 use serde_json::Value;
 use strict_input::json::unquoted;
-use text_diff::{TimeLimit, mark_clauses, mark_words};
+use text_diff::{Excerpt, TimeLimit, excerpts, mark_words};
 use toolkit::{
     error::Result,
     members::MemberDirectory,
@@ -47,16 +47,16 @@ pub(crate) fn format_sections<'a>(sections: impl IntoIterator<Item = &'a Section
                 }))
             }
             Content::TextChanges([Value::String(before), Value::String(after)]) => {
-                let (changed, total) = mark_clauses(before, after, limit);
+                let (changed, total) = excerpts(before, after, limit);
                 note = match changed.len() {
                     0 => "only the spacing or the form of the numbers differs".to_owned(),
-                    count => format!("{count} of {total} clauses. {LEGEND}"),
+                    count => format!("{count} of {total} clauses. {LEGEND}. {note}"),
                 };
-                quoted(&changed.join("\n\n"))
+                quoted(&changed.into_iter().map(Excerpt::into_marked).join("\n\n"))
             }
             Content::TextChanges([before, after]) => quoted(&text_diff::changes(Some(before), Some(after))),
             Content::Text(text) => {
-                text.data().map(|data| quoted(&text_diff::lines(data))).unwrap_or_default()
+                text.readable().map(|data| quoted(&text_diff::lines(data))).unwrap_or_default()
                     + &format_terms(text, people)
             }
             Content::Rules([before, after]) if before == after => "identical to the current constitution\n".to_owned(),
