@@ -82,7 +82,7 @@ class Organisation:
                     os.write(keyboard, f"{self.codes[caller[1]]}\n".encode())
                 elif question.endswith("[y/N] "):
                     os.write(keyboard, b"y\n")
-                elif question.endswith("decide later: "):
+                elif question.endswith("/LATER]: "):
                     os.write(keyboard, f"{decide(said[decided:].decode())}\n".encode())
                     decided = len(said)
                 elif re.search(r"^Reason.*: $", question):

@@ -138,7 +138,7 @@ def test_members_that_follow_their_status_finish(seed: int, tmp_path: Path) -> N
         purpose = "queries" if seed % 2 else "jobs"
         everybody.propose("study", purpose)
         game = Collaboration(everybody, purpose, random.Random(seed))
-        game.rejections = ["proposes the query" if seed % 2 else "of the job", "waits for your review"]
+        game.rejections = ["proposes the query" if seed % 2 else "of the job", "needs your review"]
         game.rejections.append("Only totals leave")
         game.play_until_settled()
         for change in game.choices.sample([game.refresh, game.amend], 2):

@@ -33,7 +33,7 @@ DECISIONS = [
         [contract("study", "jobs")],
         [
             "Only totals leave the clean room.",
-            "ada, birch and helio (only the parties vote",
+            "ada, birch and helio (only they vote",
             "released only after ada and birch have approved it",
             '"helio" (key',
             "they read it first, and could keep a copy",
@@ -47,10 +47,10 @@ DECISIONS = [
         ],
         [
             "SELECT count(*) FROM patients",
-            "The script runs as SQL",
-            "or a later one from ada",
+            "SQL, in DuckDB",
+            " or later.",
             "At most 3 runs",
-            "Released output can be opened by ada, birch and helio",
+            "Released output goes to ada, birch and helio",
         ],
     ),
     Decision(

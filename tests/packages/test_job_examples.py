@@ -64,7 +64,7 @@ def test_job_goes_from_imported_tables_to_a_statement(tmp_path: Path) -> None:
         "note: The rows of ada/patients and birch/claims are synthetic.",
         "Wrote job-output/outputs/coefficients.csv ",
         "parameter:      min_age is a whole number from 40 to 70.",
-        "runs:           At most 3 runs, including any that fail.",
+        "runs:           At most 3 runs, including failures.",
         "errors:         A failed run shows the error's class, file and line, but not its message.",
         "Standard output:",
         "  | fitted on 2539 people",

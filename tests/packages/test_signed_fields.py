@@ -97,10 +97,9 @@ class Cases:
         digests = re.findall(r"--digest (\w+)", terminal)
 
         def normalise(text: str) -> str:
-            text = INCIDENTAL.sub("", text)
             for incidental in (*digests, item["id"], item["id"][:12], name):
                 text = text.replace(incidental, "")
-            return " ".join(text.split())
+            return " ".join(INCIDENTAL.sub("", text).split())
 
         return normalise(terminal), normalise(page)
 

@@ -153,12 +153,14 @@ def test_approvers_read_checked_sql_and_give_a_reason(everybody: Partners, brows
     browser.submit("/ui/user-documents/stats.wards", "vote", vote="no", reason="no SQL")
     assert "no SQL" in birch.run("cgs status")
 
-    # A rejected query can be corrected under its name, but an open one cannot be replaced.
-    assert "has rejected this query" in birch.run("cgs query run stats wards", code=1)
+    # Only its author can correct a rejected query under its name, and nobody can replace an open one.
+    assert "has rejected this query" in birch.run("cgs query run stats wards", code=4)
+    (ada.home / "wards.sql").write_text(SQL)
+    assert "exists with other content" in ada.run("cgs query propose stats wards.sql", code=5)
     birch.run("cgs query propose stats wards.sql")
     assert "SQL from birch:" in ada.run("cgs review stats wards")
     (birch.home / "wards.sql").write_text("SELECT count(*) FROM patients")
-    assert "exists with other content" in birch.run("cgs query propose stats wards.sql", code=1)
+    assert "exists with other content" in birch.run("cgs query propose stats wards.sql", code=5)
 
 
 def test_strict_profile_signs_no_job_that_it_cannot_verify(everybody: Partners, browser: Browser) -> None:

@@ -116,7 +116,7 @@ mod tests {
         let facts = facts(&TermsDocument::read(&terms).unwrap(), &members);
         let said: Vec<String> = facts.iter().map(|fact| format!("{}: {}", fact.name, fact.value)).collect();
         let expected = [
-            "Parties: “Ada Hospital (aaaaaaaaaaaa)” and “Birch (bbbbbbbbbbbb)” (only the parties vote, and each \
+            "Parties: “Ada Hospital (aaaaaaaaaaaa)” and “Birch (bbbbbbbbbbbb)” (only they vote; each \
              can stop the contract).",
             "End: The last day is 30 June 2027; the contract expires at midnight UTC, after which clean rooms no \
              longer receive keys.",

@@ -222,7 +222,7 @@ mod tests {
         });
         let text = shown(&terms, None);
         for line in [
-            "Parties: <bdi>ada</bdi>, <bdi>birch</bdi> and <bdi>cedar</bdi> (only the parties vote",
+            "Parties: <bdi>ada</bdi>, <bdi>birch</bdi> and <bdi>cedar</bdi> (only they vote",
             "31 December 1999</time> (UTC). Clean rooms no longer receive keys.",
             "20 releases of secret <bdi>key</bdi> of <bdi>abababababab</bdi>.<br>",
             "<br>1 token an hour.<br>5 signatures per 10 minutes.",

@@ -67,14 +67,17 @@ pub async fn rank(warnings: &[RiskFinding], service: &Service) -> Vec<ProposalFi
     for warning in warnings {
         let mut finding = ProposalFinding::from(warning);
         match warning.concern {
-            // The host of a node without a TEE needs no copy of the service to do any of this, and a strict profile
-            // has accepted that host. The terms themselves say who reads results first.
+            // The host of a node without a TEE needs no copy of the service to do any of this. The terms themselves say
+            // who reads results first.
             Concern::UnreviewedResults | Concern::CustomWorkload => {
+                let accepts_host = |risk: &RiskFinding| risk.concern == Concern::VirtualPlatform && risk.is_accepted;
                 finding.is_implied =
-                    service.is_strict().unwrap_or(false) && service.quote().await.is_ok_and(|quote| quote.is_virtual());
+                    service.deposit_risks(None).await.is_ok_and(|risks| risks.iter().any(accepts_host));
             }
+            // The member is told when it first deposits something.
             Concern::QuorumWithoutOwner if service.deposits().await.is_ok_and(|deposits| deposits.is_empty()) => {
                 finding.severity = Severity::Note;
+                finding.is_implied = true;
             }
             _ => {}
         }

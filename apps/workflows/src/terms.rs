@@ -131,7 +131,7 @@ const AFTER_LAST_DAY: &str = "the contract expires at midnight UTC, after which 
 fn describe_expiry(valid_until: Option<&str>) -> Phrase {
     let phrase = Phrase::default();
     let Some(text) = valid_until else {
-        return phrase.text("no end date");
+        return phrase.text("none");
     };
     if let Some(day) = last_day(text) {
         return phrase.text(&format!("the last day is {day}; {AFTER_LAST_DAY}"));
@@ -146,7 +146,7 @@ fn describe_expiry(valid_until: Option<&str>) -> Phrase {
 pub fn parties(parties: &[String], names: &Names) -> Phrase {
     Phrase::default()
         .names(sorted_names(parties, names).into_iter())
-        .text(" (only the parties vote, and each can stop the contract)")
+        .text(" (only they vote; each can stop the contract)")
 }
 
 /// Explains what happens to a contract that is being replaced. Worded to follow that contract's name.
@@ -328,7 +328,7 @@ mod tests {
             format!("{}: {}{}", fact.label, phrases.join(" / "), fact.value.as_deref().unwrap_or_default())
         };
         let expected = [
-            "Parties: ada and birch (only the parties vote, and each can stop the contract)",
+            "Parties: ada and birch (only they vote; each can stop the contract)",
             "End: the last day is 30 June 2027; the contract expires at midnight UTC, after which clean rooms no \
              longer receive keys",
             "Release limits: 20 secrets / 5 tokens an hour",

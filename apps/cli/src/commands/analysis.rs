@@ -89,7 +89,8 @@ async fn submit(args: &AnalysisArgs, votes: bool, session: &Session, context: &C
             "nothing was proposed: the document {id} exists with other content. Choose another name with --name"
         ))
     };
-    let new = NewAnalysis::with_id(session, contract, &id, checked.analysis.clone(), checked.sql.clone()).await?;
+    let new = NewAnalysis::with_id(session, session.me(), contract, &id, checked.analysis.clone(), checked.sql.clone())
+        .await?;
     let new = new.ok_or_else(taken)?;
     let done = if new.was_proposed() {
         format!("nothing was proposed, because {id} is identical")

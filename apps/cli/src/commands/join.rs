@@ -123,13 +123,13 @@ fn request(name: &str, with_passphrase: bool, context: &Context) -> Result {
     let code = me.code()?.to_string();
     context.show(&json!({ "request": file, "code": code, "keys": me.directory() }), || {
         let mut table = Table::pairs();
-        table.pair("request", format!("{name}.pem (send this to the member that invites you)"));
+        table.pair("request", format!("{name}.pem (send this to your inviter)"));
         table.pair("code", format!("{code} (read this to them by telephone)"));
         if context.verbose {
             table.pair("private keys", format!("{} (keep these secret)", me.directory().display()));
         }
         let next = context.command(&format!("join {name}-invitation.json"));
-        format!("{table}next, when your invitation arrives: {next}")
+        format!("{table}next, once invited: {next}")
     })
 }
 
@@ -210,7 +210,7 @@ fn check_fingerprint(found: &str, given: Option<&str>, context: &Context) -> Res
         Some(given) => given.eq_ignore_ascii_case(found),
         None if confirmation::has_terminal() => {
             context.note(format!("service fingerprint: {found}"));
-            confirmation::ask("Is this the fingerprint that you were given by telephone?")? == Some(true)
+            confirmation::ask("Were you given this fingerprint by telephone?")? == Some(true)
         }
         None => {
             return Err(argument!(

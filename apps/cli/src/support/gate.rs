@@ -153,7 +153,7 @@ pub(crate) fn print(findings: &[ProposalFinding], context: &Context) {
 pub(crate) fn record_shown(findings: &[ProposalFinding], context: &Context) -> Result {
     let profiles = context.profiles()?;
     let profile = context.profile()?;
-    for finding in findings {
+    for finding in findings.iter().filter(|finding| !finding.is_implied) {
         profiles.remember(&profile, &record_file(finding), &true)?;
     }
     Ok(())

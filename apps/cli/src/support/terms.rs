@@ -91,7 +91,7 @@ mod tests {
         describe(&mut table, &terms, None, &people());
         let text = strict_input::visible::collapse_whitespace(&table.to_string());
         for line in [
-            "parties: ada and birch (bbbb) (only the parties vote, and each can stop the contract)",
+            "parties: ada and birch (bbbb) (only they vote; each can stop the contract)",
             "end: the last day is 29 June 2027; the contract expires at midnight UTC",
             "release limits: 20 releases of secret key of ada",
             "release limits: 1 token an hour",

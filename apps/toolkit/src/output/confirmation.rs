@@ -27,10 +27,10 @@ pub fn ask_line(question: &str) -> io::Result<Option<String>> {
 /// Asks for one of two decisions that cannot be undone, and returns whether it is `yes`. Any other answer postpones
 /// the decision.
 pub fn ask_decision(subject: &str, yes: &str, no: &str) -> io::Result<Option<bool>> {
-    let answer = ask_line(&format!("{subject}: {yes}, {no}, or Enter to decide later:"))?;
+    let answer = ask_line(&format!("{subject} [{yes}/{no}/LATER]:"))?;
     let answer = answer.unwrap_or_default().to_lowercase();
     let is_decided = answer == yes || answer == no;
-    if !is_decided && !answer.is_empty() {
+    if !is_decided && !matches!(answer.as_str(), "" | "later") {
         writeln!(io::stderr(), "your answer is neither {yes} nor {no}")?;
     }
     Ok(is_decided.then_some(answer == yes))

@@ -23,9 +23,11 @@ pub struct NewAnalysis {
 }
 
 impl NewAnalysis {
-    /// Prepares an analysis for the document `id`. Returns `None` if that document has other content, and was not rejected.
+    /// Prepares an analysis for the document `id`. Returns `None` if that document has other content, unless it is a
+    /// rejected proposal of the member `me`.
     pub async fn with_id(
         service: &Service,
+        me: Option<&str>,
         contract: &str,
         id: &str,
         analysis: Analysis,
@@ -34,8 +36,11 @@ impl NewAnalysis {
         let mut stored = find_document(service, id).await?;
         let is_draft =
             stored.as_ref().is_some_and(|old| old.state == ContractState::Draft && old.contract_id == contract);
-        let is_rejected = is_draft && service.job_rejection(id).await?.is_some();
-        let corrects = stored.take_if(|_| is_rejected).map(|rejected| rejected.version);
+        let mut corrects = None;
+        if is_draft && let Some(rejection) = service.job_rejection(id).await? {
+            let author = service.user_proposal(&rejection.proposal_id).await?.proposer_id;
+            corrects = stored.take_if(|_| me == Some(&author)).map(|rejected| rejected.version);
+        }
         let new = Self {
             contract: contract.to_owned(),
             id: id.to_owned(),

@@ -93,10 +93,10 @@ pub fn changed_facts(old: &JobDefinition, new: &JobDefinition, names: &Names) ->
 pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
     let job = &definition.job;
     let language = match job.kind {
-        ScriptKind::Python => "The script runs as Python.",
-        ScriptKind::Sql => "The script runs as SQL, in DuckDB.",
-        ScriptKind::PySpark => "The script runs as Python, with PySpark.",
-        ScriptKind::SparkSql => "The script runs as Spark SQL.",
+        ScriptKind::Python => "Python.",
+        ScriptKind::Sql => "SQL, in DuckDB.",
+        ScriptKind::PySpark => "Python, with PySpark.",
+        ScriptKind::SparkSql => "Spark SQL.",
     };
     let mut facts = vec![Fact::new(FactKind::Language, language.to_owned())];
     facts.extend(job.workers.map(engine_fact));
@@ -108,7 +108,7 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
     }
     add(FactKind::Limits, describe_limits(job));
     let runs = if job.runs == 1 { "run" } else { "runs" };
-    add(FactKind::Runs, format!("At most {} {runs}, including any that fail.", job.runs));
+    add(FactKind::Runs, format!("At most {} {runs}, including failures.", job.runs));
     if let Some(output) = error_output(job) {
         let text = match output {
             // Only the field makes an older runner refuse the job.
@@ -152,7 +152,7 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
         PrincipalKind::User => format!("the user {:?}", recipient.id),
     });
     let recipients = join(recipients.collect());
-    add(FactKind::Recipients, format!("Released output can be opened by {recipients}."));
+    add(FactKind::Recipients, format!("Released output goes to {recipients}."));
     add(FactKind::ReadingOrder, describe_reading_order(&job.results, names));
     facts
 }
@@ -209,12 +209,11 @@ fn input_fact(identifier: &str, input: &JobInput, names: &Names) -> Fact {
         format => format!(" ({})", format_label(format)),
     };
     let source = format!("{identifier} is {name}{format}");
-    let owner = names.of(&input.owner);
     if input.is_code {
         let text = format!("{source}, pinned to version {version}. It is code that the other owners have not read.");
         Fact::new(FactKind::CodeInput, text)
     } else if input.later_versions {
-        let text = format!("{source}, in version {version} or a later one from {owner}.");
+        let text = format!("{source}, version {version} or later.");
         Fact::new(FactKind::Input, text)
     } else {
         Fact::new(FactKind::Input, format!("{source}, pinned to version {version}."))

@@ -98,7 +98,7 @@ impl Placement {
             _ => format!("can read {}", join(allowed.to_vec())),
         };
         for operator in TrustedOperator::listed_in(part) {
-            let machine = format!("{when}A trusted host without a TEE, operated by {operator}.");
+            let machine = format!("{when}The trusted host {operator}, without a TEE.");
             self.machines.push(machine);
             self.trusted_hosts.push(format!(
                 "{when}The job can run on a trusted host, where no hardware protects the data. Its operator, {:?}, \

@@ -194,14 +194,14 @@ impl Target {
         };
         let remark = match announced {
             None => format!(". No announcement from a {noun} was found, so ask the operator to start one with it"),
-            Some(_) if matching.is_some() => format!(", as the {noun} does"),
+            Some(_) if matching.is_some() => format!(", like the {noun}'s"),
             Some(other) => format!(
                 ", but the contract's latest {noun} announced {}. Runs will wait for a runner with the job's \
                  environment",
                 other.map_or_else(|| "no environment".to_owned(), environment_label)
             ),
         };
-        let note = format!("The job uses the environment {}{remark}.", environment_label(&environment));
+        let note = format!("Environment: {}{remark}.", environment_label(&environment));
         // A runner lists only the modules of its main environment.
         let listing = matching.filter(|runner| runner.environment.as_ref() == Some(&environment));
         Ok(Choice {

@@ -99,7 +99,7 @@ fn renewal_requires_parties_of_both_contracts() {
     let proposed = proposed.json(0);
     assert_eq!(proposed["waitingFor"], json!(["ada"]), "{proposed:#}");
     let shown = ada.run_line("proposal show two").expect_exit(0);
-    assert!(shown.contains("parties:   member0 (only the parties vote") && shown.contains("ada:  "), "{shown}");
+    assert!(shown.contains("parties:   member0 (only they vote") && shown.contains("ada:  "), "{shown}");
     assert!(
         shown.contains("budget:    privacy carries over, with 0 already spent")
             && shown.contains("budget:    Privacy starts from zero"),

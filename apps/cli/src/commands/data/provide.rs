@@ -329,7 +329,7 @@ fn describe(provided: &Provided, store: &ProfileStore, is_brief: bool) -> String
         None => provided.services.describe(),
     };
     if let ProfileStore::Folder(folder) = store {
-        text += "\nthe clean room's operator needs this file:";
+        text += "\nfor the clean room's operator:";
         for name in [&provided.object].into_iter().chain(provided.parts.as_ref().map(|parts| &parts.folder)) {
             let separator = if provided.parts.is_some() { "\n  " } else { " " };
             text += &format!("{separator}{}", folder.join(name).display());

@@ -169,7 +169,7 @@ pub(super) fn what_follows(
             let parameters = version.definition.parameters.keys();
             let values: String = parameters.map(|name| format!(" --set {}=VALUE", shell_word(name))).collect();
             let run = context.command(&format!("{}{values} --review", command("run", version)));
-            format!("you can run the approved job: {run}")
+            format!("run it: {run}")
         }
         VersionState::Draft => format!("this version cannot run. To propose another: {}", propose()),
     }

@@ -167,7 +167,7 @@ async fn wait_for_votes(mut proposal: Proposal, session: &Session, context: &Con
 
 fn ask_for_code(request: &JoinRequest) -> Result {
     let name = &request.name;
-    let Some(heard) = confirmation::ask_line(&format!("Enter the code that {name} reads to you:"))? else {
+    let Some(heard) = confirmation::ask_line(&format!("The code that {name} reads to you:"))? else {
         return Err(argument!("there is no terminal to ask on. Pass the code that {name} gave you with --code"));
     };
     let heard = heard.parse::<RequestCode>();

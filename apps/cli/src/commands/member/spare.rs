@@ -102,7 +102,7 @@ impl RegisteredSpareKey {
     /// replaces a lost spare key.
     pub(super) fn remarks(&self) -> impl Iterator<Item = String> {
         let file = self.file.display();
-        let place = format!("move {file} to a safe place off this machine");
+        let place = format!("move {file} to safe offline storage");
         let from = self.keys.next_spare_key.as_ref().map(|next| {
             format!(
                 "the new spare key will replace the lost one on {}, unless the lost key signs a request first",

@@ -156,7 +156,7 @@ impl Decision {
             true => confirmation::ask_decision("Your decision", "approve", "reject")?,
             false if !self.can_be_rejected() => None,
             false => {
-                let answer = confirmation::ask_line("Your decision: reject, or Enter to decide later:")?;
+                let answer = confirmation::ask_line("Your decision [reject/LATER]:")?;
                 answer.filter(|answer| answer.eq_ignore_ascii_case("reject")).map(|_| false)
             }
         };

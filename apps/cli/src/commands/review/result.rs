@@ -33,7 +33,7 @@ pub(super) struct PendingResult {
 impl PendingResult {
     pub(super) async fn load(contract: &str, id: &str, files: ResultFiles, session: &Session) -> Result<Self> {
         Ok(Self {
-            headline: format!("The result {id} in {contract} waits for your review."),
+            headline: format!("The result {id} in {contract} needs your review."),
             open: OpenArgs::new(contract, id, files.file, files.to),
             result: session.result(contract, id).await?,
         })

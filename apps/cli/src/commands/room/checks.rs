@@ -88,7 +88,7 @@ impl Checks<'_> {
         // The service reports consent only to a clean room that meets the policy, so one request checks both.
         let consent = match self.room.consent("execution").await {
             Ok(consent) => {
-                context.note("✓ policy: this machine's evidence meets the attestation policy");
+                context.note("✓ policy: admits this machine");
                 Some((consent.value.status, consent.value.reason))
             }
             Err(why) => {
@@ -172,7 +172,7 @@ impl Checks<'_> {
             let owner = one_line(&secret.owner);
             let why = match outcome {
                 Ok(Some(_)) => {
-                    context.note(format!("✓ {subject}: opens with the granted key"));
+                    context.note(format!("✓ {subject}: its key works"));
                     continue;
                 }
                 Ok(None) => continue,

@@ -29,7 +29,7 @@ impl Execution {
         })?;
         let transaction = recorded.transaction.map(|id| id.to_string());
         let place = transaction.as_ref().map(|id| format!(" in transaction {id}"));
-        context.note(format!("✓ ledger: the execution is recorded{}", place.unwrap_or_default()));
+        context.note(format!("✓ ledger: execution recorded{}", place.unwrap_or_default()));
         Ok(Self { transaction })
     }
 

@@ -143,7 +143,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
     });
     context.show(&value, || {
         let mut table = Table::pairs();
-        let stop = format!(". To stop its node, run: cgs service stop {}", shell_path(&args.dir));
+        let stop = format!(". To stop it: cgs service stop {}", shell_path(&args.dir));
         table.pair("service", format!("{url} is open{}", if node.require_tee { "" } else { &stop }));
         table.pair("fingerprint", &fingerprint);
         table.pair("your code", &code);

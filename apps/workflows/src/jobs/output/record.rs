@@ -138,7 +138,7 @@ impl RunRecord {
         };
         let exceeded = |limit: String| format!("The script exceeded its {limit} {after}.{ending}");
         match (self.outcome, self.signal, self.exit_status) {
-            (Outcome::Succeeded, ..) => format!("The script succeeded {after}."),
+            (Outcome::Succeeded, ..) => format!("Succeeded {after}."),
             (Outcome::Failed, Some(signal), _) => format!("The script was ended by signal {signal} {after}."),
             (Outcome::Failed, None, Some(0)) => format!("The script exited {after}, but its output is incomplete."),
             (Outcome::Failed, None, Some(status)) => format!("The script failed with exit status {status} {after}."),

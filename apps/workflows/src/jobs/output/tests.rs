@@ -173,7 +173,7 @@ fn archive_is_read_copied_and_unpacked() {
     let files: Vec<_> = output.files.iter().map(|file| (file.name(), file.text())).collect();
     assert_eq!(files, [("model.json", Some("{}")), ("plots/a.bin", None), (&*long, Some(""))]);
     assert_eq!(output.stdout.text(), Some("done\n"));
-    assert_eq!(output.record.describe(&answer.job.limits), "The script succeeded after 1.2 seconds.");
+    assert_eq!(output.record.describe(&answer.job.limits), "Succeeded after 1.2 seconds.");
     for (path, content) in &parts.entries {
         assert_eq!(&std::fs::read(directory.path().join(path)).unwrap(), content);
     }
