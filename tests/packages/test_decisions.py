@@ -50,7 +50,7 @@ DECISIONS = [
             "SQL, in DuckDB",
             " or later.",
             "At most 3 runs",
-            "Released output goes to ada, birch and helio",
+            "ada, birch and helio.",
         ],
     ),
     Decision(

@@ -42,8 +42,10 @@ NOT_A_DESCRIPTION = re.compile(
     r"<details><summary>Show the exact.*?</details>|<h2[^>]*>Compared with the previous.*?</section>|<time.*?</time>",
     re.DOTALL,
 )
-#: Times and transaction IDs.
-INCIDENTAL = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d(?! UTC)|\d+ \w+ 202\d, \d\d:\d\d UTC|Version \d+\.\d+")
+#: Times, transaction IDs and the ledger's current digest.
+INCIDENTAL = re.compile(
+    r'\d{4}-\d\d-\d\d \d\d:\d\d(?! UTC)|\d+ \w+ 202\d, \d\d:\d\d UTC|Version \d+\.\d+|"state_digest": "\w+"'
+)
 
 
 @dataclass

@@ -74,10 +74,8 @@ pub async fn rank(warnings: &[RiskFinding], service: &Service) -> Vec<ProposalFi
                 finding.is_implied =
                     service.deposit_risks(None).await.is_ok_and(|risks| risks.iter().any(accepts_host));
             }
-            // The member is told when it first deposits something.
             Concern::QuorumWithoutOwner if service.deposits().await.is_ok_and(|deposits| deposits.is_empty()) => {
                 finding.severity = Severity::Note;
-                finding.is_implied = true;
             }
             _ => {}
         }

@@ -124,7 +124,7 @@ fn request(name: &str, with_passphrase: bool, context: &Context) -> Result {
     context.show(&json!({ "request": file, "code": code, "keys": me.directory() }), || {
         let mut table = Table::pairs();
         table.pair("request", format!("{name}.pem (send this to your inviter)"));
-        table.pair("code", format!("{code} (read this to them by telephone)"));
+        table.pair("code", format!("{code} (read it out by telephone)"));
         if context.verbose {
             table.pair("private keys", format!("{} (keep these secret)", me.directory().display()));
         }

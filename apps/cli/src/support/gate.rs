@@ -149,11 +149,12 @@ pub(crate) fn print(findings: &[ProposalFinding], context: &Context) {
     findings.iter().filter(|finding| shows_all || !finding.is_implied).for_each(|finding| context.note(finding));
 }
 
-/// Records that a decision has stated these warnings, so that later deposits do not repeat them.
+/// Records that a decision has stated these warnings, or that an accepted risk implies them, so that later deposits do
+/// not repeat them.
 pub(crate) fn record_shown(findings: &[ProposalFinding], context: &Context) -> Result {
     let profiles = context.profiles()?;
     let profile = context.profile()?;
-    for finding in findings.iter().filter(|finding| !finding.is_implied) {
+    for finding in findings {
         profiles.remember(&profile, &record_file(finding), &true)?;
     }
     Ok(())

@@ -152,7 +152,7 @@ pub(super) fn facts_of(definition: &JobDefinition, names: &Names) -> Vec<Fact> {
         PrincipalKind::User => format!("the user {:?}", recipient.id),
     });
     let recipients = join(recipients.collect());
-    add(FactKind::Recipients, format!("Released output goes to {recipients}."));
+    add(FactKind::Recipients, format!("{recipients}."));
     add(FactKind::ReadingOrder, describe_reading_order(&job.results, names));
     facts
 }

@@ -164,8 +164,8 @@ impl WarningKind {
 
 impl ApprovalFacts {
     /// Stands for the [general](WarningKind::is_general) warnings where they are not listed.
-    pub const GENERAL_RISK: &str = "A job can leak raw rows to its first reviewer or through its timing, even if you \
-        reject the output. Its code and parameters are public for ever.";
+    pub const GENERAL_RISK: &str = "A job can leak raw rows to its first reviewer or through timing, even if you \
+        reject the output. Its code and parameters stay public.";
 
     /// Returns the facts without those that only repeat a default, the contract's terms or a warning.
     pub fn essentials(&self, definition: &JobDefinition) -> Vec<Fact> {

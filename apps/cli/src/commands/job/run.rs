@@ -86,7 +86,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
                 }
                 Err(why) => return Err(explain_pause(why, &version, people.names())),
             };
-            context.note(format!("requested {} of {}", run.question.id, text::label(&version)));
+            context.note(format!("requested {} (version {})", run.question.id, version.number));
             // A script must get the ID even if the wait fails. JSON output is one value, so it follows the wait.
             if !context.output.is_json() && !args.review {
                 context.output.line(visible(&run.question.id))?;

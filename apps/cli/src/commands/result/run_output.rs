@@ -181,7 +181,7 @@ impl OutputRequest<'_> {
             (true, false) => format!(
                 "\nPart of the output cannot be shown here, so you must unpack it before you can approve it: {unpack}"
             ),
-            (false, _) if self.to.is_none() => format!("to save the output, run: {unpack}"),
+            (false, _) if self.to.is_none() => format!("to save it: {unpack}"),
             _ => String::new(),
         }
     }

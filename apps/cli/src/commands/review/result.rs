@@ -98,7 +98,7 @@ impl PendingResult {
             }
             ResultState::Approved => {
                 let open = format!("result open {} {}", shell_word(contract), shell_word(&after.id));
-                format!("The recipients can now open it: {}", context.command(&open))
+                format!("Recipients can open it: {}", context.command(&open))
             }
             _ => "Its key has been deleted".to_owned(),
         })
