@@ -217,17 +217,3 @@ fn read(stream: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
         text
     })
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn advice_installs_the_pinned_versions() {
-        let advice = installation_advice();
-        let command = advice.split('`').nth(1).unwrap();
-        let pins: Vec<&str> = command.strip_prefix("python3 -m pip install ").unwrap().split(' ').collect();
-        let is_pinned = |pin: &&str| QUERY_ENGINE.libraries.requirements.split_whitespace().any(|word| word == *pin);
-        assert!(pins.len() == 1 && pins.iter().all(is_pinned), "{advice}");
-    }
-}

@@ -144,7 +144,7 @@ async fn vote_reason_is_rejected_for_sealed_contract() -> Result<()> {
     stage.run("birch", &["contract", "show", "secret-trial"])?;
     let vote = ["contract", "vote", "secret-trial", "--accept"];
     let refused = stage.try_command("birch", &[&vote[..], &["--reason", REASON]].concat())?;
-    assert!(refused.code == 1 && refused.stderr.contains("Vote without --reason"), "{refused:?}");
+    assert!(refused.code == 1 && refused.stderr.contains("Vote without a reason"), "{refused:?}");
     stage.run("birch", &vote)?;
     Ok(())
 }

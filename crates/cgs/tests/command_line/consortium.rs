@@ -231,7 +231,7 @@ fn simultaneous_applies_leave_no_duplicates(text: &ConsortiumFixture) {
         for member in [&text.founder, &text.ada] {
             scope.spawn(|| {
                 let said = member.run_line("apply . --vote").expect_exit(0);
-                assert!(!said.contains("not enough yet"), "{said}");
+                assert!(!said.contains("would not accept this proposal"), "{said}");
             });
         }
     });

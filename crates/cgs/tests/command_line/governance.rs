@@ -77,7 +77,7 @@ fn failing_proposal_preview_is_members_only() {
     let id = proposed["proposal"]["proposalId"].as_str().unwrap().to_owned();
     assert_eq!(founder.run_json(&format!("proposal show {id}"))["effect"]["wouldBe"], "Failed");
     let text = founder.run_line(&format!("proposal show {id}")).expect_exit(0);
-    assert!(text.contains("FAIL and change nothing") && text.contains("does not exist"), "{text}");
+    assert!(text.contains("would fail and make no changes") && text.contains("does not exist"), "{text}");
 
     let stranger = TestUser::new(scratch.path(), "profiles-stranger");
     stranger.run_line(&format!("login x --url {} --service-cert node/service_cert.pem", node.url)).expect_exit(0);

@@ -31,7 +31,7 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     assert!(founder.run_line(create).expect_exit(2).contains("--reviewer"));
     founder.run_line("contract show study").expect_exit(4);
     let first = version(&founder.run_json(&format!("{create} {TERMS}")));
-    assert_prints(&founder, "contract show study --to copy.md", "jobs, so cgs imports");
+    assert_prints(&founder, "contract show study --to copy.md", "jobs, so tables are imported");
     assert_eq!(fs::read_to_string(file("copy.md")).unwrap(), TEXT);
 
     // Both edits start from the first version, so the second is merged.

@@ -72,7 +72,7 @@ fn trusted_host_receives_only_allowed_secrets_and_every_view_names_its_operator(
 fn owner_learns_how_far_its_permission_reaches(person: &TestUser, put: &str) {
     person.decide("policy replace trial --trusted-host oak.key.pub --operator Oak --from 2099-01-01");
     let said = person.run_line(&format!("{put} --allow-trusted-host")).expect_exit(0);
-    assert!(said.contains(r#"("Elm-University", "Oak"), or admit later"#), "{said}");
+    assert!(said.contains(r#""Elm-University", "Oak", and any trusted host that this contract or a"#), "{said}");
 
     let create = "contract create trial-2 --file trial.json --replaces trial";
     person.run_line(create).expect_exit(0);
