@@ -24,7 +24,7 @@ pub(crate) const EVERYDAY: [(&str, &[&str]); 17] = [
 
 /// The options that the help shows for an everyday command that has more than ten. `--help-all` shows the others.
 #[rustfmt::skip]
-const EVERYDAY_OPTIONS: [(&str, &[&str]); 8] = [
+const EVERYDAY_OPTIONS: [(&str, &[&str]); 9] = [
     ("review", &["approve", "reject", "digest", "reason", "file", "to", "accept", "image", "expect-host-data", "retire-anchors"]),
     ("contract propose", &["file", "for", "owner", "node-host", "until", "budget", "host-here", "container-policy", "vote"]),
     ("contract amend", &["add-owner", "file", "until", "limit", "budget", "new-id", "first-reviewer", "as", "vote"]),
@@ -33,6 +33,7 @@ const EVERYDAY_OPTIONS: [(&str, &[&str]); 8] = [
     ("job try", &["contract", "input", "table", "parameter", "set", "to", "main", "environment", "engine"]),
     ("job propose", &["input", "later-versions", "parameter", "runs", "name", "title", "main", "environment", "engine", "vote"]),
     ("room run", &["answers", "jobs", "environment", "work-dir", "data-dir", "data-url", "skip-check", "trusted-host-key"]),
+    ("audit report", &["service-cert", "contract", "evidence", "image", "expect-host-data", "for", "record", "full", "time-zone", "file"]),
 ];
 
 /// A list of specialist commands, which `cgs help NAME` prints.

@@ -299,9 +299,11 @@ impl<'a> Review<'a> {
             let command = self.display.command(&review_command(item.0.as_deref(), &item.1));
             let copy = self.args.copy.as_deref().map(|file| format!(" --copy {}", crypto::shell_path(file)));
             let options = self.args.upgrade.words() + &copy.unwrap_or_default();
-            let approve =
-                can_approve.then(|| format!("to approve: {command}{options} --approve --digest {}", decision.digest()));
-            let reject = decision.can_be_rejected().then(|| format!("to reject:  {command} --reject"));
+            let digest = format!(" --digest {}", decision.digest());
+            let approve = can_approve.then(|| format!("to approve: {command}{options} --approve{digest}"));
+            // The digest is shown once, even for an item that cannot be approved.
+            let digest = if can_approve { "" } else { &digest };
+            let reject = decision.can_be_rejected().then(|| format!("to reject:  {command} --reject{digest}"));
             self.display.show(&(), || Vec::from_iter(approve.into_iter().chain(reject)).join("\n"))?;
             return Ok((Some(to_json(item, &decision, None)), false));
         }
