@@ -269,6 +269,7 @@ mod tests {
             log: Vec::new(),
             personal: Vec::new(),
             hides_personal_data: false,
+            can_remove_after_wait: true,
         }
     }
 

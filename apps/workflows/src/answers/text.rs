@@ -40,6 +40,17 @@ pub enum Language {
     People3,
 }
 
+impl Language {
+    /// Returns the number by which pages for people identify the language.
+    pub fn version(self) -> u8 {
+        match self {
+            Self::People1 => 1,
+            Self::People2 => 2,
+            Self::People3 => 3,
+        }
+    }
+}
+
 /// The source text of an analysis for the query engine, with its parameter definitions.
 #[derive(Debug, Clone, Copy)]
 pub struct AnalysisText<'a> {

@@ -2,6 +2,9 @@
 
 use client::{Action, ClientError, Effect, LogEntry, Member, Names, PersonalValue, Proposal, Service, Write};
 
+use super::departures::why_removal_needs_own_vote;
+use crate::departing_voters;
+
 /// Whoever reads a decision, with what it already knows about the service.
 #[derive(Clone, Copy)]
 pub struct Viewer<'a> {
@@ -35,6 +38,8 @@ pub struct ProposalDetails {
     pub personal: Vec<PersonalValue>,
     /// Whether the service has refused to supply that data.
     pub hides_personal_data: bool,
+    /// Whether the other members' votes are known to suffice for a removal, after the waiting period.
+    pub can_remove_after_wait: bool,
 }
 
 /// A member's vote on a proposal, whether cast or still missing.
@@ -81,7 +86,12 @@ impl ProposalDetails {
         let (deciders, personal) = tokio::join!(deciders, service.personal_data(id, &actions));
         let hides_personal_data = matches!(personal, Err(ClientError::Refused { status: 401 | 403, .. }));
         let personal = if hides_personal_data { Vec::new() } else { personal? };
-        Ok(Self { deciders: deciders?, proposal, actions, effect, log, personal, hides_personal_data })
+        let leaving = departing_voters(&actions, viewer.members.iter());
+        let can_remove_after_wait = proposal.is_open()
+            && viewer.has_shipped_rules
+            && matches!(why_removal_needs_own_vote(&leaving, viewer).await, Ok(None));
+        let deciders = deciders?;
+        Ok(Self { proposal, actions, effect, deciders, log, personal, hides_personal_data, can_remove_after_wait })
     }
 
     /// Returns the proposal's effect, if the service could compute it.
@@ -210,6 +220,7 @@ pub(super) mod tests {
             log: ballots.iter().enumerate().rev().map(entry).collect(),
             personal: Vec::new(),
             hides_personal_data: false,
+            can_remove_after_wait: true,
         }
     }
 

@@ -55,7 +55,7 @@ impl ProposalDetails {
         };
         // The votes of removed members are not required, since they may have lost their keys.
         let (removed, others): (Vec<String>, Vec<String>) =
-            missing.iter().cloned().partition(|id| viewer.has_shipped_rules && self.removes(id));
+            missing.iter().cloned().partition(|id| self.can_remove_after_wait && self.removes(id));
         let is_mine = |ids: &[String]| matches!(ids, [one] if viewer.me == Some(one));
         if missing.is_empty() {
             return say("All required signatures are in place, so the next vote will decide the proposal.");

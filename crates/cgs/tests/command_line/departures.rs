@@ -139,7 +139,8 @@ fn strict_service_promises_no_wait_without_quorum() {
     let birch = founder.with_member("birch");
     for line in ["member remove birch --vote", "proposal show"] {
         let text = founder.run_line(line).expect_exit(0);
-        assert!(text.contains("starts no 30-day wait") && !text.contains("takes effect"), "{text}");
+        assert!(text.contains("starts no 30-day wait") && !text.contains("removal takes effect"), "{text}");
+        assert!(!text.contains("30 days") && !text.contains("is not required"), "{text}");
     }
     founder.run_json("proposal withdraw");
     write_keys("cedar", &founder.directory);

@@ -43,12 +43,12 @@ fn proposal_preview_shows_changes() {
     for part in [
         "Signed actions, as reported by the service",
         "set_member_data {",
-        "changed: member ada",
+        "Changed: member ada",
         "+    \"department\": \"research\"",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
-    assert!(text.contains("needs approval from") && text.contains("ada (you)") && text.contains("member0"), "{text}");
+    assert!(text.contains("takes effect as soon as member0 and you have signed"), "{text}");
     founder.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
     let waiting = ada.run_json(&format!("proposal show {id}"))["effect"]["waitingFor"].clone();
     assert_eq!(waiting.as_array().unwrap().len(), 1, "{waiting}");
@@ -219,7 +219,7 @@ fn personal_data_is_shown_to_voters_and_not_signed() {
     assert!(!shown["actions"].to_string().contains("ana@example.com"), "{shown:#}");
     let value = &shown["personalData"][0];
     assert_eq!((&value["value"], &value["state"]), (&json!("ana@example.com"), &json!("verified")));
-    let line = "preferred_username of invitation analyst: \"ana@example.com\"";
+    let line = "preferred_username of invitation analyst:  \"ana@example.com\"";
     for command in ["show", "vote --accept"] {
         let (verb, rest) = command.split_once(' ').unwrap_or((command, ""));
         let said = founder.run_line(&format!("proposal {verb} {proposed} {rest}")).expect_exit(0);

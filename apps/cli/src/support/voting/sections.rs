@@ -119,7 +119,11 @@ pub(crate) fn format_terms(text: &ProposedText, people: &MemberDirectory) -> Str
 
 fn pairs(facts: impl Iterator<Item = (String, String)>) -> String {
     let mut table = Table::pairs();
-    facts.for_each(|(label, text)| table.pair(&one_line(&label.to_lowercase()), one_line(&text)));
+    for (label, text) in facts {
+        // The later words can be signed names, whose case matters.
+        let (first, rest) = label.split_at(label.find(' ').unwrap_or(label.len()));
+        table.pair(&one_line(&(first.to_lowercase() + rest)), one_line(&text));
+    }
     table.to_string()
 }
 
