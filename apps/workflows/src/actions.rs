@@ -1,7 +1,10 @@
 //! Describes proposal actions in plain language, using the phrases of the default constitution
 //! (`constitution/actions.js`).
 
-use std::{collections::BTreeMap, sync::LazyLock};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 use attestation::TrustedOperator;
 use client::{Action, Names};
@@ -36,17 +39,14 @@ pub fn request_with(actions: &[Action], name_of: &dyn Fn(&str) -> String) -> Phr
     if let Some(phrase) = describe_contract_with_parts(&actions, name_of) {
         return phrase;
     }
-    let mut phrases: Vec<Phrase> = Vec::new();
-    for action in &actions {
-        let phrase = describe_contract_parts(action, &actions).unwrap_or_else(|| describe_action(action, name_of));
-        if !phrases.contains(&phrase) {
-            phrases.push(phrase);
-        }
-    }
+    let describe = |action: &&Action| {
+        describe_contract_parts(action, &actions).unwrap_or_else(|| describe_action(action, name_of))
+    };
+    let phrases = actions.iter().map(describe).unique().collect_vec();
     let count = phrases.len();
     let mut named = phrases.into_iter().take(MAX_NAMED);
     let Some(first) = named.next() else {
-        return Phrase::default().text("make no changes");
+        return Phrase::new("make no changes");
     };
     match (named.next(), count.saturating_sub(MAX_NAMED)) {
         (None, _) => first,
@@ -100,17 +100,14 @@ fn describe_contract_with_parts(actions: &[&Action], name_of: &dyn Fn(&str) -> S
         actions.iter().partition(|action| action.name == "set_contract");
     let [contract] = contracts.as_slice() else { return None };
     let id = argument(contract, "contractId")?;
-    let mut parts = Vec::new();
+    let mut parts = BTreeSet::new();
     for action in others {
         let part = shipped(action)?.part.as_deref()?;
         argument(action, "contractId").filter(|other| *other == id)?;
-        if !parts.contains(&part) {
-            parts.push(part);
-        }
+        parts.insert(part);
     }
-    parts.sort_unstable();
     let phrase = describe_action(contract, name_of);
-    Some(if parts.is_empty() { phrase } else { phrase.text(&format!(", with its {}", parts.join(" and "))) })
+    Some(if parts.is_empty() { phrase } else { phrase.text(&format!(", with its {}", parts.iter().join(" and "))) })
 }
 
 /// Describes changes to several parts of one contract in a single phrase. Returns `None` if only one part changes.
@@ -120,11 +117,11 @@ fn describe_contract_parts(action: &Action, actions: &[&Action]) -> Option<Phras
     let same = actions.iter().filter(|other| argument(other, "contractId").as_ref() == Some(&id));
     let parts: Vec<&str> = same.filter_map(|other| part(other)).sorted().dedup().collect();
     let (last, others) = parts.split_last().filter(|(_, others)| !others.is_empty())?;
-    Some(Phrase::default().text(&format!("change the {} and {last} of ", others.join(", "))).name(&id))
+    Some(Phrase::new(&format!("change the {} and {last} of ", others.join(", "))).name(&id))
 }
 
 fn describe_action(action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
-    let unknown = || Phrase::default().text("run the action ").name(&action.name);
+    let unknown = || Phrase::new("run the action ").name(&action.name);
     if let Some(phrase) = describe_by_arguments(action) {
         return phrase;
     }
@@ -163,14 +160,13 @@ fn names_one_trusted_host(action: &Action) -> bool {
 /// Describes the actions whose meaning depends on their argument values.
 fn describe_by_arguments(action: &Action) -> Option<Phrase> {
     let text = |name: &str| argument(action, name);
-    let start = |text: &str| Phrase::default().text(text);
     Some(match action.name.as_str() {
         "extend_contract" => {
             let contract = text("contractId")?;
             let looks_first = action.args.as_ref()?.get(key::FIRST_REVIEWERS).is_some_and(|first| !first.is_null());
             match text(key::VALID_UNTIL) {
-                Some(until) => start("extend the contract ").name(&contract).text(" until ").last_day(&until),
-                None if looks_first => start("choose who first reviews the results of ").name(&contract),
+                Some(until) => Phrase::new("extend the contract ").name(&contract).text(" until ").last_day(&until),
+                None if looks_first => Phrase::new("choose who first reviews the results of ").name(&contract),
                 None => return describe_budget_increase(action, &contract),
             }
         }
@@ -182,7 +178,7 @@ fn describe_by_arguments(action: &Action) -> Option<Phrase> {
                 "replace" => "replace the attestation policy for ",
                 _ => return None,
             };
-            let phrase = start(change).name(&text("contractId")?);
+            let phrase = Phrase::new(change).name(&text("contractId")?);
             match text("from") {
                 Some(from) => phrase.text(" starting on ").day(&from),
                 None => phrase,
@@ -197,10 +193,10 @@ fn describe_by_arguments(action: &Action) -> Option<Phrase> {
                 _ => return None,
             };
             let without = if text("status")? == "enabled" { "without a vote" } else { "only with a vote" };
-            start(&format!("let operators change {what} {without}"))
+            Phrase::new(&format!("let operators change {what} {without}"))
         }
         "set_user_invitation_by_jwt_claims" if text("type")? == "remove" => {
-            start("remove claims from the invitation ").name(&text("invitationId")?)
+            Phrase::new("remove claims from the invitation ").name(&text("invitationId")?)
         }
         _ => return None,
     })

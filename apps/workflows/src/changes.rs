@@ -103,7 +103,7 @@ impl<'a> RecordDescriber<'a> {
             Some((kind, whole)) => (kind, key.map(|key| format!("{key} of {whole}"))),
             None => (RECORDS.iter().find(|(table, _)| *table == short).map_or("record", |(_, words)| words), key),
         };
-        let title = Phrase::default().text(&format!("{change}: {kind}"));
+        let title = Phrase::new(&format!("{change}: {kind}"));
         member.or(key).into_iter().fold(title, |title, subject| title.text(" ").quote(subject))
     }
 }

@@ -80,7 +80,7 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
     } = &document.known;
     let decide = match party_ids {
         Some(ids) => parties(ids, names),
-        None => Phrase::default().text("all voting members, any of which can stop the contract"),
+        None => Phrase::new("all voting members, any of which can stop the contract"),
     };
     let mut facts = vec![
         TermDescription::new(label::PARTIES, vec![decide]),
@@ -102,23 +102,23 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
     let unknown = document.unknown().map(|(name, value)| (name, TermDescription::from_unknown_term(name, value)));
     let mut additional: Vec<_> = unknown.collect();
     if *sealed {
-        additional.push((key::SEALED, TermDescription::new("Text", vec![Phrase::default().text(SEALED)])));
+        additional.push((key::SEALED, TermDescription::new("Text", vec![Phrase::new(SEALED)])));
     }
     if let Some(result_terms) = result_terms {
         additional.push((key::RESULTS, TermDescription::new(label::RESULTS, vec![results(result_terms, names)])));
     }
     if *private_outputs {
-        let phrase = Phrase::default().text(PRIVATE_OUTPUTS);
+        let phrase = Phrase::new(PRIVATE_OUTPUTS);
         additional.push((key::PRIVATE_OUTPUTS, TermDescription::new("Private outputs", vec![phrase])));
     }
     if *spark {
-        let phrase = Phrase::default().text(SPARK);
+        let phrase = Phrase::new(SPARK);
         additional.push((key::SPARK, TermDescription::new("Spark jobs", vec![phrase])));
     }
     facts.extend(document.in_original_order(additional));
     if let Some(replaced) = replaces {
         let ending = if status.is_some() { WAS_REPLACED } else { REPLACED };
-        let phrase = Phrase::default().text("the contract ").name(replaced).text(ending);
+        let phrase = Phrase::new("the contract ").name(replaced).text(ending);
         facts.push(TermDescription::new(label::REPLACES, vec![phrase]));
     }
     facts
@@ -175,13 +175,13 @@ pub fn limit(limit: &Limit, left: Option<u64>, names: &Names) -> Phrase {
     let phrase = match item {
         Some(item) => {
             let releases = if *most == 1 { "release" } else { "releases" };
-            let phrase = Phrase::default().text(&format!("{most} {releases} of secret "));
+            let phrase = Phrase::new(&format!("{most} {releases} of secret "));
             match item.split_once('_').filter(|(owner, _)| is_owner(owner, names)) {
                 Some((owner, secret)) => phrase.name(secret).text(" of ").name(names.of(owner)),
                 None => phrase.name(item),
             }
         }
-        None => Phrase::default().text(&format!("{most} ")).kinds(kind, *most),
+        None => Phrase::new(&format!("{most} ")).kinds(kind, *most),
     };
     let window = per_seconds.map(window).unwrap_or_default();
     let left = left.map(|left| format!(", {left} left")).unwrap_or_default();
@@ -241,7 +241,7 @@ pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
     let first = sorted_names(first_reviewers.iter().flatten(), names);
     let needs = terms.needed();
     let has = if needs == 1 { " has" } else { " have" };
-    let phrase = Phrase::default().text("each result is released only after ");
+    let phrase = Phrase::new("each result is released only after ");
     let phrase = if needs == reviewers.len() { phrase } else { phrase.text(&format!("{needs} of ")) };
     let are_all_first = first.len() > 1 && first == reviewers;
     let phrase = phrase.names(reviewers.into_iter()).text(has).text(" approved it");

@@ -20,7 +20,7 @@ impl ProposalDetails {
     /// Explains in sentences what an open proposal still needs, or why a proposal fails. Returns `None` for any other
     /// decided proposal.
     pub fn outlook(&self, viewer: Viewer<'_>) -> Option<Phrase> {
-        let because = |what: &str, why: String| Some(say(what).quote(why));
+        let because = |what: &str, why: String| Some(Phrase::new(what).quote(why));
         if let Some(failure) = &self.proposal.failure {
             return because("The proposal was accepted, but it failed and made no changes: ", failure_reason(failure));
         }
@@ -32,7 +32,7 @@ impl ProposalDetails {
             let what = "If this proposal were accepted now, it would fail and make no changes: ";
             return because(what, failure_reason(failure));
         }
-        let signed = say(match viewer.me.and_then(|me| self.vote_of(me)) {
+        let signed = Phrase::new(match viewer.me.and_then(|me| self.vote_of(me)) {
             Some(true) => "You approved this proposal. ",
             Some(false) => "You rejected this proposal. ",
             None => "",
@@ -46,10 +46,10 @@ impl ProposalDetails {
 
     fn next_step(&self, effect: &Effect, viewer: Viewer<'_>) -> Phrase {
         let missing = match (effect.would_be.as_str(), self.missing_voters()) {
-            ("Rejected", _) => return say("With the current votes, the proposal would be rejected."),
+            ("Rejected", _) => return Phrase::new("With the current votes, the proposal would be rejected."),
             ("Accepted" | "Failed", Some(missing)) => missing,
             ("Accepted" | "Failed", None) => {
-                return say("This service's custom rules determine whose signatures are required.");
+                return Phrase::new("This service's custom rules determine whose signatures are required.");
             }
             _ => return self.obstacle(viewer),
         };
@@ -58,22 +58,24 @@ impl ProposalDetails {
             missing.iter().cloned().partition(|id| self.can_remove_after_wait && self.removes(id));
         let is_mine = |ids: &[String]| matches!(ids, [one] if viewer.me == Some(one));
         if missing.is_empty() {
-            return say("All required signatures are in place, so the next vote will decide the proposal.");
+            return Phrase::new("All required signatures are in place, so the next vote will decide the proposal.");
         }
         if is_mine(&missing) {
-            return say("Everyone else has signed. The proposal takes effect as soon as you sign.");
+            return Phrase::new("Everyone else has signed. The proposal takes effect as soon as you sign.");
         }
         if removed.is_empty() {
-            return say("The proposal takes effect as soon as ").then(who_has(&missing, viewer)).text(" signed.");
+            return Phrase::new("The proposal takes effect as soon as ")
+                .then(who_has(&missing, viewer))
+                .text(" signed.");
         }
         let when = match others.is_empty() {
-            true => say("Everyone else has signed."),
-            false => say("The proposal stays open until ").then(who_has(&others, viewer)).text(" signed."),
+            true => Phrase::new("Everyone else has signed."),
+            false => Phrase::new("The proposal stays open until ").then(who_has(&others, viewer)).text(" signed."),
         };
         let own = if is_mine(&removed) {
-            say(" Your signature")
+            Phrase::new(" Your signature")
         } else {
-            say(" A signature from ").then(who(&removed, viewer))
+            Phrase::new(" A signature from ").then(who(&removed, viewer))
         };
         when.then(own).text(&format!(
             " is not required. Without it, the removal takes effect {REMOVAL_DAYS} days after everyone else has signed."
@@ -95,30 +97,28 @@ impl ProposalDetails {
                 .text(" rejected this proposal, so it can no longer be accepted. A new proposal is needed.");
         }
         if !mine.is_empty() {
-            return say("It can no longer be accepted, so a new proposal is needed.");
+            return Phrase::new("It can no longer be accepted, so a new proposal is needed.");
         }
         let invited = viewer.members.iter().filter(|member| member.is_counted() && !member.is_active());
         let invited: Vec<String> = invited.map(|member| member.id.clone()).collect();
         if invited.is_empty() {
-            return say("The rules would not accept this proposal even if everyone else approved it.");
+            return Phrase::new("The rules would not accept this proposal even if everyone else approved it.");
         }
         let at_most =
             if viewer.has_shipped_rules { format!(" (for up to {INVITED_DAYS} days)") } else { String::new() };
-        say("The proposal also waits until ")
+        Phrase::new("The proposal also waits until ")
             .then(who_has(&invited, viewer))
             .text(&format!(" joined the service{at_most}."))
     }
 }
 
-fn say(text: &str) -> Phrase {
-    Phrase::default().text(text)
-}
-
 /// Lists members by name, with the viewer last as "you".
 fn who(ids: &[String], viewer: Viewer<'_>) -> Phrase {
-    let others = ids.iter().filter(|id| viewer.me != Some(id)).map(|id| viewer.names.of(id)).sorted().collect_vec();
-    let you = (others.len() < ids.len()).then_some("you");
-    Phrase::default().names(others.into_iter().chain(you).collect_vec().into_iter())
+    let mut names = ids.iter().filter(|id| viewer.me != Some(id)).map(|id| viewer.names.of(id)).sorted().collect_vec();
+    if names.len() < ids.len() {
+        names.push("you");
+    }
+    Phrase::default().names(names.into_iter())
 }
 
 fn who_has(ids: &[String], viewer: Viewer<'_>) -> Phrase {

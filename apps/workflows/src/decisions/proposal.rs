@@ -102,10 +102,7 @@ impl ProposalDecision {
         sections.extend(Section::list("Actions", requests.filter(|_| actions.len() > MAX_SUMMARISED).collect()));
         let title = if details.proposal.is_open() { "What this means" } else { "What was signed" };
         sections.extend((!description.is_empty()).then(|| Section::new(title, Content::Description(description))));
-        sections.extend(Section::list(
-            "Consequences",
-            departures.iter().map(|line| Phrase::default().text(line)).collect(),
-        ));
+        sections.extend(Section::list("Consequences", departures.iter().map(|line| Phrase::new(line)).collect()));
         sections.extend(rules);
         let is_warned = |host: &TrustedOperator| findings.iter().any(|finding| finding.text.contains(&host.key));
         policies.iter_mut().for_each(|policy| policy.is_detail = is_complete && hosts.iter().all(is_warned));

@@ -61,7 +61,7 @@ pub(super) fn sections(
     let is_detail = is_explained
         && (details.known_effect().is_some_and(|effect| effect.failure.is_none()) || !details.proposal.is_open());
     let records = (!records.is_empty()).then(|| Section::new("Ledger changes", Content::Records(records)));
-    let effects = Section::list("Other effects", effects.iter().map(|effect| Phrase::default().text(effect)).collect());
+    let effects = Section::list("Other effects", effects.iter().map(|effect| Phrase::new(effect)).collect());
     sections.extend(records.into_iter().chain(effects).map(|section| Section { is_detail, ..section }));
     sections
 }

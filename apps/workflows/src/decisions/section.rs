@@ -64,7 +64,7 @@ impl Section {
     }
 
     pub(super) fn statement(title: &str, text: &str) -> Self {
-        Self::new(title, Content::List(vec![Phrase::default().text(text)]))
+        Self::new(title, Content::List(vec![Phrase::new(text)]))
     }
 
     /// Describes what a replacement changes in the text and in the terms, even if that is nothing.

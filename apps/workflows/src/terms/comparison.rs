@@ -82,7 +82,7 @@ pub fn overview(terms: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
     let mut facts = facts(terms, status, names);
     if !facts.iter().any(|fact| fact.label == RESULTS) {
         let nobody = "results do not need approval. The workloads in the clean rooms decide who receives them";
-        facts.push(TermDescription::new(RESULTS, vec![Phrase::default().text(nobody)]));
+        facts.push(TermDescription::new(RESULTS, vec![Phrase::new(nobody)]));
     }
     facts.sort_by_key(|fact| {
         let position = LEADING_LABELS.iter().position(|label| *label == fact.label);
@@ -121,7 +121,7 @@ pub(crate) fn changes(before: &TermsDocument, after: &TermsDocument, names: &Nam
 
 fn purpose_change(before: Option<Purpose>, after: Option<Purpose>) -> Option<TermChange> {
     let provisions =
-        |purpose: Option<Purpose>| Vec::from_iter(purpose.map(|purpose| Phrase::default().text(&purpose.to_string())));
+        |purpose: Option<Purpose>| Vec::from_iter(purpose.map(|purpose| Phrase::new(&purpose.to_string())));
     (before != after).then(|| TermChange {
         label: PURPOSE.to_owned(),
         removed: provisions(before),
