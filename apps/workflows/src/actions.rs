@@ -152,7 +152,7 @@ fn describe_budget_increase(action: &Action, contract: &str) -> Option<Phrase> {
 
 /// Returns whether a policy change names one trusted host and has no other claims.
 fn names_one_trusted_host(action: &Action) -> bool {
-    let claims = action.args.as_ref().and_then(|args| args.get("claims")?.as_object());
+    let claims = raw_argument(action, "claims").and_then(Value::as_object);
     let hosts = claims.filter(|claims| claims.len() == 1).and_then(|claims| claims.get(TrustedOperator::CLAIM));
     hosts.is_some_and(|hosts| hosts.as_array().is_none_or(|hosts| hosts.len() == 1))
 }
@@ -163,7 +163,7 @@ fn describe_by_arguments(action: &Action) -> Option<Phrase> {
     Some(match action.name.as_str() {
         "extend_contract" => {
             let contract = text("contractId")?;
-            let looks_first = action.args.as_ref()?.get(key::FIRST_REVIEWERS).is_some_and(|first| !first.is_null());
+            let looks_first = raw_argument(action, key::FIRST_REVIEWERS).is_some_and(|first| !first.is_null());
             match text(key::VALID_UNTIL) {
                 Some(until) => Phrase::new("extend the contract ").name(&contract).text(" until ").last_day(&until),
                 None if looks_first => Phrase::new("choose who first reviews the results of ").name(&contract),
@@ -217,7 +217,7 @@ fn fill_template(template: &str, action: &Action, name_of: &dyn Fn(&str) -> Stri
         phrase = match part.chars().next() {
             // Add a numeric argument as ordinary text. Only values that can contain party-supplied wording need to be
             // marked as names.
-            _ if is_number(action, name) => phrase.text(&value),
+            _ if raw_argument(action, name).is_some_and(Value::is_number) => phrase.text(&value),
             Some('@') => phrase.name(&name_of(&value)),
             Some('#') => phrase.name(value.get(..12).unwrap_or(&value)),
             _ => phrase.name(&value),
@@ -234,14 +234,14 @@ fn arguments_in(template: &str) -> impl Iterator<Item = &str> {
     words.map(|word| word.trim_start_matches(MARKS))
 }
 
-fn is_number(action: &Action, name: &str) -> bool {
-    let arguments = action.args.as_ref();
-    arguments.is_some_and(|arguments| protocol::argument(arguments, name).is_some_and(Value::is_number))
+/// Returns an argument of any type, by its dotted path.
+pub(crate) fn raw_argument<'a>(action: &'a Action, name: &str) -> Option<&'a Value> {
+    protocol::argument(action.args.as_ref()?, name)
 }
 
 /// Returns a string or numeric argument as a string.
 fn argument(action: &Action, name: &str) -> Option<String> {
-    match protocol::argument(action.args.as_ref()?, name)? {
+    match raw_argument(action, name)? {
         Value::String(text) => Some(text.clone()),
         Value::Number(number) => Some(number.to_string()),
         _ => None,

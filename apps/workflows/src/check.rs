@@ -103,7 +103,7 @@ impl ProposalFinding {
         self.severity == Severity::Error
     }
 
-    fn new(severity: Severity, text: impl AsRef<str>) -> Self {
+    pub(crate) fn new(severity: Severity, text: impl AsRef<str>) -> Self {
         Self { severity, text: one_line(text.as_ref()).into_owned(), is_implied: false }
     }
 
@@ -128,16 +128,15 @@ impl fmt::Display for ProposalFinding {
 impl ServiceState {
     /// Fetches only the state that the actions affect, so most proposals need no requests.
     async fn read(actions: &[Action], service: &Service) -> client::Result<Self> {
-        let has = |names: &[&str]| actions.iter().any(|action| names.contains(&action.name.as_str()));
         let mut state = Self { is_strict: service.is_strict()?, ..Self::default() };
-        if has(&["set_member"]) {
+        if has_action(actions, &["set_member"]) {
             state.members = unless_refused(service.members().await)?.unwrap_or_default();
         }
-        if has(&members::SET_THRESHOLD) {
+        if has_action(actions, &members::SET_THRESHOLD) {
             let info = unless_refused(service.service_info().await)?;
             state.recovery_threshold = info.map_or(0, |info| info.configuration.recovery_threshold);
         }
-        if has(&["set_jwt_issuer", "remove_ca_cert_bundle"]) {
+        if has_action(actions, &["set_jwt_issuer", "remove_ca_cert_bundle"]) {
             state.issuers = unless_refused(service.token_issuers().await)?;
             state.audiences = unless_refused(service.token_audiences().await)?.unwrap_or_default();
         }
@@ -188,6 +187,11 @@ pub fn check_deployable(contract: &str, data: &Value) -> Option<ProposalFinding>
         "{contract} describes a clean room that cannot be deployed: {why}. The text cannot be changed once the \
          contract is accepted"
     )))
+}
+
+/// Returns whether any action has one of these names.
+pub(crate) fn has_action(actions: &[Action], names: &[&str]) -> bool {
+    actions.iter().any(|action| names.contains(&action.name.as_str()))
 }
 
 /// Returns the arguments of each action that is called `name`.

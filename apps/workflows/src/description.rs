@@ -8,6 +8,7 @@ use protocol::JsonFields as _;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::check::has_action;
 pub use members::{duties, recovery_shares};
 
 /// What a member must know about a proposal's actions. Any of its strings can contain text written by members.
@@ -58,15 +59,14 @@ impl<'a> CurrentRecords<'a> {
         members: &'a [Member],
         names: &Names,
     ) -> client::Result<Self> {
-        let has = |names: &[&str]| actions.iter().any(|action| names.contains(&action.name.as_str()));
         let mut records = Self { me, members, names: names.clone(), ..Self::default() };
-        if has(&["remove_user_identity"]) {
+        if has_action(actions, &["remove_user_identity"]) {
             records.identities = service.user_identities().await?;
         }
-        if has(&["transition_node_to_trusted", "remove_node"]) {
+        if has_action(actions, &["transition_node_to_trusted", "remove_node"]) {
             records.nodes = service.nodes().await?;
         }
-        if has(&["remove_member", "set_recovery_threshold"]) {
+        if has_action(actions, &["remove_member", "set_recovery_threshold"]) {
             records.recovery_threshold = service.service_info().await?.configuration.recovery_threshold;
         }
         Ok(records)

@@ -77,6 +77,6 @@ impl Checklist {
     }
 }
 
-fn caller(service: &Service) -> Option<&str> {
+pub(crate) fn caller(service: &Service) -> Option<&str> {
     service.connection().identity().ok().map(client::Identity::id)
 }

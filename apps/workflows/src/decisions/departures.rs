@@ -5,12 +5,12 @@ use itertools::Itertools;
 use protocol::JsonFields as _;
 
 use super::{ProposalDetails, Viewer};
-use crate::{Departure, departing_voters, format_minute};
+use crate::{Departure, check::has_action, departing_voters, format_minute};
 
 /// Lists the contracts and rights that the actions would end, and who would hold the recovery shares.
 pub async fn consequences(actions: &[Action], viewer: Viewer<'_>) -> client::Result<Vec<String>> {
     let mut lines = Vec::new();
-    let removed = actions.iter().any(|action| action.name == "remove_member");
+    let removed = has_action(actions, &["remove_member"]);
     for id in departing_voters(actions, viewer.members.iter()) {
         let contracts = viewer.service.contracts_of_member(id).await?;
         lines.extend(Departure { name: viewer.names.of(id), contracts: &contracts, removed }.lines());
@@ -67,7 +67,7 @@ pub async fn why_removal_needs_own_vote(leaving: &[&str], viewer: Viewer<'_>) ->
 /// Returns all of the above for an open proposal.
 pub(super) async fn describe(details: &ProposalDetails, viewer: Viewer<'_>) -> client::Result<Vec<String>> {
     let mut lines = consequences(&details.actions, viewer).await?;
-    if details.actions.iter().any(|action| action.name == "remove_member") {
+    if has_action(&details.actions, &["remove_member"]) {
         lines.extend(decided_removals(&details.proposal.id, viewer.service, viewer.names).await?);
     }
     let leaving = departing_voters(&details.actions, viewer.members.iter());

@@ -1,12 +1,12 @@
 //! Explains what will happen to a proposal with the current votes.
 
-use client::{Action, Effect, REMOVAL_DAYS};
+use client::{Effect, REMOVAL_DAYS};
 use itertools::Itertools;
 use protocol::JsonFields as _;
 use serde_json::Value;
 
 use super::{ProposalDetails, Viewer};
-use crate::Phrase;
+use crate::{Phrase, check::arguments_of};
 
 /// How long the vote on a contract without listed parties stays open for invited members (`constitution/resolve.js`).
 const INVITED_DAYS: u8 = 7;
@@ -83,8 +83,7 @@ impl ProposalDetails {
     }
 
     fn removes(&self, id: &str) -> bool {
-        let is_named = |action: &Action| action.args.as_ref().and_then(|args| args.text("member_id")) == Some(id);
-        self.actions.iter().any(|action| action.name == "remove_member" && is_named(action))
+        arguments_of(&self.actions, "remove_member").any(|args| args.text("member_id") == Some(id))
     }
 
     /// Explains why a proposal would not be accepted even if all remaining members approved.

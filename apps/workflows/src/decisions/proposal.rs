@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     Phrase,
-    check::{ProposalFinding, arguments_of, check_actions, check_deployable},
+    check::{ProposalFinding, arguments_of, check_actions, check_deployable, has_action},
     description::{ProposalDescription, SignedValue},
     policy_change::PolicyChange,
     terms::{amendment::admits_only_trusted_hosts, fetch_renewed_budgets},
@@ -146,7 +146,7 @@ impl ProposalDecision {
 pub async fn describe_changes(actions: &[Action], service: &Service) -> client::Result<Vec<Section>> {
     let mut texts = ProposedText::read_all(actions, service).await?;
     texts.retain(|text| text.terms.get("replaces").is_some());
-    if texts.is_empty() && !actions.iter().any(|action| action.name == "set_member") {
+    if texts.is_empty() && !has_action(actions, &["set_member"]) {
         return Ok(Vec::new());
     }
     let members = service.members().await?;

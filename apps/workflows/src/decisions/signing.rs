@@ -158,8 +158,7 @@ impl DocumentBallot {
     pub async fn sign(&self, service: &Service) -> client::Result<UserProposal> {
         let reason = self.reason.as_deref();
         match (&self.job, self.ballot) {
-            (Some(job), UserBallot::Accepted) => job.decide(service, &job.digest, self.ballot).await,
-            (Some(job), UserBallot::Rejected) => job.reject(service, &job.digest, reason).await,
+            (Some(job), ballot) => job.vote(service, &job.digest, ballot, reason).await,
             (None, UserBallot::Accepted) => service.decide_user_document(&self.document, self.ballot).await,
             (None, UserBallot::Rejected) => match service.reject_job(&self.document, reason).await {
                 // Version 0.3 ignores the reason for a query, and so finds that the signature covers something else.

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use strict_input::json::unquoted;
 
 use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
-use crate::join_request::RequestCode;
+use crate::{check::arguments_of, join_request::RequestCode};
 
 /// Returns a member's roles in the consortium as a comma-separated list.
 pub fn duties(member: &Member) -> String {
@@ -24,7 +24,7 @@ pub fn duties(member: &Member) -> String {
 
 /// Describes the recovery share of each member that `actions` admit.
 pub fn recovery_shares(actions: &[Action]) -> Vec<String> {
-    admissions(actions).map(recovery_share).collect()
+    arguments_of(actions, "set_member").map(recovery_share).collect()
 }
 
 impl ProposalDescription {
@@ -35,7 +35,7 @@ impl ProposalDescription {
             description.new_member(arguments, members);
             description
         };
-        admissions(actions).map(describe).collect()
+        arguments_of(actions, "set_member").map(describe).collect()
     }
 
     /// For an action about a member or user, adds the details that depend on its arguments or on the current state.
@@ -210,11 +210,6 @@ impl ProposalDescription {
         }
         self.change = Some((before.member_data.clone(), data));
     }
-}
-
-fn admissions(actions: &[Action]) -> impl Iterator<Item = &Value> {
-    let admissions = actions.iter().filter(|action| action.name == "set_member");
-    admissions.filter_map(|action| action.args.as_ref())
 }
 
 fn recovery_share(arguments: &Value) -> String {

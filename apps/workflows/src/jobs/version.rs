@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{definition::JobDefinition, refusal::refusal};
-use crate::tables::find_document;
+use crate::{decisions, tables::find_document};
 
 /// The approval state of a job's version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -100,7 +100,7 @@ impl JobVersion {
             contract: document.contract_id.clone(),
             name: name.to_owned(),
             number,
-            digest: crypto::sha256_hex(handler::to_js_text(&document.data)),
+            digest: decisions::digest(&document.data),
             state,
             definition,
             signed_by: accepting(document.final_votes.as_deref().unwrap_or_default()),
@@ -204,7 +204,7 @@ impl JobVersion {
         self.vote(service, digest_shown, UserBallot::Rejected, reason).await
     }
 
-    async fn vote(
+    pub(crate) async fn vote(
         &self,
         service: &Service,
         digest_shown: &str,

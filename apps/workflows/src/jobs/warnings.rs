@@ -15,7 +15,10 @@ use super::{
     sources::SourceFile,
     version::JobVersion,
 };
-use crate::tables::{PublishedTable, read_terms};
+use crate::{
+    tables::{PublishedTable, read_terms},
+    tasks::caller,
+};
 
 /// Maximum number of places in the script that one warning lists.
 const MAX_PLACES_SHOWN: usize = 8;
@@ -206,7 +209,7 @@ impl ApprovalFacts {
     ) -> client::Result<Self> {
         let terms = read_terms(service, contract).await?;
         let surroundings = Surroundings {
-            me: service.connection().identity().ok().map(|identity| identity.id().to_owned()),
+            me: caller(service).map(str::to_owned),
             // Every table belongs to a budget, so a contract without budgets has no usable tables.
             tables: if terms.budgets.is_empty() {
                 Vec::new()

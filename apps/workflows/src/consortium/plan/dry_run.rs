@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use client::{Action, ClientError, DryRunStep, Matter, Member, Service, plain_reason};
 use serde_json::{Value, json};
-use text_diff::one_line;
 
 use super::{Obstacle, PlannedEntry, Prerequisite, Step};
 use crate::{
     check::{ProposalFinding, Severity},
     consortium::{Consortium, CurrentState, EntryKind},
+    tasks::caller,
 };
 
 /// Error code for a member who cannot write or propose a contract because it is not a party.
@@ -141,7 +141,7 @@ impl Checker<'_> {
 
     /// Evaluates an entry as the caller's proposal. If the caller cannot propose it, tries the other members.
     async fn find_proposer(&self, entry: &mut PlannedEntry, preparation: &Preparation) -> client::Result<Verdict> {
-        let me = self.service.connection().identity().ok().map(client::Identity::id);
+        let me = caller(self.service);
         let deciders = Matter::new(entry.actions.as_slice()).deciders(&BTreeMap::new());
         let members = self.present.members.iter();
         let active = members.filter(|member| member.decides() || (member.is_active() && me == Some(&member.id)));
@@ -196,8 +196,7 @@ impl Checker<'_> {
                 (Severity::Warning, format!("the service has not checked this entry, because {why}"))
             }
         };
-        let text = one_line(text.trim_end_matches('.')).into_owned();
-        entry.findings.push(ProposalFinding { severity, text, is_implied: false });
+        entry.findings.push(ProposalFinding::new(severity, text.trim_end_matches('.')));
         severity == Severity::Error
     }
 }

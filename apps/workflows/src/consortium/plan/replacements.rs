@@ -4,10 +4,9 @@
 use std::collections::BTreeMap;
 
 use protocol::terms::TermsDocument;
-use text_diff::one_line;
 
 use super::{Obstacle, PlannedEntry, Step};
-use crate::check::{ProposalFinding, Severity};
+use crate::check::{ProposalFinding, Severity, arguments_of};
 
 /// Blocks the contracts that replace the same contract, and the contracts whose replacements form a cycle.
 pub(super) fn block_conflicts(entries: &mut [PlannedEntry]) {
@@ -18,11 +17,7 @@ pub(super) fn block_conflicts(entries: &mut [PlannedEntry]) {
             && let Some(text) = conflict(&entry.name, &old, &replaced)
         {
             entry.step = Step::Blocked(Obstacle::Invalid);
-            entry.findings.push(ProposalFinding {
-                severity: Severity::Error,
-                is_implied: false,
-                text: one_line(&text).into_owned(),
-            });
+            entry.findings.push(ProposalFinding::new(Severity::Error, text));
         }
     }
 }
@@ -32,8 +27,7 @@ fn replaced_contract(entry: &PlannedEntry) -> Option<String> {
     if !entry.step.is_pending() {
         return None;
     }
-    let action = entry.actions.iter().find(|action| action.name == "set_contract")?;
-    let terms = action.args.as_ref()?.pointer("/contract/terms")?;
+    let terms = arguments_of(&entry.actions, "set_contract").next()?.pointer("/contract/terms")?;
     TermsDocument::read(terms).unwrap_or_default().known.replaces
 }
 
