@@ -53,6 +53,11 @@ const RECORDS: [(&str, &str); 39] = [
 const PREFIXED_RECORDS: [(&str, &str); 2] =
     [("policies.cleanroom-", "policy claim"), ("user_invitations-", "invitation claim")];
 
+/// Returns the key of a written record, if it is a string.
+pub(crate) fn key_of(write: &Write) -> Option<&str> {
+    write.key.as_ref()?.as_str()
+}
+
 /// Describes a proposal's side effect, as opposed to a table write.
 pub(crate) fn describe_effect(name: &str) -> &str {
     match name {
@@ -82,7 +87,7 @@ impl<'a> RecordDescriber<'a> {
         let members = effect.writes.iter().filter(|write| write.table == "public:ccf.gov.members.info");
         let name = |write: &'a Write| {
             let name = protocol::given_name(write.after.as_ref()?.get("member_data")?)?;
-            Some((write.key.as_ref()?.as_str()?, name))
+            Some((key_of(write)?, name))
         };
         Self { names, new: members.filter_map(name).collect() }
     }

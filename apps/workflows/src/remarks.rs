@@ -4,11 +4,11 @@ use attestation::TrustedOperator;
 use client::{Action, Member, MemberContracts, PersonalValue, PersonalValueState, Write};
 use crypto::certificates_from_pem;
 use itertools::Itertools;
-use protocol::{JsonFields as _, tables};
+use protocol::{JsonFields as _, is_counted, tables};
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
-use crate::{format_date, format_moment, policy_lint};
+use crate::{actions::raw_argument, changes::key_of, format_date, format_moment, policy_lint};
 
 /// A warning about how renewing the service certificate affects pods.
 pub const PODS_AFTER_RENEWAL: &str = "pods whose init data contains the current service certificate will fail to \
@@ -18,35 +18,24 @@ pub const PODS_AFTER_RENEWAL: &str = "pods whose init data contains the current 
 
 /// Returns one-line remarks on a changed record, covering facts and mistakes that its diff does not show.
 pub(crate) fn remarks(write: &Write) -> Vec<String> {
-    [
-        placeholder_remarks(write),
-        certificate_remarks(write),
-        pod_authority::remarks(write),
-        voting_remarks(write),
-        recovery_owner_remarks(write),
-        policy_remarks(write),
-    ]
-    .concat()
+    let mut remarks = placeholder_remarks(write);
+    remarks.extend(certificate_remarks(write));
+    let fixed = [pod_authority::remark(write), voting_remark(write), recovery_owner_remark(write)];
+    remarks.extend(fixed.into_iter().flatten().map(str::to_owned));
+    remarks.extend(policy_remarks(write));
+    remarks
 }
 
 /// Flags certificates that are only placeholders in a preview, because the service issues the real certificate when the
 /// proposal is accepted.
 fn placeholder_remarks(write: &Write) -> Vec<String> {
-    let certificate = |value: &Option<Value>| value.as_ref().and_then(|value| value.get("cert")).cloned();
-    let has = match write.table.as_str() {
-        "public:ccf.gov.nodes.endorsed_certificates" => write.after.is_some(),
-        "public:ccf.gov.service.info" => certificate(&write.before) != certificate(&write.after),
-        _ => false,
-    };
-    if !has {
-        return Vec::new();
+    let placeholder = "this certificate is a placeholder for the one that is issued when the proposal is accepted";
+    let [before, after] = [&write.before, &write.after].map(|record| record.as_ref()?.get("cert"));
+    match write.table.as_str() {
+        "public:ccf.gov.nodes.endorsed_certificates" if write.after.is_some() => vec![placeholder.to_owned()],
+        "public:ccf.gov.service.info" if before != after => vec![placeholder.to_owned(), PODS_AFTER_RENEWAL.to_owned()],
+        _ => Vec::new(),
     }
-    let of_pods = (write.table == "public:ccf.gov.service.info").then(|| PODS_AFTER_RENEWAL.to_owned());
-    std::iter::once(
-        "this certificate is a placeholder for the one that is issued when the proposal is accepted".to_owned(),
-    )
-    .chain(of_pods)
-    .collect()
 }
 
 /// Describes each certificate in a changed record.
@@ -64,31 +53,26 @@ fn certificate_remarks(write: &Write) -> Vec<String> {
 }
 
 /// Reports a change to a member's voting rights under the default constitution.
-fn voting_remarks(write: &Write) -> Vec<String> {
-    let counts = |value: &Option<Value>| member(write, value.as_ref()).map(|member| member.is_counted());
-    let says = match (counts(&write.before), counts(&write.after)) {
-        (before, after) if before == after => return Vec::new(),
-        (_, Some(true)) => "this is a voting member, so once it is active, nothing is accepted without its vote",
-        (_, Some(false)) => "this is not a voting member",
-        (_, None) => return Vec::new(),
-    };
-    vec![says.to_owned()]
+fn voting_remark(write: &Write) -> Option<&'static str> {
+    let counts = |record: &Value| is_counted(record.get("member_data").unwrap_or(&Value::Null));
+    let [before, after] = member_records(write).map(|record| record.map(counts));
+    Some(match after.filter(|_| before != after)? {
+        true => "this is a voting member, so once it is active, nothing is accepted without its vote",
+        false => "this is not a voting member",
+    })
 }
 
 /// Warns if a member becomes able to recover the service, and therefore decrypt its secrets, on its own.
-fn recovery_owner_remarks(write: &Write) -> Vec<String> {
-    let owns =
-        |value: &Option<Value>| member(write, value.as_ref()).is_some_and(|member| member.recovery_role == "Owner");
-    let new = owns(&write.after) && !owns(&write.before);
-    new.then(|| "this member's recovery share is enough on its own to decrypt the service's secrets".to_owned())
-        .into_iter()
-        .collect()
+fn recovery_owner_remark(write: &Write) -> Option<&'static str> {
+    let owns = |record: &Value| record.text("recovery_role") == Some("Owner");
+    let [owned, will_own] = member_records(write).map(|record| record.is_some_and(owns));
+    (will_own && !owned).then_some("this member's recovery share is enough on its own to decrypt the service's secrets")
 }
 
 /// Reports mistakes in the claims of a changed attestation policy.
 fn policy_remarks(write: &Write) -> Vec<String> {
     let is_policy = write.table.starts_with(tables::POLICIES);
-    match (write.key.as_ref().and_then(Value::as_str), &write.after) {
+    match (key_of(write), &write.after) {
         (Some(claim @ "verifier"), Some(values)) if is_policy => {
             let policy = Map::from_iter([(claim.to_owned(), values.clone())]);
             policy_lint::describe_trusted_parties(&policy).into_iter().collect()
@@ -116,17 +100,9 @@ fn scheduled_policy_remarks(next: &Value) -> Vec<String> {
         .collect()
 }
 
-fn member(write: &Write, record: Option<&Value>) -> Option<Member> {
-    let record = record.filter(|_| write.table == "public:ccf.gov.members.info")?;
-    let role = record.text("recovery_role");
-    Some(Member {
-        id: String::new(),
-        certificate: String::new(),
-        member_data: record.get("member_data").cloned().unwrap_or_default(),
-        public_encryption_key: None,
-        recovery_role: role.unwrap_or_default().to_owned(),
-        status: String::new(),
-    })
+/// Returns a member's record before and after a write. Both are `None` for a write to another table.
+fn member_records(write: &Write) -> [Option<&Value>; 2] {
+    [&write.before, &write.after].map(|record| record.as_ref().filter(|_| write.table == "public:ccf.gov.members.info"))
 }
 
 // Remarks on personal data, such as user names, which a proposal's actions contain only as digests.
@@ -204,16 +180,12 @@ pub(crate) fn departing_voters<'a>(actions: &[Action], members: impl Iterator<It
 }
 
 fn ends_vote(action: &Action, member: &Member) -> bool {
-    let argument = |name: &str| action.args.as_ref().and_then(|args| args.get(name));
-    if argument("member_id").and_then(Value::as_str) != Some(&member.id) {
+    if raw_argument(action, "member_id").and_then(Value::as_str) != Some(&member.id) {
         return false;
     }
     match action.name.as_str() {
         "remove_member" => true,
-        "set_member_data" => {
-            let member_data = argument("member_data").cloned().unwrap_or_default();
-            !Member { member_data, ..member.clone() }.is_counted()
-        }
+        "set_member_data" => !raw_argument(action, "member_data").is_none_or(is_counted),
         _ => false,
     }
 }

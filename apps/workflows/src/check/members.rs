@@ -34,22 +34,16 @@ fn check_admission(args: &Value, members: &[Member]) -> Vec<ProposalFinding> {
     let Some(certificate) = args.text("cert").and_then(|pem| Certificate::from_pem(pem).ok()) else {
         return Vec::new();
     };
-    let admitted = Member {
-        id: certificate.member_id(),
-        certificate: String::new(),
-        member_data: args.get("member_data").cloned().unwrap_or_default(),
-        public_encryption_key: None,
-        recovery_role: String::new(),
-        status: String::new(),
-    };
-    let name = admitted.name().unwrap_or("the new member");
+    let id = certificate.member_id();
+    let given_name = args.get("member_data").and_then(protocol::given_name);
+    let name = given_name.unwrap_or("the new member");
     let names = Names::new(members);
-    let has_name = |member: &Member| admitted.name().is_some() && member.name() == admitted.name();
+    let has_name = |member: &Member| given_name.is_some() && member.name() == given_name;
     let has_key = |member: &Member| {
         Certificate::from_pem(&member.certificate).is_ok_and(|known| known.spki_der() == certificate.spki_der())
     };
     let mut findings = Vec::new();
-    if members.iter().all(|member| member.id != admitted.id)
+    if members.iter().all(|member| member.id != id)
         && let Some(same) = members.iter().find(|member| has_name(member) || has_key(member))
     {
         findings.push(ProposalFinding::warning(format!(
@@ -61,7 +55,7 @@ fn check_admission(args: &Value, members: &[Member]) -> Vec<ProposalFinding> {
     }
     // When looking for a shared encryption key, skip members with the new member's name, since a party that replaces
     // its certificate can keep its encryption key.
-    let mut others = members.iter().filter(|member| member.id != admitted.id && !has_name(member));
+    let mut others = members.iter().filter(|member| member.id != id && !has_name(member));
     let spki = |pem: &str| PeerPublicKey::from_pem(pem).ok().map(|key| key.spki_der().to_vec());
     if let Some(key) = args.text("encryption_pub_key").and_then(spki)
         && let Some(other) =

@@ -1,6 +1,7 @@
 //! Loads a proposal's actions, votes, effect and personal data.
 
 use client::{Action, ClientError, Effect, LogEntry, Member, Names, PersonalValue, Proposal, Service, Write};
+use itertools::Itertools;
 
 use super::departures::why_removal_needs_own_vote;
 use crate::departing_voters;
@@ -99,6 +100,11 @@ impl ProposalDetails {
         self.effect.as_ref()?.as_ref().ok()
     }
 
+    /// Like [`Self::known_effect`], but returns `None` if the proposal would fail.
+    pub(super) fn successful_effect(&self) -> Option<&Effect> {
+        self.known_effect().filter(|effect| effect.failure.is_none())
+    }
+
     /// Returns the records that an open proposal would change.
     pub fn writes(&self) -> &[Write] {
         self.known_effect().map_or(&[], |effect| &effect.writes)
@@ -123,28 +129,20 @@ impl ProposalDetails {
         let counted = self.known_effect().map(|effect| &effect.votes).or(self.proposal.final_votes.as_ref());
         let voted =
             self.log.iter().rev().filter(|entry| entry.kind == "ballot").filter_map(|entry| entry.by.as_deref());
-        let mut voters: Vec<Voter> = Vec::new();
-        for id in voted.chain(counted.into_iter().flatten().map(|(id, _)| id.as_str())) {
-            if voters.iter().any(|voter| voter.id == id) {
-                continue;
-            }
+        let missing = self.missing_voters().unwrap_or_default();
+        let others = counted.into_iter().flatten().map(|(id, _)| id).chain(&missing);
+        let voter = |id: &str| {
             let entry = self.ballot(id);
             let logged = entry.and_then(|entry| entry.text.as_deref()).map(|text| text == "accept");
-            voters.push(Voter {
+            Voter {
                 id: id.to_owned(),
                 vote: counted.and_then(|votes| votes.get(id)).copied().or(logged),
                 time: entry.and_then(|entry| entry.time),
                 reason: entry.and_then(|entry| entry.reason.clone()),
                 is_needed: self.deciders.as_ref().is_none_or(|deciders| deciders.iter().any(|decider| decider == id)),
-            });
-        }
-        let missing = self.missing_voters().unwrap_or_default().into_iter();
-        let missing: Vec<Voter> = missing
-            .filter(|id| voters.iter().all(|voter| voter.id != *id))
-            .map(|id| Voter { id, vote: None, time: None, reason: None, is_needed: true })
-            .collect();
-        voters.extend(missing);
-        voters
+            }
+        };
+        voted.chain(others.map(String::as_str)).unique().map(voter).collect()
     }
 
     /// Returns the members whose votes an open proposal still needs, or `None` if the constitution does not say.

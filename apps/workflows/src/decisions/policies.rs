@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 
 use super::{Content, ProposalDetails, Section};
 use crate::{
+    changes::key_of,
     check::{arguments_of, unless_refused},
     policy_description::{alternatives, compare},
 };
@@ -53,8 +54,8 @@ impl Section {
 
 /// Returns the contract whose policy a write changes or schedules.
 pub(super) fn contract_of(write: &Write) -> Option<&str> {
-    let scheduled = write.key.as_ref().filter(|_| write.table == NEXT_POLICIES && write.after.is_some());
-    write.table.strip_prefix(POLICIES).or(scheduled.and_then(Value::as_str))
+    let scheduled = key_of(write).filter(|_| write.table == NEXT_POLICIES && write.after.is_some());
+    write.table.strip_prefix(POLICIES).or(scheduled)
 }
 
 pub(super) async fn sections(details: &ProposalDetails, service: &Service) -> client::Result<Vec<Section>> {
@@ -92,7 +93,7 @@ fn without_effect(arguments: &Value, details: &ProposalDetails) -> Section {
         Some("remove") => format!("Removes these claims from the policy for {contract}."),
         _ => format!("Replaces the policy for {contract}."),
     };
-    if details.known_effect().is_some_and(|effect| effect.failure.is_none()) {
+    if details.successful_effect().is_some() {
         note += " This does not change the current policy.";
     }
     Section::new(TITLE, Content::Policy(compare(&Map::new(), &claims))).with_note(note)
@@ -100,7 +101,7 @@ fn without_effect(arguments: &Value, details: &ProposalDetails) -> Section {
 
 impl ChangedPolicy {
     fn apply(&mut self, write: &Write) {
-        match (&write.after, write.key.as_ref().and_then(Value::as_str)) {
+        match (&write.after, key_of(write)) {
             (Some(next), _) if write.table == NEXT_POLICIES => {
                 self.after = next.get("claims").and_then(Value::as_object).cloned().unwrap_or_default();
                 self.from = next.text("from").map(str::to_owned);

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::{ChangedRecord, Content, ProposalDetails, ProposedText, Section, Viewer, policies, text::draft_in};
 use crate::{
     Phrase, TextKind,
-    changes::{RecordDescriber, describe_effect},
+    changes::{RecordDescriber, describe_effect, key_of},
     check::ProposalFinding,
     terms::comparison::changes,
 };
@@ -23,7 +23,8 @@ pub(super) fn sections(
     let mut sections = Vec::new();
     let mut records = Vec::new();
     let mut effects = Vec::new();
-    match details.known_effect().filter(|effect| effect.failure.is_none()) {
+    let preview = details.successful_effect();
+    match preview {
         Some(effect) => {
             let describer = RecordDescriber::new(viewer.names, effect);
             let mut dropped = 0;
@@ -38,12 +39,13 @@ pub(super) fn sections(
                     records.push(record(write, &describer, findings));
                 }
             }
-            effects.extend(effect.effects.iter().map(|name| describe_effect(name).to_owned()));
+            effects.extend(effect.effects.iter().map(|name| Phrase::new(describe_effect(name))));
             effects.extend(
-                (dropped > 0).then(|| format!("other open proposals are dropped without a decision: {dropped}")),
+                (dropped > 0)
+                    .then(|| Phrase::new(&format!("other open proposals are dropped without a decision: {dropped}"))),
             );
             if effect.writes.is_empty() && effects.is_empty() {
-                effects.push("nothing would change".to_owned());
+                effects.push(Phrase::new("nothing would change"));
             }
         }
         None => {
@@ -58,16 +60,11 @@ pub(super) fn sections(
         }
     }
     // Without a preview, nothing else says how an extension changes the terms.
-    let is_detail = is_explained
-        && (details.known_effect().is_some_and(|effect| effect.failure.is_none()) || !details.proposal.is_open());
+    let is_detail = is_explained && (preview.is_some() || !details.proposal.is_open());
     let records = (!records.is_empty()).then(|| Section::new("Ledger changes", Content::Records(records)));
-    let effects = Section::list("Other effects", effects.iter().map(|effect| Phrase::new(effect)).collect());
+    let effects = Section::list("Other effects", effects);
     sections.extend(records.into_iter().chain(effects).map(|section| Section { is_detail, ..section }));
     sections
-}
-
-fn key(write: &Write) -> Option<&str> {
-    write.key.as_ref().and_then(Value::as_str)
 }
 
 fn drops_other_proposal(write: &Write) -> bool {
@@ -81,10 +78,10 @@ fn is_covered(write: &Write, details: &ProposalDetails, texts: &[ProposedText]) 
     let table = write.table.strip_prefix("public:ccf.gov.").unwrap_or_default();
     let stores = |text: &ProposedText| match (text.kind, table) {
         (TextKind::Contract, "accepted_contracts") | (TextKind::Document, "accepted_member_documents") => {
-            key(write) == Some(&text.id)
+            key_of(write) == Some(&text.id)
         }
         (TextKind::Contract, "contract_terms") => {
-            key(write).is_some_and(|key| key == text.id || text.terms.text("replaces") == Some(key))
+            key_of(write).is_some_and(|key| key == text.id || text.terms.text("replaces") == Some(key))
         }
         _ => false,
     };
@@ -101,7 +98,7 @@ fn extension(write: &Write, viewer: Viewer<'_>) -> Option<Section> {
         TermsDocument::read(record.as_ref().filter(|_| write.table == CONTRACT_TERMS)?.get("terms")?)
     };
     let changes = changes(&terms(&write.before)?, &terms(&write.after)?, viewer.names);
-    (!changes.is_empty()).then_some(Section::of_terms(key(write)?, Some(changes)))
+    (!changes.is_empty()).then_some(Section::of_terms(key_of(write)?, Some(changes)))
 }
 
 fn record(write: &Write, describer: &RecordDescriber<'_>, findings: &[ProposalFinding]) -> ChangedRecord {

@@ -4,8 +4,8 @@ use client::{Action, Member, assessment::expiry};
 use crypto::Certificate;
 use itertools::Itertools;
 use protocol::JsonFields as _;
-use serde_json::{Map, Value, json};
-use strict_input::json::unquoted;
+use serde_json::Value;
+use strict_input::json::{as_list, unquoted};
 
 use super::{CurrentRecords, ProposalDescription, SignedValue, string_argument};
 use crate::{check::arguments_of, join_request::RequestCode};
@@ -83,27 +83,24 @@ impl ProposalDescription {
 
     fn new_member(&mut self, arguments: &Value, members: &[Member]) {
         let member = as_member(arguments);
-        let name = member.as_ref().and_then(Member::name).unwrap_or_default();
-        let decides = member.as_ref().is_some_and(Member::is_counted);
-        self.text("Name", name);
+        self.text("Name", member.name().unwrap_or_default());
         let certificate = self.certificate(string_argument(arguments, "cert"));
-        let share_key = string_argument(arguments, "encryption_pub_key");
         self.text("Recovery", recovery_share(arguments));
         if string_argument(arguments, "recovery_role") == "Owner" {
             self.warn("This member could restore the service and read all secrets on its own.");
         }
-        if let Some(member) = member.as_ref().filter(|member| !member.is_counted()) {
-            self.text("Role", duties(member));
+        if !member.is_counted() {
+            self.text("Role", duties(&member));
         }
         let data = arguments.get("member_data");
         let named = if data.is_some_and(|data| data.get("identifier").is_some()) { "identifier" } else { "name" };
         self.data("Other data", data, &[named, "isOperator"]);
-        self.add_consequence(if decides {
+        self.add_consequence(if member.is_counted() {
             "Once this member has joined, nothing is accepted without its vote."
         } else {
             "This member can maintain nodes and certificates on its own, but cannot vote."
         });
-        let share_key = Some(share_key).filter(|key| !key.is_empty());
+        let share_key = arguments.text("encryption_pub_key").filter(|key| !key.is_empty());
         if let Some(Ok(code)) = certificate.as_ref().map(|certificate| RequestCode::new(certificate, share_key)) {
             self.facts.push(("Code", SignedValue::Code(code.to_string())));
             self.add_consequence("Before you sign, compare the code with the new member by telephone.");
@@ -151,11 +148,8 @@ impl ProposalDescription {
 
     /// Adds the fields of a JSON object that are not described elsewhere.
     fn data(&mut self, label: &'static str, data: Option<&Value>, told: &[&str]) {
-        let members = data.and_then(Value::as_object).into_iter().flatten();
-        let rest: Map<String, Value> = members
-            .filter(|(name, _)| !told.contains(&name.as_str()))
-            .map(|(name, value)| (name.clone(), value.clone()))
-            .collect();
+        let mut rest = data.and_then(Value::as_object).cloned().unwrap_or_default();
+        rest.retain(|name, _| !told.contains(&name.as_str()));
         if !rest.is_empty() {
             self.text(label, Value::from(rest).to_string());
         }
@@ -173,8 +167,7 @@ impl ProposalDescription {
                 "appid" => "Application",
                 _ => "Signs in as",
             };
-            let one = std::slice::from_ref(values);
-            for value in values.as_array().map_or(one, Vec::as_slice) {
+            for value in as_list(values) {
                 self.text(label, unquoted(value));
             }
         }
@@ -199,9 +192,8 @@ impl ProposalDescription {
             return;
         };
         let data = arguments.get("member_data").cloned().unwrap_or_default();
-        let after = Member { member_data: data.clone(), ..before.clone() };
         self.add_consequence("This information is public and is recorded permanently in the ledger.");
-        match (before.is_counted(), after.is_counted()) {
+        match (before.is_counted(), protocol::is_counted(&data)) {
             (true, false) => self.warn("This member will lose its vote."),
             (false, true) => {
                 self.warn("This member will gain a vote, and nothing will be accepted without its approval.")
@@ -229,10 +221,15 @@ fn recovery_share(arguments: &Value) -> String {
     }
 }
 
-fn as_member(arguments: &Value) -> Option<Member> {
-    let data = arguments.get("member_data");
-    let member = json!({"memberId": "", "certificate": "", "memberData": data, "recoveryRole": "", "status": ""});
-    serde_json::from_value(member).ok()
+fn as_member(arguments: &Value) -> Member {
+    Member {
+        id: String::new(),
+        certificate: String::new(),
+        member_data: arguments.get("member_data").cloned().unwrap_or_default(),
+        public_encryption_key: None,
+        recovery_role: String::new(),
+        status: String::new(),
+    }
 }
 
 #[cfg(test)]
@@ -241,6 +238,7 @@ mod tests {
         Curve, SigningKey,
         issue::{Validity, self_signed},
     };
+    use serde_json::json;
 
     use super::{
         super::tests::{member, words},
