@@ -169,9 +169,8 @@ impl ServiceState {
             let id = args.text("contractId")?;
             check_deployable(id, args.get("contract")?.get("data")?)
         }));
-        let of_nodes = actions.iter().filter(|action| action.name == "add_snp_host_data");
-        let of_nodes: Vec<Action> = of_nodes.cloned().collect();
-        findings.extend(policy_lint::check_actions(&of_nodes).into_iter().map(ProposalFinding::warning));
+        let of_nodes = arguments_of(actions, "add_snp_host_data").filter_map(policy_lint::check_node_policy);
+        findings.extend(of_nodes.map(ProposalFinding::warning));
         findings
     }
 }

@@ -12,12 +12,13 @@ use deployment::{GeneratedDeployment, change_policy};
 use itertools::Itertools;
 use protocol::JsonFields as _;
 use serde_json::{Map, Value, json};
+use strict_input::json::as_list;
 
 use crate::policy_lint::{HOST_DATA, NO_HOST_DATA};
 
 /// The claim that identifies the publisher whose signed software versions a container policy admits.
 pub const SOFTWARE_PUBLISHER: &str = "container-software-issuer";
-const IS_DEBUGGABLE: &str = "x-ms-sevsnpvm-is-debuggable";
+pub(crate) const IS_DEBUGGABLE: &str = "x-ms-sevsnpvm-is-debuggable";
 
 /// How a change affects a policy's claims.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -304,9 +305,8 @@ fn is_azure_container(kind: &EvidenceKind, claims: &Map<String, Value>) -> bool 
 
 /// Returns whether `policy` already accepts all the given values for `claim`.
 fn accepts(policy: &Map<String, Value>, claim: &str, values: &Value) -> bool {
-    let list = |values: &Value| values.as_array().cloned().unwrap_or_else(|| vec![values.clone()]);
-    let accepted = policy.get(claim).map(list).unwrap_or_default();
-    list(values).iter().all(|value| accepted.contains(value))
+    let accepted = policy.get(claim).map(as_list).unwrap_or_default();
+    as_list(values).iter().all(|value| accepted.contains(value))
 }
 
 /// Returns a warning if unintended containers would satisfy the policy, or if the policy relies on the default endorser

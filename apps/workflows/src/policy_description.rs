@@ -1,16 +1,18 @@
 //! Describes clean room attestation policies in plain language.
 
 use attestation::{EvidenceKind, TrustedOperator, trusted_verifiers, uvm::AZURE_ISSUER};
-use itertools::Itertools;
+
 use serde_json::{Map, Value};
-use strict_input::json::unquoted;
+use strict_input::json::{as_list, unquoted};
 
 use crate::{
-    policy_lint::{HOST_DATA, NO_HOST_DATA, allows_everything, check_claim, check_policy, describe_trusted_hosts},
+    policy_change::IS_DEBUGGABLE,
+    policy_lint::{
+        HOST_DATA, NO_HOST_DATA, allows_everything, check_claim, check_policy, describe_trusted_hosts, list_values,
+    },
     terms::comparison::pair_up,
 };
 
-const DEBUGGABLE: &str = "x-ms-sevsnpvm-is-debuggable";
 /// The UVM endorsement claims, which identify who signed the VM that runs the containers. They are described together
 /// in one sentence.
 const ENDORSEMENT_CLAIMS: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
@@ -56,7 +58,7 @@ pub fn alternatives(policy: &Map<String, Value>) -> Vec<EvidenceRequirements> {
 fn describe_claims(policy: &Map<String, Value>) -> Vec<PolicyRequirement> {
     let mut claims = Vec::new();
     claims.extend(policy.get(HOST_DATA).map(describe_containers));
-    claims.extend(policy.get(DEBUGGABLE).map(describe_debugging));
+    claims.extend(policy.get(IS_DEBUGGABLE).map(describe_debugging));
     claims.extend(describe_operators(policy));
     claims.extend(describe_endorsement(policy));
     claims.extend(describe_software(policy));
@@ -99,13 +101,13 @@ pub fn compare(before: &Map<String, Value>, after: &Map<String, Value>) -> Vec<C
 }
 
 fn describe_debugging(values: &Value) -> PolicyRequirement {
-    let is_open = accepted_values(values).contains(&&Value::Bool(true));
+    let is_open = as_list(values).contains(&Value::Bool(true));
     let sentence = if is_open {
         "Debugging is allowed, so the host can see inside the clean room."
     } else {
         "Debugging is disabled, so the host cannot see inside the clean room."
     };
-    PolicyRequirement::new(sentence, is_open, [(DEBUGGABLE, values)])
+    PolicyRequirement::new(sentence, is_open, [(IS_DEBUGGABLE, values)])
 }
 
 /// Describes who may run a clean room on a trusted host.
@@ -116,11 +118,11 @@ fn describe_operators(policy: &Map<String, Value>) -> Option<PolicyRequirement> 
 
 /// Describes which containers may run. Some container policies allow any container.
 fn describe_containers(values: &Value) -> PolicyRequirement {
-    if !allow_all_host_data(values).is_empty() {
+    if as_list(values).iter().any(allows_everything) {
         let sentence = "Any program can run in the clean room, because its container policy allows everything.";
         return PolicyRequirement::new(sentence, true, [(HOST_DATA, values)]);
     }
-    let digests = accepted_values(values).into_iter().filter(|value| *value != NO_HOST_DATA).count();
+    let digests = as_list(values).iter().filter(|value| *value != NO_HOST_DATA).count();
     let sentence = match digests {
         0 => "No containers are currently allowed.".to_owned(),
         1 => "The clean room runs only the agreed containers.".to_owned(),
@@ -129,26 +131,16 @@ fn describe_containers(values: &Value) -> PolicyRequirement {
     PolicyRequirement::new(sentence, false, [(HOST_DATA, values)])
 }
 
-/// Returns the host data values that correspond to container policies which allow any workload.
-fn allow_all_host_data(host_data: &Value) -> Vec<&Value> {
-    let mut open = accepted_values(host_data);
-    open.retain(|value| allows_everything(value));
-    open
-}
-
 /// Returns whether an attestation policy accepts a container policy that allows any workload.
 pub fn allows_any_program(policy: &Map<String, Value>) -> bool {
-    policy.get(HOST_DATA).is_some_and(|values| !allow_all_host_data(values).is_empty())
+    policy.get(HOST_DATA).is_some_and(|values| as_list(values).iter().any(allows_everything))
 }
 
 /// Returns the lint warnings for a policy that its plain-language description does not already cover.
 pub fn warnings(policy: &Map<String, Value>) -> Vec<String> {
-    let open = policy.get(HOST_DATA).map(allow_all_host_data).unwrap_or_default();
-    let told: Vec<String> = open
-        .into_iter()
-        .flat_map(|value| check_claim(HOST_DATA, value))
-        .chain(describe_trusted_hosts(policy))
-        .collect();
+    let open = policy.get(HOST_DATA).into_iter().flat_map(as_list).filter(|value| allows_everything(value));
+    let told: Vec<String> =
+        open.flat_map(|value| check_claim(HOST_DATA, value)).chain(describe_trusted_hosts(policy)).collect();
     let mut warnings = check_policy(policy);
     warnings.retain(|warning| !told.contains(warning));
     warnings
@@ -157,9 +149,9 @@ pub fn warnings(policy: &Map<String, Value>) -> Vec<String> {
 /// Describes the UVM endorsement: who must have signed the VM that runs the containers.
 fn describe_endorsement(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
     let [did, feed, release] = ENDORSEMENT_CLAIMS.map(|name| policy.get(name));
-    let release = release.and_then(|values| accepted_values(values).into_iter().map(unquoted).next());
+    let release = release.and_then(|values| as_list(values).first().map(unquoted));
     let release = release.map(|release| format!(" (version {release} or later)")).unwrap_or_default();
-    let is_foreign = did.is_some_and(|values| accepted_values(values).into_iter().any(|value| value != AZURE_ISSUER));
+    let is_foreign = did.is_some_and(|values| as_list(values).iter().any(|value| value != AZURE_ISSUER));
     let sentence = match (did, feed) {
         (None, None) if release.is_empty() => return None,
         _ if is_foreign => format!(
@@ -176,24 +168,20 @@ fn describe_endorsement(policy: &Map<String, Value>) -> Option<PolicyRequirement
 /// Describes which signed software versions may run.
 fn describe_software(policy: &Map<String, Value>) -> Option<PolicyRequirement> {
     let named = SOFTWARE_CLAIM_SUFFIXES.map(|end| policy.iter().find(|(name, _)| name.ends_with(end)));
-    let said = |claim: Option<(&String, &Value)>| {
-        let values = claim.map(|(_, values)| accepted_values(values)).unwrap_or_default();
-        values.into_iter().map(unquoted).join(" or ")
-    };
-    let [issuer, feed, version, ledgers] = named;
+    let [issuer, feed, version, ledgers] = named.map(|claim| claim.map(|(_, values)| list_values(values)));
     let sentence = format!(
         "The clean room runs version {} or later of {}, signed by its publisher and registered with {}. New versions do \
          not require a vote.",
-        said(version),
-        said(feed),
-        said(ledgers)
+        version.unwrap_or_default(),
+        feed.unwrap_or_default(),
+        ledgers.unwrap_or_default()
     );
     issuer.map(|_| PolicyRequirement::new(sentence, false, named.into_iter().flatten()))
 }
 
 /// Describes a single claim that is not covered by a dedicated function.
 fn describe_claim(name: &str, values: &Value) -> String {
-    let value = accepted_values(values).into_iter().map(unquoted).join(" or ");
+    let value = list_values(values);
     match name {
         "x-ms-sevsnpvm-launchmeasurement" => "The underlying virtual machine starts exactly as agreed.".into(),
         "x-ms-sevsnpvm-migration-allowed" if value == "false" => {
@@ -234,5 +222,5 @@ fn describe_claim(name: &str, values: &Value) -> String {
 
 /// Returns a claim's accepted values, which a policy may give as a list or a single value.
 pub fn accepted_values(values: &Value) -> Vec<&Value> {
-    values.as_array().map_or_else(|| vec![values], |values| values.iter().collect())
+    as_list(values).iter().collect()
 }

@@ -9,10 +9,7 @@ use std::sync::LazyLock;
 pub use attestation::claims::{HOST_DATA, NO_HOST_DATA};
 use attestation::{ClaimForm, EvidenceKind, TrustedOperator, policy::Kind};
 use base64::prelude::*;
-use client::{
-    Action,
-    protection::{ALLOW_ALL_HOST_DATA, external_verifier_warnings},
-};
+use client::protection::{ALLOW_ALL_HOST_DATA, external_verifier_warnings};
 use itertools::Itertools;
 use protocol::JsonFields as _;
 use serde_json::{Map, Value};
@@ -107,11 +104,10 @@ fn permissiveness_warning(kind: &EvidenceKind, part: &Map<String, Value>) -> Opt
 /// If a policy admits trusted hosts, states that no hardware protects the data and lists their operators.
 pub fn describe_trusted_hosts(policy: &Map<String, Value>) -> Option<String> {
     let operators = TrustedOperator::listed_in(policy);
-    let operators: Vec<String> = operators.iter().map(ToString::to_string).collect();
     let text = format!(
         "no hardware protects the data on a trusted host. Its operator, {}, can run any program there, and can read \
          all data and secrets whose owners allow trusted hosts",
-        operators.join(" or ")
+        operators.iter().join(" or ")
     );
     (!operators.is_empty()).then(|| one_line(&text).into_owned())
 }
@@ -220,10 +216,7 @@ pub fn describe_trusted_parties(claims: &Map<String, Value>) -> Option<String> {
 
 /// If a policy trusts a software publisher, describes what that publisher can do without a vote.
 fn describe_trusted_publisher(kind: &EvidenceKind, claims: &Map<String, Value>) -> Option<String> {
-    let values = |part: &str| {
-        let values = claims.get(&kind.release_claim(part)?)?;
-        Some(as_list(values).iter().map(unquoted).join(" or "))
-    };
+    let values = |part: &str| claims.get(&kind.release_claim(part)?).map(list_values);
     Some(format!(
         "{0} can run version {2} or later of {1} without another vote, provided that {3} signed it. Any party can \
          withdraw a version with `cgs software withdraw`",
@@ -234,26 +227,18 @@ fn describe_trusted_publisher(kind: &EvidenceKind, claims: &Map<String, Value>) 
     ))
 }
 
+/// Lists a claim's accepted values, such as `a or b`.
+pub(crate) fn list_values(values: &Value) -> String {
+    as_list(values).iter().map(unquoted).join(" or ")
+}
+
 pub(crate) fn check_claims(claims: &Map<String, Value>) -> Vec<String> {
     claims.iter().flat_map(|(claim, values)| check_claim(claim, values)).collect()
 }
 
-/// Returns the mistakes in the claims and node policies that a proposal's actions add.
-#[must_use]
-pub fn check_actions(actions: &[Action]) -> Vec<String> {
-    let changes = actions
-        .iter()
-        .filter(|action| action.name == "set_clean_room_policy")
-        .filter_map(|action| action.args.as_ref());
-    let added = changes.filter(|args| args.get("type").is_some_and(|change| change != "remove"));
-    let added = added.filter_map(|args| args.get("claims")?.as_object()).flat_map(check_claims);
-    let nodes = actions.iter().filter(|action| action.name == "add_snp_host_data");
-    added.chain(nodes.filter_map(|action| check_node_policy(action.args.as_ref()?))).collect()
-}
-
 /// Detects a node container policy that is not in the exact form that the node receives, so that its digest will not
 /// match the node's host data.
-fn check_node_policy(args: &Value) -> Option<String> {
+pub(crate) fn check_node_policy(args: &Value) -> Option<String> {
     let text = args.text("security_policy")?;
     if let Some(policy) = decode_base64_policy(text) {
         let digest = crypto::sha256_hex(policy);
@@ -365,9 +350,11 @@ pub fn digest(text: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use attestation::{Document, Trail, Verifier};
+    use client::Action;
     use serde_json::json;
 
     use super::*;
+    use crate::check::ServiceState;
 
     fn mistakes(policy: Value) -> String {
         mistakes_in(policy.as_object().unwrap()).join("\n")
@@ -515,7 +502,7 @@ mod tests {
         let policy = "package policy\n";
         let of = |text: &str| {
             let host_data = crypto::sha256_hex(text);
-            check_actions(&[Action::new("add_snp_host_data", json!({"host_data": host_data, "security_policy": text}))])
+            Vec::from_iter(check_node_policy(&json!({"host_data": host_data, "security_policy": text})))
         };
         assert!(of(policy).is_empty() && of("").is_empty());
         let text = of(&format!("{policy}\n\n\n")).join("\n");
@@ -529,7 +516,10 @@ mod tests {
         let action = |name: &str, change: &str| {
             Action::new(name, json!({"contractId": "c", "type": change, "claims": {HOST_DATA: ["AB"]}}))
         };
-        let of = |name, change| check_actions(&[action(name, change)]).len();
+        let of = |name, change| {
+            let findings = ServiceState::default().check(&[action(name, change)]);
+            findings.iter().filter(|finding| finding.text.contains("can never match")).count()
+        };
         assert_eq!(
             (
                 of("set_clean_room_policy", "add"),

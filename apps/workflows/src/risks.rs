@@ -1,5 +1,7 @@
 //! The three questions under which an owner decides who else could get its data, and which warnings they make redundant.
 
+use std::collections::BTreeMap;
+
 use attestation::TrustedOperator;
 use client::{
     Action, Service,
@@ -39,16 +41,11 @@ impl RiskQuestion {
 
     /// Sorts findings under their questions. Returns `None` if no question covers one of them.
     pub fn group(findings: &[RiskFinding]) -> Option<Vec<(Self, Vec<&RiskFinding>)>> {
-        let mut groups: Vec<(Self, Vec<&RiskFinding>)> = Vec::new();
+        let mut groups: BTreeMap<Self, Vec<&RiskFinding>> = BTreeMap::new();
         for finding in findings {
-            let question = Self::of(finding.risk?)?;
-            match groups.iter_mut().find(|(known, _)| *known == question) {
-                Some((_, group)) => group.push(finding),
-                None => groups.push((question, vec![finding])),
-            }
+            groups.entry(Self::of(finding.risk?)?).or_default().push(finding);
         }
-        groups.sort_by_key(|(question, _)| *question);
-        Some(groups)
+        Some(groups.into_iter().collect())
     }
 
     /// Returns the question, to which yes accepts the causes that are shown with it.
