@@ -1,8 +1,9 @@
 //! Finds the contracts that members have worked on most recently, without listing all contracts.
 
-use std::{cmp::Reverse, collections::BTreeSet};
+use std::cmp::Reverse;
 
 use client::{Change, Service, TxId};
+use itertools::Itertools;
 
 /// Number of changes on a full page of the service's list.
 pub(crate) const PAGE_SIZE: usize = 1000;
@@ -13,9 +14,7 @@ pub(crate) async fn recent_contracts(service: &Service, limit: usize) -> client:
         tokio::try_join!(first_page(service, "contracts"), first_page(service, "acceptedContracts"))?;
     let mut changes: Vec<Change> = drafted.into_iter().chain(accepted).collect();
     changes.sort_by_cached_key(|change| Reverse(change.transaction_id.parse::<TxId>().ok()));
-    let mut seen = BTreeSet::new();
-    let ids = changes.into_iter().map(|change| change.id);
-    Ok(ids.filter(|id| seen.insert(id.clone())).take(limit).collect())
+    Ok(changes.into_iter().map(|change| change.id).unique().take(limit).collect())
 }
 
 /// Returns the newest changes of one kind.

@@ -60,8 +60,12 @@ pub fn is_sealed(terms: Option<&Value>) -> bool {
 
 /// Returns the terms of an accepted contract, including extensions. They are empty if the contract has no terms.
 pub fn in_force(status: &TermsStatus) -> Terms {
-    let document = status.terms.as_ref().map(TermsDocument::from);
-    document.unwrap_or_default().known
+    document_in_force(status).known
+}
+
+/// Like [`in_force`], but keeps the terms that this version of cgs does not know.
+pub(crate) fn document_in_force(status: &TermsStatus) -> TermsDocument {
+    status.terms.as_ref().map(TermsDocument::from).unwrap_or_default()
 }
 
 /// Describes all of a contract's terms. For an accepted contract, `status` supplies the remaining release limits and

@@ -297,6 +297,15 @@ impl PlannedEntry {
         self.differences.push(Difference { of, before, after });
     }
 
+    /// Records a difference unless the values are equal, and returns whether they differ.
+    fn add_if_different(&mut self, of: &'static str, before: Value, after: Value) -> bool {
+        let differs = before != after;
+        if differs {
+            self.add_difference(of, before, after);
+        }
+        differs
+    }
+
     /// Returns whether any of a proposal's `actions` concerns the same item as this entry.
     pub(super) fn is_about(&self, actions: &[Action]) -> bool {
         let own = || self.actions.iter().chain(&self.undone_by);
@@ -432,8 +441,7 @@ fn plan_member(wanted: &WantedMember, present: &CurrentState) -> PlannedEntry {
 
 fn plan_recovery_threshold(number: u64, present: &CurrentState) -> PlannedEntry {
     let mut entry = PlannedEntry::new(EntryKind::Service, "recovery-threshold");
-    if number != present.recovery_threshold {
-        entry.add_difference("recovery threshold", present.recovery_threshold.into(), number.into());
+    if entry.add_if_different("recovery threshold", present.recovery_threshold.into(), number.into()) {
         entry.replaced.push(present.recovery_threshold.into());
         let threshold = json!({ "recovery_threshold": number });
         entry.actions.push(Action::new("set_recovery_threshold", threshold));

@@ -6,7 +6,7 @@ use protocol::terms::{Terms, TermsDocument};
 use serde_json::Value;
 
 use super::{
-    TermDescription, facts,
+    TermDescription, document_in_force, facts,
     label::{END, PARTIES, PURPOSE, REPLACES, RESULTS},
 };
 use crate::{
@@ -51,8 +51,7 @@ impl Replacement {
             return Ok(None);
         };
         let (status, contract) = tokio::join!(service.contract_terms(&replaced), service.contract(&replaced));
-        let before =
-            unless_refused(status)?.map(|status| status.terms.as_ref().map(TermsDocument::from).unwrap_or_default());
+        let before = unless_refused(status)?.as_ref().map(document_in_force);
         let both = before.zip(TermsDocument::read(terms));
         let mut changes = both.map(|(before, after)| changes(&before, &after, names));
         let recorded = unless_refused(contract)?.map(|contract| contract.data);

@@ -11,7 +11,7 @@ use crate::{
     consortium::{Consortium, CurrentContract, CurrentState, WantedContract, WantedDocument},
     policy_change::{Operation, PolicyChange},
     purpose,
-    terms::extension::ContractExtension,
+    terms::{document_in_force, extension::ContractExtension},
 };
 
 pub(super) fn plan_contract(wanted: &WantedContract, all: &Consortium, present: &CurrentState) -> PlannedEntry {
@@ -39,10 +39,9 @@ pub(super) fn plan_next_policy(
     let known = present.contracts.get(&wanted.id).and_then(|known| known.next_policy.as_ref());
     let before = known.map_or(Value::Null, |known| describe(&known.from, &known.claims));
     let after = describe(&next.from, &next.claims);
-    if before == after {
+    if !entry.add_if_different("next policy", before, after) {
         return Some(entry);
     }
-    entry.add_difference("next policy", before, after);
     let kind = EvidenceKind::of_policies().find(|kind| next.claims.keys().any(|claim| kind.has(claim)));
     let change = PolicyChange {
         operation: Operation::Replace,
@@ -137,16 +136,12 @@ fn plan_draft_contract(
     }
     if let Some(known) = known {
         let known_terms = known.terms.clone().unwrap_or_else(|| json!({}));
-        let has_same_terms = same::terms(&known_terms) == same::terms(&terms);
-        let has_same_text = same::data(&known.data) == same::data(&wanted.data);
-        if !has_same_text {
-            entry.add_difference("text", same::data(&known.data), same::data(&wanted.data));
-        }
-        if !has_same_terms {
-            entry.add_difference("terms", same::terms(&known_terms), same::terms(&terms));
-        }
-        let has_same_purpose = compare_purposes(entry, known, wanted);
-        if !(has_same_terms && has_same_text && has_same_purpose) {
+        let differences = [
+            entry.add_if_different("text", same::data(&known.data), same::data(&wanted.data)),
+            entry.add_if_different("terms", same::terms(&known_terms), same::terms(&terms)),
+            add_purpose_difference(entry, known, wanted),
+        ];
+        if differences.contains(&true) {
             entry.below = Some(OverwrittenDraft::new(known));
         }
     }
@@ -174,15 +169,12 @@ fn plan_draft_contract(
 
 /// Plans changes to an accepted contract. Its terms can be extended and its policy replaced.
 fn plan_accepted_contract(entry: &mut PlannedEntry, wanted: &WantedContract, known: &CurrentContract) {
-    if same::data(&known.text.data) != same::data(&wanted.data) {
-        entry.add_difference("text", same::data(&known.text.data), same::data(&wanted.data));
+    let has_other_text = entry.add_if_different("text", same::data(&known.text.data), same::data(&wanted.data));
+    let has_other_purpose = add_purpose_difference(entry, &known.text, wanted);
+    if has_other_text || has_other_purpose {
         entry.step = Step::Blocked(Obstacle::Text);
     }
-    if !compare_purposes(entry, &known.text, wanted) {
-        entry.step = Step::Blocked(Obstacle::Text);
-    }
-    let in_force =
-        known.status.as_ref().and_then(|status| status.terms.as_ref().map(TermsDocument::from)).unwrap_or_default();
+    let in_force = known.status.as_ref().map(document_in_force).unwrap_or_default();
     let terms = wanted.terms.clone().unwrap_or_else(|| json!({}));
     let [before, after] = [&in_force.normalize().into(), &terms].map(same::terms);
     if before != after {
@@ -211,13 +203,10 @@ fn plan_accepted_contract(entry: &mut PlannedEntry, wanted: &WantedContract, kno
     }
 }
 
-/// Records a difference between the purposes, and returns whether they are equal.
-fn compare_purposes(entry: &mut PlannedEntry, known: &CurrentText, wanted: &WantedContract) -> bool {
-    if known.purpose != wanted.purpose {
-        let [before, after] = [known.purpose, wanted.purpose].map(|purpose| purpose::as_line(purpose).into());
-        entry.add_difference("purpose", before, after);
-    }
-    known.purpose == wanted.purpose
+/// Records a difference between the purposes, and returns whether there is one.
+fn add_purpose_difference(entry: &mut PlannedEntry, known: &CurrentText, wanted: &WantedContract) -> bool {
+    let [before, after] = [known.purpose, wanted.purpose].map(|purpose| purpose::as_line(purpose).into());
+    entry.add_if_different("purpose", before, after)
 }
 
 /// Returns the actions that set the desired policy. Only the first action uses the operation `first`, and the rest are
@@ -225,12 +214,8 @@ fn compare_purposes(entry: &mut PlannedEntry, known: &CurrentText, wanted: &Want
 fn policy_actions(wanted: &WantedContract, first: Operation) -> impl Iterator<Item = Action> {
     wanted.policy.iter().enumerate().map(move |(at, part)| {
         let operation = if at == 0 { first } else { Operation::Add };
-        with_operation(part, operation).action(&wanted.id)
+        PolicyChange { operation, ..part.clone() }.action(&wanted.id)
     })
-}
-
-fn with_operation(part: &PolicyChange, operation: Operation) -> PolicyChange {
-    PolicyChange { operation, ..part.clone() }
 }
 
 /// Returns the action that extends the current terms to the desired terms, through a later expiry, higher release
