@@ -1,7 +1,6 @@
 //! Describes clean room attestation policies in plain language.
 
 use attestation::{EvidenceKind, TrustedOperator, trusted_verifiers, uvm::AZURE_ISSUER};
-
 use serde_json::{Map, Value};
 use strict_input::json::{as_list, unquoted};
 
