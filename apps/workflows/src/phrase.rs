@@ -118,7 +118,7 @@ impl Phrase {
     pub(crate) fn then(self, next: Self) -> Self {
         next.0.into_iter().fold(self, |phrase, part| match part {
             Part::Text(text) => phrase.text(&text),
-            Part::Name(name) => phrase.name(&name),
+            Part::Name(name) => phrase.quote(name),
             Part::Jargon(term) => phrase.jargon(&term),
         })
     }

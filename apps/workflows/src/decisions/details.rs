@@ -133,7 +133,12 @@ impl ProposalDetails {
         let others = counted.into_iter().flatten().map(|(id, _)| id).chain(&missing);
         let voter = |id: &str| {
             let entry = self.ballot(id);
-            let logged = entry.and_then(|entry| entry.text.as_deref()).map(|text| text == "accept");
+            // Only the service's count says what a ballot script means.
+            let logged = match entry.and_then(|entry| entry.text.as_deref()) {
+                Some("accept") => Some(true),
+                Some("reject") => Some(false),
+                _ => None,
+            };
             Voter {
                 id: id.to_owned(),
                 vote: counted.and_then(|votes| votes.get(id)).copied().or(logged),
@@ -167,9 +172,7 @@ impl ProposalDetails {
 
     /// Returns a member's vote, if it has voted.
     pub fn vote_of(&self, member: &str) -> Option<bool> {
-        let logged = self.ballot(member).map(|ballot| ballot.text.as_deref() != Some("reject"));
-        // The service's log may not contain the ballot yet, so fall back to the final votes stored with the proposal.
-        logged.or_else(|| self.proposal.final_votes.as_ref()?.get(member).copied())
+        self.voters().into_iter().find(|voter| voter.id == member)?.vote
     }
 
     /// Returns a member's first ballot. Later ballots do not count.
@@ -254,6 +257,13 @@ pub(super) mod tests {
             shown,
             [("b", Some(false), Some(0), Some("no")), ("a", Some(true), Some(1), None), ("c", None, None, None)]
         );
+    }
+
+    #[test]
+    fn ballot_script_means_only_what_the_service_has_counted() {
+        let ballots = ["a", "b", "c"].map(|id| (id, "script", None));
+        let scripted = details(&json!([]), &json!({"votes": {"a": true, "b": false}}), &ballots);
+        assert_eq!(["a", "b", "c"].map(|id| scripted.vote_of(id)), [Some(true), Some(false), None]);
     }
 
     #[test]
