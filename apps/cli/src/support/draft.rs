@@ -21,7 +21,7 @@ use toolkit::{
     output::{Table, short},
 };
 use workflows::{
-    CurrentText, DraftDetails, Seal, TextKind,
+    CurrentText, DraftDetails, Seal, TextKind, if_found,
     purpose::{Purpose, join},
     terms::is_sealed,
 };
@@ -100,8 +100,8 @@ impl<'a> TextTarget<'a> {
         Self { purpose, ..self }
     }
 
-    async fn fetch_current(&self) -> Result<CurrentText> {
-        Ok(self.kind.read(self.session, self.id).await?)
+    async fn fetch_current(&self) -> client::Result<CurrentText> {
+        self.kind.read(self.session, self.id).await
     }
 
     /// Writes a draft that replaces `before`, or a new draft, and records its text as reviewed by the caller.
@@ -142,13 +142,13 @@ impl<'a> TextTarget<'a> {
     /// exists. Returns the current state.
     pub(crate) async fn ensure(&self, data: &Value, before: Option<&CurrentText>) -> Result<CurrentText> {
         if before.is_none()
-            && let Some(now) = none_if_not_found(self.fetch_current().await)?
+            && let Some(now) = if_found(self.fetch_current().await)?
         {
             return Ok(now);
         }
         let written = self.put(data, before).await?;
         self.finish_write(&written).await?;
-        self.fetch_current().await
+        Ok(self.fetch_current().await?)
     }
 
     /// Merges the caller's details with those of the draft being replaced. The version check on write guarantees that
@@ -241,10 +241,25 @@ impl<'a> TextTarget<'a> {
         })
     }
 
-    /// Returns the draft to propose, after checking that the caller can sign its text.
+    /// Returns the draft to propose, after checking that it is still at the given version and that the caller can sign
+    /// its text.
     pub(crate) async fn proposable(&self, at: &AtVersion) -> Result<CurrentText> {
         let now = self.fetch_current().await?;
-        check_proposable(&now, at.version.as_deref())?;
+        let CurrentText { id, state, version, .. } = &now;
+        let noun = self.kind.name();
+        match state {
+            ContractState::Draft => {}
+            ContractState::Proposed => bail!(
+                "{id} has already been proposed (proposal {}). To vote on it, run: cgs {noun} vote {id} --accept",
+                short(&now.proposal)
+            ),
+            ContractState::Accepted => bail!("{id} is {state} and can no longer be changed"),
+        }
+        if let Some(wanted) = at.version.as_ref().filter(|wanted| *wanted != version) {
+            return Err(CliError::Conflict(format!(
+                "{id} is now at version {version}, not {wanted}. Review it again with `cgs {noun} show {id}`"
+            )));
+        }
         text(&now).check(self.session, self.context)?;
         Ok(now)
     }
@@ -253,7 +268,16 @@ impl<'a> TextTarget<'a> {
     /// `wanted`.
     pub(crate) async fn votable(&self, wanted: Option<&str>) -> Result<CurrentText> {
         let now = self.fetch_current().await?;
-        check_votable(&now, wanted)?;
+        let CurrentText { id, state, proposal, .. } = &now;
+        if *state != ContractState::Proposed {
+            bail!("{id} is not open for voting (state: {state})");
+        }
+        if let Some(wanted) = wanted.filter(|wanted| !proposal.starts_with(*wanted)) {
+            return Err(CliError::Conflict(format!(
+                "the current proposal for {id} is {proposal}, not {wanted}. Review it again with `cgs {} show {id}`",
+                self.kind.name()
+            )));
+        }
         Ok(now)
     }
 
@@ -347,53 +371,6 @@ pub(crate) fn describe(now: &CurrentText, people: &MemberDirectory) -> Table {
         table.pair(people.name(&vote.member_id), if vote.vote { "yes" } else { "no" });
     }
     table
-}
-
-/// Returns an error unless the text is a draft and, if `wanted` is given, is still at that version.
-fn check_proposable(now: &CurrentText, wanted: Option<&str>) -> Result {
-    let CurrentText { id, state, version, .. } = now;
-    let noun = now.kind.name();
-    match state {
-        ContractState::Draft => {}
-        ContractState::Proposed => {
-            bail!(
-                "{id} has already been proposed (proposal {}). To vote on it, run: cgs {noun} vote {id} --accept",
-                short(&now.proposal)
-            );
-        }
-        ContractState::Accepted => {
-            bail!("{id} is {state} and can no longer be changed");
-        }
-    }
-    match wanted.filter(|wanted| wanted != version) {
-        None => Ok(()),
-        Some(wanted) => Err(CliError::Conflict(format!(
-            "{id} is now at version {version}, not {wanted}. Review it again with `cgs {noun} show {id}`"
-        ))),
-    }
-}
-
-/// Returns an error unless the text is open for voting and, if `wanted` is given, its proposal ID starts with `wanted`.
-fn check_votable(now: &CurrentText, wanted: Option<&str>) -> Result {
-    let CurrentText { id, state, proposal, .. } = now;
-    if *state != ContractState::Proposed {
-        bail!("{id} is not open for voting (state: {state})");
-    }
-    match wanted.filter(|wanted| !proposal.starts_with(*wanted)) {
-        None => Ok(()),
-        Some(wanted) => Err(CliError::Conflict(format!(
-            "the current proposal for {id} is {proposal}, not {wanted}. Review it again with `cgs {} show {id}`",
-            now.kind.name()
-        ))),
-    }
-}
-
-/// Converts a 404 error for a contract or document into `None`.
-fn none_if_not_found(found: Result<CurrentText>) -> Result<Option<CurrentText>> {
-    match found {
-        Err(why) if why.status() == Some(404) => Ok(None),
-        found => found.map(Some),
-    }
 }
 
 /// If the contract's text is sealed, notes that all members can still read a document attached to it.

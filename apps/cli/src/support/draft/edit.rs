@@ -1,6 +1,6 @@
 //! Edits drafts in the user's editor and merges concurrent changes.
 
-use client::ContractState;
+use client::{ContractState, TxId};
 use crypto::shell_path;
 use process::signals::stop_requested;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use toolkit::{
 use workflows::{CurrentText, Seal};
 
 use super::{
-    TextTarget, WrittenDraft,
+    TextTarget,
     editor::{EditedFile, confirm_edit_again},
     purpose_diff,
 };
@@ -39,15 +39,7 @@ impl TextTarget<'_> {
         }
         let file = EditedFile::create(id, form.extension(), &files::editable(&read.data).0, is_sealed)?;
         let mut editing = EditSession { target: self, form, base: read, file, unresolved: None };
-        let outcome = match editing.run().await {
-            Ok(Some((written, difference))) => {
-                let settled = self.finish_write(&written).await;
-                settled.map(|()| Some((written.version, difference)))
-            }
-            Ok(None) => Ok(None),
-            Err(why) => Err(why),
-        };
-        match outcome {
+        match editing.run().await {
             Ok(None) => {
                 let version = editing.base.version;
                 if editing.file.is_perhaps_open() {
@@ -95,9 +87,9 @@ struct EditSession<'a> {
 }
 
 impl EditSession<'_> {
-    /// Edits and merges until the draft is written. Returns the written draft and its diff, or `None` if nothing
+    /// Edits and merges until the draft is written. Returns the new version and its diff, or `None` if nothing
     /// changed.
-    async fn run(&mut self) -> Result<Option<(WrittenDraft, String)>> {
+    async fn run(&mut self) -> Result<Option<(TxId, String)>> {
         for _ in 0..MAX_MERGES {
             let Some(mut mine) = self.edit_until_valid().await? else {
                 return Ok(None);
@@ -111,7 +103,10 @@ impl EditSession<'_> {
                     }
                 };
                 match written {
-                    Ok(written) => return Ok(Some((written, self.difference(&mine)))),
+                    Ok(written) => {
+                        self.target.finish_write(&written).await?;
+                        return Ok(Some((written.version, self.difference(&mine))));
+                    }
                     Err(why) if why.status() != Some(412) => return Err(why),
                     Err(_) => {}
                 }

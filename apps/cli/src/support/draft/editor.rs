@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use toolkit::{
     error::{CliError, Result, usage},
     files,
-    output::visible,
+    output::{confirmation::has_terminal, visible},
 };
 
 /// Memory-backed directories, in order of preference.
@@ -176,7 +176,7 @@ fn memory_backed_dir() -> Option<PathBuf> {
 /// Prompts the user to press Enter after saving the file in a GUI editor. Returns immediately if there is no terminal
 /// to prompt on.
 async fn wait_for_window() -> Result {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !has_terminal() {
         return Ok(());
     }
     eprint!(
@@ -217,7 +217,7 @@ async fn open(file: &Path) -> Result<bool> {
 
 /// Asks the user whether to edit the text again. Returns `false` if there is no terminal.
 pub(super) fn confirm_edit_again(why: &str) -> Result<bool> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !has_terminal() {
         return Ok(false);
     }
     let mut terminal = io::stderr().lock();

@@ -14,7 +14,7 @@ use toolkit::{
 };
 use workflows::CurrentText;
 
-use super::{TextTarget, fetch_version, none_if_not_found};
+use super::{TextTarget, fetch_version};
 
 /// Paths that refer to a stream, even if the shell has redirected the stream to a regular file.
 const STREAMS: [&str; 3] = ["/dev/stdout", "/dev/stderr", "/dev/fd"];
@@ -81,7 +81,7 @@ impl TextTarget<'_> {
         if is_same(content) {
             return Ok(false);
         }
-        let current = none_if_not_found(self.fetch_current().await)?;
+        let current = workflows::if_found(self.fetch_current().await)?;
         if current.as_ref().is_some_and(|current| is_same(&current.data)) {
             return Ok(false);
         }

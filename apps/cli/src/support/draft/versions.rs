@@ -12,9 +12,9 @@ use toolkit::{
     output::{Table, short},
     time_format::{format_minute, timestamp},
 };
-use workflows::{CurrentText, TextKind, terms::is_sealed};
+use workflows::{CurrentText, TextKind, if_found, terms::is_sealed};
 
-use super::{OutputFile, TextTarget, describe, none_if_not_found, text, version_lookup::fetch_version};
+use super::{OutputFile, TextTarget, describe, text, version_lookup::fetch_version};
 use crate::{
     context::{Context, Session},
     support::review,
@@ -52,7 +52,7 @@ impl TextTarget<'_> {
         let Self { session, context, .. } = self;
         let found = self.fetch_current().await;
         if let Some(version) = version.filter(|version| found.as_ref().map_or(true, |now| now.version != *version)) {
-            let now = none_if_not_found(found)?;
+            let now = if_found(found)?;
             let draft = now.as_ref().map_or(self.kind.draft(None, self.id), CurrentText::draft);
             let earlier = fetch_version(draft, version, session).await?;
             return show(self.kind, &earlier, output, session, context).await;
@@ -86,10 +86,7 @@ impl TextTarget<'_> {
         let found = self.fetch_current().await;
         let name = found.as_ref().map_or(kind.draft(None, id), CurrentText::draft);
         let drafts = session.draft_versions(name)?.all().await?;
-        let now = match found {
-            Err(why) if drafts.is_empty() || why.status() != Some(404) => return Err(why),
-            now => now.ok(),
-        };
+        let now = if drafts.is_empty() { Some(found?) } else { if_found(found)? };
         let accepted = match &now {
             Some(now) => accepted(now, session).await,
             None => None,
