@@ -12,7 +12,7 @@ use toolkit::{
     error::{CliError, Result, did_you_mean, usage},
     key_files,
     members::MemberDirectory,
-    output::{Format, Printer, one_line},
+    output::{Format, Printer, confirmation, one_line},
     reporter::Reporter,
     suggested_commands::FollowUp,
 };
@@ -60,6 +60,7 @@ pub(crate) struct Context {
     /// Whether text output includes details. JSON output always does.
     pub(crate) verbose: bool,
     profile: Option<String>,
+    /// Whether the service must still contain the last transaction that the profile has seen.
     pub(crate) pin: PinPolicy,
     reporter: Reporter,
     /// Returns the command-line arguments that are neither subcommands nor options.
@@ -151,9 +152,9 @@ impl Context {
         self.profile.as_deref()
     }
 
-    /// Returns the policy on whether the service must still contain the last transaction that the profile has seen.
-    pub(crate) fn pin(&self) -> PinPolicy {
-        self.pin
+    /// Returns whether the command can ask questions, which needs a terminal and text output.
+    pub(crate) fn is_interactive(&self) -> bool {
+        confirmation::has_terminal() && !self.output.is_json()
     }
 
     /// Returns the caller's global options, for use in suggested follow-up commands.
@@ -188,6 +189,12 @@ impl Context {
     /// Formats a suggested follow-up command that selects the same profile.
     pub(crate) fn command(&self, words: &str) -> String {
         self.reporter.command(words)
+    }
+
+    /// Formats a follow-up command, which selects the caller's profile only if the caller is one of those who must run
+    /// it. The caller's profile options would be wrong in another member's command.
+    pub(crate) fn own_or_other_command(&self, words: &str, is_own: bool) -> String {
+        if is_own { self.command(words) } else { format!("cgs {words}") }
     }
 
     /// Adds the profile options to the follow-up commands in `text`. See [`FollowUp::complete`].
@@ -264,7 +271,7 @@ impl Context {
             self.note(format!(
                 "warning: the service has not confirmed this, so your profile will send it again. Any name after the contract's is \
                  unchecked, so check its spelling: {}",
-                toolkit::output::one_line(&why.to_string())
+                one_line(&why.to_string())
             ));
             return self.show(&serde_json::json!({ "withdrawn": withdrawals, "recorded": false }), || {
                 "withdrawn: this profile countersigns for no copy of the service that lacks the withdrawal".into()
@@ -281,12 +288,12 @@ impl Context {
             _ if own.contains(withdrawal) => {}
             None => output.remark(format!("note: your earlier {withdrawal} is now in force")),
             Some(why) if why.code() == Some(protocol::codes::AWAITING_OWNER) => {
-                output.remark(format!("warning: {}", toolkit::output::one_line(&why.to_string())));
+                output.remark(format!("warning: {}", one_line(&why.to_string())));
             }
             Some(why) => output.remark(format!(
                 "warning: your earlier {withdrawal} was refused. Unless it had already taken effect, check its \
                  spelling: {}",
-                toolkit::output::one_line(&why.to_string())
+                one_line(&why.to_string())
             )),
         });
         // A failure leaves the withdrawal pending, which is reported when the command ends.

@@ -361,9 +361,9 @@ async fn update_profile(args: &LoginArgs, url: &str, given: &TrustedPrograms, co
     let selected = profiles.current()?;
     client::recovery::check_address(profiles, name, &profile.url).await?;
     profiles.save(name, &profile)?;
-    let opened = match Service::open(profiles, name, context.pin()).await {
+    let opened = match Service::open(profiles, name, context.pin).await {
         Err(ClientError::ServiceChanged { .. }) if revert_after_recovery_drill(name, &profile, context).await? => {
-            Service::open(profiles, name, context.pin()).await
+            Service::open(profiles, name, context.pin).await
         }
         opened => opened,
     };

@@ -257,9 +257,9 @@ struct Row {
 }
 
 async fn list(session: &Session, context: &Context) -> Result {
-    let (members, proposals, dates) =
-        tokio::join!(session.members(), session.proposals(), ChangeDates::fetch(session, ChangeKind::Proposals));
-    let people = MemberDirectory::new(members?);
+    let (people, proposals, dates) =
+        tokio::join!(session.people(), session.proposals(), ChangeDates::fetch(session, ChangeKind::Proposals));
+    let people = people?;
     let mut proposals = proposals?;
     let dates = dates?;
     // Open proposals first, then newest first.

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, usage},
     files,
-    output::{confirmation, one_line},
+    output::one_line,
 };
 use workflows::{
     decisions::{OwnFiles, Subject},
@@ -182,7 +182,7 @@ impl ReviewArgs {
 
 impl<'a> Review<'a> {
     fn new(args: &'a ReviewArgs, results: Results, session: &'a Session, context: &Context) -> Self {
-        let is_interactive = confirmation::has_terminal() && !context.output.is_json();
+        let is_interactive = context.is_interactive();
         // What is signed must appear on the terminal that asks, even if standard output is redirected.
         let results = if is_interactive || context.output.is_json() { Results::AsNotes } else { results };
         Self {

@@ -15,7 +15,6 @@ use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
-    members::MemberDirectory,
     output::{Table, date, pluralise, show_file},
 };
 
@@ -186,7 +185,7 @@ async fn info(session: &Session, context: &Context) -> Result {
     let application = service.application().await?;
     let quote = service.quote().await?;
     let committed = service.commit().await?;
-    let people = MemberDirectory::new(service.members().await?);
+    let people = session.people().await?;
     let resumed = service.resume_status().await?;
     let certificate = Certificate::from_pem(&info.certificate)?;
     let warnings = expiry_warnings(&certificate, service.connection().peer().as_ref());

@@ -53,7 +53,7 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
             let reading = async {
                 tokio::join!(
                     service.network(),
-                    service.members(),
+                    session.people(),
                     Box::pin(inbox::read(session)),
                     service.resume_status(),
                     Box::pin(ClusterStatus::read(service, Duration::ZERO)),
@@ -61,7 +61,7 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                     Box::pin(service.countersigners())
                 )
             };
-            let (network, members, inbox, resume, nodes, agenda, chains) = with_shared_reads(reading).await;
+            let (network, people, inbox, resume, nodes, agenda, chains) = with_shared_reads(reading).await;
             let inbox = match inbox {
                 // Show an empty inbox instead of failing if the caller has no member key, because an anonymous caller
                 // has no inbox.
@@ -69,7 +69,7 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                 inbox => inbox?,
             };
             let network = network?;
-            let people = MemberDirectory::new(members?);
+            let people = people?;
             let resume = resume?;
             let nodes = nodes?;
             let status = Status {

@@ -5,8 +5,8 @@ use crypto::shell_word;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
-    members::MemberDirectory,
-    output::{Table, confirmation, one_line, short},
+    files::extend,
+    output::{Table, one_line, short},
 };
 use workflows::{
     decisions::Subject,
@@ -21,9 +21,9 @@ pub(crate) const SETTLED: &str = "nobody needs to act\n";
 
 pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &Context) -> Result {
     let reading = async {
-        let members = session.members().await?;
-        let checklist = Checklist::read(session, contract, &members, &Names::new(&members)).await?;
-        Ok((MemberDirectory::new(members), checklist))
+        let people = session.people().await?;
+        let checklist = Checklist::read(session, contract, people.members(), people.names()).await?;
+        Ok((people, checklist))
     };
     // The inbox also has the caller's decisions on documents whose IDs do not start with the contract's.
     let inbox = async { Ok(session.recent_inbox().await.unwrap_or_default()) };
@@ -65,12 +65,9 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
         }
     }
     let mut value = json!(checklist);
-    if let Some(fields) = value.as_object_mut() {
-        let blocked = checklist.blocked_runs.iter().map(|run| run.to_json(people.names()));
-        fields.insert("blockedRuns".into(), blocked.collect());
-        fields.insert("next".into(), json!(checklist.tasks.first().map(|task| suggest(task).to_json())));
-        fields.insert("tasks".into(), checklist.tasks.iter().map(|task| suggest(task).to_json()).collect());
-    }
+    let blocked: Value = checklist.blocked_runs.iter().map(|run| run.to_json(people.names())).collect();
+    let tasks: Vec<Value> = checklist.tasks.iter().map(|task| suggest(task).to_json()).collect();
+    extend(&mut value, "", json!({ "blockedRuns": blocked, "next": tasks.first(), "tasks": tasks }));
     let idle = if checklist.is_partial { "you do not need to act\n" } else { SETTLED };
     context.show(&value, || format!("{table}\n{}", if open.is_empty() { idle } else { &open }))
 }
@@ -86,16 +83,14 @@ pub(crate) struct Suggestion<'a> {
 impl<'a> Suggestion<'a> {
     pub(crate) fn new(task: &'a Task, contract: Option<&'a str>, session: &Session, context: &Context) -> Self {
         let is_mine = session.me().is_some_and(|me| task.is_for(me));
-        let words = command(&task.action, contract, context);
-        // The caller's profile options would be wrong in another member's command.
-        let command = if is_mine { context.command(&words) } else { format!("cgs {words}") };
+        let command = context.own_or_other_command(&command(&task.action, contract, context), is_mine);
         Self { task, contract, command, is_mine }
     }
 
     pub(crate) fn to_json(&self) -> Value {
         let mut value = json!(self.task);
         let more = json!({ "contract": self.contract, "command": self.command, "yours": self.is_mine });
-        toolkit::files::extend(&mut value, "", more);
+        extend(&mut value, "", more);
         value
     }
 }
@@ -177,8 +172,7 @@ fn command(action: &TaskAction, contract: Option<&str>, context: &Context) -> St
     }
     let contract = shell_word(contract.unwrap_or_default());
     // At a terminal, the command asks about the trusted host, and the option would answer for the owner.
-    let is_asked = confirmation::has_terminal() && !context.output.is_json();
-    let permission = if is_asked { "" } else { " --allow-trusted-host" };
+    let permission = if context.is_interactive() { "" } else { " --allow-trusted-host" };
     match action {
         TaskAction::Join { .. } => "join INVITATION".into(),
         TaskAction::ProposeText { .. } => format!("contract show {contract}"),

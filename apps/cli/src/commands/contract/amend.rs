@@ -8,7 +8,6 @@ use serde_json::Value;
 use toolkit::{
     error::{CliError, Result, argument, bail},
     files::Source,
-    members::MemberDirectory,
     output::one_line,
 };
 use workflows::{
@@ -80,9 +79,9 @@ async fn adds_restriction(args: &ExtendArgs, session: &Session) -> Result<bool> 
         return Ok(false);
     }
     session.require_accepted(&args.id).await?;
-    let (status, members) = tokio::try_join!(session.contract_terms(&args.id), session.members())?;
+    let (status, people) = tokio::try_join!(session.contract_terms(&args.id), session.people())?;
     let mut changes = Terms::default();
-    args.ends.add_to(&mut changes, &MemberDirectory::new(members), session.me())?;
+    args.ends.add_to(&mut changes, &people, session.me())?;
     Ok(amendment::adds_restriction(&workflows::terms::in_force(&status), &changes))
 }
 
@@ -119,7 +118,7 @@ async fn replace(args: &AmendArgs, session: &Session, context: &Context) -> Resu
 async fn amended_terms(args: &AmendArgs, session: &Session, context: &Context) -> Result<Terms> {
     let ExtendArgs { id: old, ends, .. } = &args.extension;
     ends.check_not_expired()?;
-    let (status, members) = tokio::try_join!(session.contract_terms(old), session.members())?;
+    let (status, people) = tokio::try_join!(session.contract_terms(old), session.people())?;
     if let Some(successor) = &status.replaced_by {
         bail!("{old} has been replaced. Amend {} instead", one_line(successor));
     }
@@ -127,7 +126,7 @@ async fn amended_terms(args: &AmendArgs, session: &Session, context: &Context) -
     if in_force.unknown().next().is_some() {
         bail!("{old} has terms that this version of cgs cannot copy. Upgrade cgs");
     }
-    let people = MemberDirectory::new(members);
+
     let mut changes = Terms::default();
     ends.add_to(&mut changes, &people, session.me())?;
     ends.remark().into_iter().for_each(|remark| context.note(remark));

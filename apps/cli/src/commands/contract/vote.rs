@@ -50,7 +50,7 @@ pub(crate) struct VoteArgs {
 impl VoteArgs {
     /// Fails if the vote is neither given nor can be asked for.
     pub(super) fn check(&self, context: &Context) -> Result {
-        if self.accept || self.reject || (confirmation::has_terminal() && !context.output.is_json()) {
+        if self.accept || self.reject || context.is_interactive() {
             return Ok(());
         }
         Err(argument!("--accept or --reject is required without a terminal, and with --output json"))

@@ -20,15 +20,13 @@ pub(crate) struct ListArgs {
 pub(super) async fn run(args: &ListArgs, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     session.require_accepted(contract).await?;
-    let (data, members) = tokio::try_join!(DataSets::read(session, contract), session.members())?;
-    let people = MemberDirectory::new(members);
+    let (data, people) = tokio::try_join!(DataSets::read(session, contract), session.people())?;
     context.show(&data.all, || {
         if data.all.is_empty() {
             let provide = context.command(&format!("data provide {contract} PATH"));
             return format!("no data was found for {contract}. To provide yours, run: {provide}");
         }
-        let entries: Vec<String> = data.all.iter().map(|data| format_data_set(data, &people)).collect();
-        entries.concat()
+        data.all.iter().map(|data| format_data_set(data, &people)).collect()
     })?;
     if data.all.iter().any(DataSet::hides_columns) {
         context.note(format!(

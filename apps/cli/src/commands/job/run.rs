@@ -63,8 +63,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
     let JobName { contract, name, version } = &args.job;
     context
         .online(async |session| {
-            let (catalogue, members) = tokio::try_join!(Catalogue::read(session, contract), session.members())?;
-            let people = MemberDirectory::new(members);
+            let (catalogue, people) = tokio::try_join!(Catalogue::read(session, contract), session.people())?;
             let version = catalogue.version_to_run(name, *version).await?;
             if args.job.version.is_none() {
                 let newest = catalogue.version(name, None).await?;

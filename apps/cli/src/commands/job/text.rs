@@ -153,7 +153,7 @@ pub(super) fn what_follows(
     match version.state {
         VersionState::Proposed => {
             let approve = review_command(Some(&version.contract), &Subject::Document(version.document.id.clone()));
-            let approve = own_or_other_command(&approve, me.is_some_and(|me| version.awaits(me)), context);
+            let approve = context.own_or_other_command(&approve, me.is_some_and(|me| version.awaits(me)));
             let owners = names(&version.awaited, people);
             format!("{owners} must read and approve the job: {approve}")
         }
@@ -187,11 +187,8 @@ pub(crate) fn next_step_of_run(
     match run.result.as_ref()?.state {
         ResultState::Pending => {
             let is_mine = run.next_reviewers.iter().any(|reviewer| Some(reviewer.as_str()) == me);
-            let review = own_or_other_command(
-                &review_command(Some(&run.contract), &Subject::Result(run.question.id.clone())),
-                is_mine,
-                context,
-            );
+            let review = review_command(Some(&run.contract), &Subject::Result(run.question.id.clone()));
+            let review = context.own_or_other_command(&review, is_mine);
             let reviewers = names(&run.next_reviewers, people);
             let mut later = run.awaited.clone();
             later.retain(|reviewer| !run.next_reviewers.contains(reviewer));
@@ -207,11 +204,6 @@ pub(crate) fn next_step_of_run(
         }
         _ => None,
     }
-}
-
-/// Formats a command, which selects the caller's profile only if the caller is one of those who must run it.
-fn own_or_other_command(words: &str, is_own: bool, context: &Context) -> String {
-    if is_own { context.command(words) } else { format!("cgs {words}") }
 }
 
 fn names(ids: &[String], people: &MemberDirectory) -> String {

@@ -5,7 +5,6 @@ use operations::recovery::rollback_notice;
 use serde_json::json;
 use toolkit::{
     error::{Result, bail},
-    members::MemberDirectory,
     output::confirmation,
 };
 
@@ -15,18 +14,17 @@ use crate::{
 };
 
 pub(super) async fn run(session: &Session, context: &Context) -> Result {
-    let service = &session.service;
     let me = session.require_me()?;
-    let checked = service.check_resume(context.pin()).await?;
+    let checked = session.check_resume(context.pin).await?;
     if let Some(checked) = &checked {
         context.note(describe(checked));
         ask_about_refused_withdrawals(session).await?;
-        service.witness_resume(checked).await?;
-        rollback_notice::remind(service, context.reporter()).await;
+        session.witness_resume(checked).await?;
+        rollback_notice::remind(session, context.reporter()).await;
     }
-    let (status, members) = tokio::join!(service.resume_status(), service.members());
+    let (status, people) = tokio::join!(session.resume_status(), session.people());
     let status = status?;
-    let people = MemberDirectory::new(members?);
+    let people = people?;
     let value = json!({
         "counter": status.as_ref().map(|status| status.counter),
         "transactionId": status.as_ref().map(|status| &status.statement.transaction_id),

@@ -93,8 +93,8 @@ fn certificate_summary(member: &Member, keys: &[MemberKeys]) -> String {
 pub(crate) async fn show(args: &ShowArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let (members, keys) = tokio::join!(session.members(), session.members_keys());
-            let people = MemberDirectory::new(members?);
+            let (people, keys) = tokio::join!(session.people(), session.members_keys());
+            let people = people?;
             let keys = keys?.unwrap_or_default();
             let member = match (&args.who, session.me()) {
                 (Some(who), _) => people.find(who)?,

@@ -1,16 +1,13 @@
 use std::path::{Path, PathBuf};
 
-use client::{Service, with_shared_reads};
+use client::with_shared_reads;
 use ledger::shares::Share;
 use operations::recovery::{
     drills::{RecoveryDrills, ShareHolder},
     share_key::ShareKey,
 };
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, usage},
-    members::MemberDirectory,
-};
+use toolkit::error::{CliError, Result, usage};
 
 use crate::context::{Context, Session};
 
@@ -40,7 +37,7 @@ pub(super) async fn run(args: &MemberRehearseArgs, context: &Context) -> Result 
     context
         .online(async |session| {
             drill(args.encryption_key.as_deref(), session, context).await?;
-            show(&session.service, context).await
+            show(session, context).await
         })
         .await
 }
@@ -78,10 +75,10 @@ async fn drill(key_file: Option<&Path>, session: &Session, context: &Context) ->
     Ok(())
 }
 
-async fn show(service: &Service, context: &Context) -> Result {
-    let people = MemberDirectory::new(service.members().await?);
-    let threshold = service.service_info().await?.configuration.recovery_threshold;
-    let dates = service.recoveries().await?.rehearsals;
+async fn show(session: &Session, context: &Context) -> Result {
+    let people = session.people().await?;
+    let threshold = session.service_info().await?.configuration.recovery_threshold;
+    let dates = session.recoveries().await?.rehearsals;
     let holders = people.iter().filter(|member| member.holds_share() || member.holds_recovery_secret());
     let holders = holders.map(|member| ShareHolder {
         name: people.name(&member.id).to_owned(),

@@ -15,7 +15,6 @@ use toolkit::{
     address::parse_address,
     error::{CliError, Result, usage},
     key_files,
-    output::confirmation,
 };
 
 use crate::context::Context;
@@ -127,7 +126,7 @@ fn found(node: &NewNode<'_>, args: &NodeInitArgs, context: &Context) -> Result {
 /// Prompts for the founder's name if there is a terminal, and otherwise returns the default founder.
 fn prompt_for_founder(context: &Context) -> Result<FounderName> {
     let mut name = String::new();
-    if confirmation::has_terminal() && !context.output.is_json() {
+    if context.is_interactive() {
         eprint!("founding member's name, for example ada [{DEFAULT_FOUNDER}]: ");
         if io::stdin().lock().take(MAX_NAME_BYTES).read_line(&mut name)? == 0 {
             eprintln!();

@@ -75,7 +75,7 @@ impl Checks<'_> {
         let mut people = MemberDirectory::new(Vec::new());
         if is_signed_in {
             self.session.require_accepted(self.contract).await?;
-            people = MemberDirectory::new(self.session.members().await?);
+            people = self.session.people().await?;
             secrets = self.secrets(&people, context).await?;
             self.warn_of_missing_data(&people, context).await;
         } else {
@@ -127,8 +127,7 @@ impl Checks<'_> {
 
     /// The terms list no data owners, so the checklist's view is only a warning, and a failure to read it is ignored.
     async fn warn_of_missing_data(&self, people: &MemberDirectory, context: &Context) {
-        let members: Vec<_> = people.iter().cloned().collect();
-        if let Ok(checklist) = Checklist::read(self.session, self.contract, &members, people.names()).await
+        if let Ok(checklist) = Checklist::read(self.session, self.contract, people.members(), people.names()).await
             && let Some(task) =
                 checklist.tasks.iter().find(|task| matches!(task.action, TaskAction::ProvideData { .. }))
         {
