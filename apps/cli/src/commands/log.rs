@@ -1,10 +1,10 @@
 //! `cgs log`: lists the service's activity, newest first.
 
-use std::{str::FromStr, time::SystemTime};
+use std::str::FromStr;
 
 use client::{LogEntry, LogFilter};
 use serde::Serialize;
-use time::{Date, OffsetDateTime, macros::format_description};
+use time::{Date, macros::format_description};
 use toolkit::{error::Result, members::MemberDirectory, time_format::format_minute};
 
 use crate::{
@@ -80,7 +80,7 @@ impl Since {
     fn unix_time(self) -> i64 {
         match self {
             Self::At(seconds) => seconds,
-            Self::Ago(period) => OffsetDateTime::from(SystemTime::now()).unix_timestamp().saturating_sub(period).max(0),
+            Self::Ago(period) => client::now().saturating_sub(period).max(0),
         }
     }
 }

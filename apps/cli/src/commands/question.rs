@@ -18,6 +18,7 @@ use toolkit::{
 use workflows::{
     answers::{AnalysisText, tables_of_analysis},
     jobs::{Catalogue, is_job, is_run},
+    results::ResultVerdict,
 };
 
 use crate::{
@@ -415,7 +416,7 @@ async fn wait(contract: &str, mut question: Question, reviews: bool, session: &S
                     ResultState::Pending if reviews => {
                         return review_answer(contract, &question, session, context).await;
                     }
-                    ResultState::Pending if is_reviewer && !is_approved_by_caller(&result.approvals, session) => {
+                    ResultState::Pending if is_reviewer && !ResultVerdict::Approve.is_signed(&result, session.me()) => {
                         answer::open(contract, &result, None, session, context).await?;
                         context.remark(&format!(
                             "next: cgs review {} {}",
@@ -452,10 +453,6 @@ async fn review_answer(contract: &str, question: &Question, session: &Session, c
     context.show(question, || {
         format!("{} has been answered\nnext: the reviewers read the answer: cgs review", question.id)
     })
-}
-
-fn is_approved_by_caller(approvals: &[String], session: &Session) -> bool {
-    session.me().is_some_and(|me| approvals.iter().any(|id| id == me))
 }
 
 /// Explains why a question will not be answered.

@@ -22,6 +22,7 @@ use toolkit::{
     error::{CliError, Result, argument, bail, usage},
     files,
     key_files::{self, write_new},
+    new_file::make_directory,
     output::{Table, one_line},
 };
 
@@ -195,7 +196,7 @@ pub(crate) fn keygen(args: &KeygenArgs, context: &Context) -> Result {
     let passphrase = args.passphrase.then(|| key_files::new_passphrase(&file("privk")));
     let passphrase = passphrase.transpose()?;
     let passphrase = passphrase.as_ref().map(|passphrase| passphrase.as_str());
-    std::fs::create_dir_all(dir).map_err(CliError::file(dir))?;
+    make_directory(dir)?;
     let now = client::now() - 3600;
     let period = |days: i64| Period { from: now, until: now + days * SECONDS_PER_DAY - 1 };
     let (authority_key, authority) = if file("ca_cert").exists() {

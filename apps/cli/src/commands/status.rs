@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use toolkit::{
     error::Result,
     members::{MemberDirectory, roles},
-    output::{Table, short},
+    output::{Table, pluralise, short},
 };
 
 use workflows::tasks::{Agenda, ListedTask};
@@ -210,8 +210,7 @@ impl Status<'_> {
         }
         let awaiting = match self.inbox.items.len() {
             0 => "empty".to_owned(),
-            1 => "1 item".to_owned(),
-            count => format!("{count} items"),
+            count => pluralise(count as u64, "item"),
         };
         table.pair("inbox", awaiting);
         let mut text = table.to_string();

@@ -1,9 +1,6 @@
 //! `cgs user-document`: documents with their own approvers.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    num::NonZeroUsize,
-};
+use std::{collections::BTreeMap, num::NonZeroUsize};
 
 use client::{Approver, ApproverKind, ChangeKind, ClientError, ContractState, UserBallot, UserDocument, UserProposal};
 use futures_util::future::join_all;
@@ -342,8 +339,8 @@ pub(crate) async fn titles<'a>(
     if context.output.is_json() {
         return titles;
     }
-    let mut seen = BTreeSet::new();
-    let ids: Vec<&str> = ids.filter(|id| seen.insert(*id)).take(MAX_TITLES).collect();
+
+    let ids: Vec<&str> = ids.unique().take(MAX_TITLES).collect();
     for some in ids.chunks(MAX_CONCURRENT_TITLES) {
         let documents = join_all(some.iter().map(|id| session.user_document(id))).await;
         for document in documents.into_iter().flatten() {

@@ -11,8 +11,8 @@ use deployment::MeasuredGuest;
 use itertools::Itertools;
 use measurement::machines::{GuestImage, GuestRole};
 use toolkit::{
-    error::{CliError, Result, argument},
-    output::one_line,
+    error::{CliError, Result, argument, usage},
+    output::{one_line, pluralise},
 };
 
 /// The vCPU counts that a release lists, and that are tried to explain a mismatch. Each one hashes the whole image.
@@ -123,13 +123,10 @@ pub(crate) fn measure_clean_rooms(manifests: &[PathBuf], processors: &[u32]) -> 
             _ => "query engine",
         };
         for &count in processor_counts(processors) {
-            let plural = if count == 1 { "" } else { "s" };
+            let processors = pluralise(count.into(), "vCPU");
             measured.push(MeasuredGuest {
                 measurement: image.measurement(count).map_err(|why| argument!("--image: {why}"))?,
-                description: format!(
-                    "your image of the {workload} (cgs {}) with {count} vCPU{plural}",
-                    image.version()
-                ),
+                description: format!("your image of the {workload} (cgs {}) with {processors}", image.version()),
             });
         }
     }
@@ -137,7 +134,7 @@ pub(crate) fn measure_clean_rooms(manifests: &[PathBuf], processors: &[u32]) -> 
 }
 
 pub(crate) fn open_clean_room_image(manifest: &Path) -> Result<GuestImage> {
-    let image = GuestImage::open(manifest).map_err(|why| CliError::Usage(format!("--image: {why}")))?;
+    let image = GuestImage::open(manifest).map_err(|why| usage!("--image: {why}"))?;
     if image.role() == GuestRole::Node {
         return Err(argument!(
             "--image: {} describes a node, not a clean room. Pass the manifest jobs-VERSION-amd64.guest.json or \
@@ -167,7 +164,7 @@ fn measure(image: &GuestImage, processors: u32) -> std::result::Result<TrustedIm
 }
 
 fn open_node_image(manifest: &Path) -> Result<GuestImage> {
-    let image = GuestImage::open(manifest).map_err(|why| CliError::Usage(format!("--image: {why}")))?;
+    let image = GuestImage::open(manifest).map_err(|why| usage!("--image: {why}"))?;
     if image.role() == GuestRole::Node {
         return Ok(image);
     }

@@ -1,19 +1,15 @@
 //! `cgs contract evidence`, which saves the attestation evidence of clean rooms for an auditor.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result},
-    files,
-    output::pluralise,
-};
+use toolkit::{error::Result, files, new_file::make_directory, output::pluralise};
 
 use crate::context::{Context, Session};
 
 pub(super) async fn save(id: &str, directory: &Path, session: &Session, context: &Context) -> Result {
     let digests = session.evidence_digests(id).await?;
-    fs::create_dir_all(directory).map_err(CliError::file(directory))?;
+    make_directory(directory)?;
     let mut saved = 0;
     for digest in &digests {
         let file = directory.join(format!("{digest}.json"));

@@ -9,6 +9,7 @@ use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
     files,
+    new_file::make_directory,
 };
 use workflows::policy_change::PolicyChange;
 
@@ -94,7 +95,7 @@ impl GuestRoom {
             ("disk/clean-room.json", format!("{settings:#}\n")),
         ];
         let data = directory.join("disk/data");
-        std::fs::create_dir_all(&data).map_err(CliError::file(&data))?;
+        make_directory(&data)?;
         Ok(WrittenRoom {
             files: files::save_all(directory, texts.iter().map(|(name, text)| (*name, text)))?,
             directory: directory.to_owned(),

@@ -8,7 +8,7 @@ use protocol::{anchor::retirement, handover::Offer};
 use serde_json::json;
 use toolkit::{
     error::{Result, bail, usage},
-    output::{one_line, short},
+    output::{one_line, pluralise, short},
 };
 use workflows::decisions::digest;
 
@@ -87,9 +87,9 @@ impl WaitingUpgrade {
         let retires_anchors = args.retire_anchors || upgrade.retires_anchors();
         let offers = std::iter::once(&upgrade.successor.offer).chain(&upgrade.joining);
         let nodes: Vec<_> = offers.map(|offer| json!([offer.key.origin, offer.url])).collect();
-        let plural = if nodes.len() == 1 { "" } else { "s" };
+
         Ok(Self {
-            headline: format!("Upgrade the service to {} new node{plural}", nodes.len()),
+            headline: format!("Upgrade the service to {}", pluralise(nodes.len() as u64, "new node")),
             digest: digest(&json!([nodes, retires_anchors])),
             given: args.programs.load()?.trusted,
             upgrade,
