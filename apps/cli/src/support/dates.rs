@@ -30,23 +30,22 @@ impl ChangeDates {
 
     /// Like [`Self::fetch`], but only for the records with the given IDs.
     pub(crate) async fn fetch_for(session: &Session, kind: &ChangeKind, ids: &[&str]) -> Result<Self> {
-        let mut changes = match session.changes_to(kind, ids).await {
-            Err(ClientError::Refused { .. }) => Vec::new(),
-            changes => changes?,
-        };
-        changes.sort_by_key(|change| Reverse(change.transaction_id.parse::<TxId>().ok()));
-        Ok(Self::new(changes))
+        match session.changes_to(kind, ids).await {
+            Err(ClientError::Refused { .. }) => Ok(Self::default()),
+            changes => Ok(Self::from_unsorted(changes?)),
+        }
     }
 
     /// Fetches and merges the most recent changes of two kinds, for records that start as drafts and later become
     /// another kind.
     pub(crate) async fn fetch_merged(session: &Session, one: ChangeKind, other: ChangeKind) -> Result<Self> {
         let (one, other) = tokio::join!(changes(session, one), changes(session, other));
-        let mut all = one?;
-        let other = other?;
-        all.extend(other);
-        all.sort_by_key(|change| Reverse(change.transaction_id.parse::<TxId>().ok()));
-        Ok(Self::new(all))
+        Ok(Self::from_unsorted([one?, other?].concat()))
+    }
+
+    fn from_unsorted(mut changes: Vec<Change>) -> Self {
+        changes.sort_by_key(|change| Reverse(change.transaction_id.parse::<TxId>().ok()));
+        Self::new(changes)
     }
 
     fn new(newest_first: Vec<Change>) -> Self {
@@ -145,7 +144,8 @@ impl<T: Serialize, const N: usize> RecordList<T, N> {
     }
 }
 
-async fn changes(session: &Session, kind: ChangeKind) -> Result<Vec<Change>> {
+/// Fetches the most recent changes of one kind. The result is empty if the service refuses to list them.
+pub(crate) async fn changes(session: &Session, kind: ChangeKind) -> Result<Vec<Change>> {
     match session.changes(kind).await {
         Err(ClientError::Refused { .. }) => Ok(Vec::new()),
         changes => Ok(changes?),

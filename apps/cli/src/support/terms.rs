@@ -4,13 +4,12 @@ use client::TermsStatus;
 use protocol::terms::TermsDocument;
 use serde_json::Value;
 use toolkit::{
-    error::Result,
     members::MemberDirectory,
     output::{Table, one_line},
 };
 use workflows::terms::comparison::overview;
 
-use crate::context::{Context, Session};
+use crate::context::Context;
 pub(crate) use workflows::format_moment;
 
 /// Extracts the terms from a contract's JSON, or returns `None` if they are missing or empty.
@@ -57,11 +56,6 @@ pub(crate) fn describe_next_policy(table: &mut Table, contract: &str, status: &T
             ),
         );
     }
-}
-
-/// Fetches the terms in force for an accepted contract. Returns `None` if the service's version does not support this.
-pub(crate) async fn status(contract: &str, session: &Session) -> Result<Option<TermsStatus>> {
-    Ok(workflows::if_available(session.contract_terms(contract).await)?)
 }
 
 pub(crate) fn parties(terms: &Value) -> Option<Vec<String>> {

@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 use toolkit::{
     error::Result,
     files::{self, Source},
-    members::MemberDirectory,
     output::{Table, one_line, short},
 };
 use workflows::{
     CurrentText, Seal, TextKind,
+    check::unless_refused,
     decisions::Section,
     draft_history::load_history,
     jobs::list_members,
@@ -22,7 +22,7 @@ use crate::{
     commands::job,
     context::{Context, Session},
     support::{
-        dates::ChangeDates,
+        dates::{self, ChangeDates},
         deployment_check,
         draft::{self, OutputFile, TextTarget},
         gate,
@@ -42,20 +42,17 @@ pub(super) async fn list(state: Option<ContractState>, session: &Session, contex
     }
     found.sort_by(|a, b| a.0.cmp(&b.0));
     found.dedup_by(|a, b| a.0 == b.0);
-    let (members, dates) = tokio::join!(
-        session.members(),
+    let (people, dates) = tokio::join!(
+        session.people(),
         ChangeDates::fetch_merged(session, ChangeKind::Contracts, ChangeKind::AcceptedContracts)
     );
-    let people = MemberDirectory::new(members?);
+    let people = people?;
     let dates = dates?;
     dates.sort(&mut found, |(id, _)| id);
     let suspended = suspended_contracts(session).await?;
     let with_change = |(id, state): &(String, _)| {
-        let listed = match suspended.get(id) {
-            Some(by) => json!({ "id": id, "state": state, "suspendedBy": by }),
-            None => json!({ "id": id, "state": state }),
-        };
-        dates.with_change(&listed, id)
+        let listed = json!({ "id": id, "state": state, "suspendedBy": suspended.get(id) });
+        dates.with_change(&files::without_nulls(listed), id)
     };
     let value: Vec<_> = found.iter().map(with_change).collect();
     context.show(&value, || {
@@ -78,12 +75,8 @@ pub(super) async fn list(state: Option<ContractState>, session: &Session, contex
 
 /// Returns who has withdrawn consent, by contract. Only contracts whose consent has ever changed cost a request.
 async fn suspended_contracts(session: &Session) -> Result<BTreeMap<String, Vec<String>>> {
-    let changes = match session.changes(ChangeKind::Consent).await {
-        Err(ClientError::Refused { .. }) => Vec::new(),
-        changes => changes?,
-    };
     let mut suspended = BTreeMap::new();
-    for change in changes {
+    for change in dates::changes(session, ChangeKind::Consent).await? {
         let by = withdrawn_by(&change.id, session).await?;
         suspended.extend((!by.is_empty()).then_some((change.id, by)));
     }
@@ -93,10 +86,7 @@ async fn suspended_contracts(session: &Session) -> Result<BTreeMap<String, Vec<S
 /// Returns the IDs of the parties that have withdrawn consent. A service that does not report them must not prevent the
 /// contract from being shown.
 async fn withdrawn_by(contract: &str, session: &Session) -> Result<Vec<String>> {
-    match session.contract_consent(contract).await {
-        Err(ClientError::Refused { status: 400..500, .. } | ClientError::Name { .. }) => Ok(Vec::new()),
-        consent => Ok(consent?.disabled_by),
-    }
+    Ok(unless_refused(session.contract_consent(contract).await)?.map_or_else(Vec::new, |consent| consent.disabled_by))
 }
 
 pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, context: &Context) -> Result {
@@ -112,7 +102,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     }
     let mut terms = Table::pairs();
     let is_accepted = now.state == ContractState::Accepted;
-    let status = if is_accepted { terms::status(id, session).await? } else { None };
+    let status = if is_accepted { workflows::if_available(session.contract_terms(id).await)? } else { None };
     let withdrawn = if is_accepted { withdrawn_by(id, session).await? } else { Vec::new() };
     if !withdrawn.is_empty() {
         let who = list_members(&withdrawn, people.names());
@@ -319,28 +309,25 @@ async fn load_diff_side(
     version: Option<&str>,
     session: &Session,
 ) -> Result<(String, String, (Value, Option<Purpose>))> {
-    let earlier = match version {
-        Some(version) => Some(draft::fetch_version(DraftId::Contract(id), version, session).await),
-        None => None,
-    };
-    match earlier {
-        Some(Ok(draft)) => Ok((
-            format!("{id} ({}, version {})", ContractState::Draft, draft.version),
-            draft.version,
-            purpose::split(&draft.data),
-        )),
-        Some(Err(why)) if !draft::is_version_not_found(&why) => Err(why),
-        other => {
-            let contract = TextKind::Contract.read(session, id).await?;
-            match other {
-                // The draft history does not contain an accepted contract's version, which differs from that of its
-                // last draft. Fail only if the requested version is not the contract's current version either.
-                Some(Err(why)) if version != Some(&contract.version) => Err(why),
-                _ => {
-                    let name = format!("{id} ({}, version {})", contract.state, contract.version);
-                    Ok((name, contract.version, (contract.data, contract.purpose)))
-                }
+    let mut not_found = None;
+    if let Some(version) = version {
+        match draft::fetch_version(DraftId::Contract(id), version, session).await {
+            Ok(draft) => {
+                let name = format!("{id} ({}, version {})", ContractState::Draft, draft.version);
+                return Ok((name, draft.version, purpose::split(&draft.data)));
             }
+            Err(why) if draft::is_version_not_found(&why) => not_found = Some(why),
+            Err(why) => return Err(why),
         }
     }
+    let contract = TextKind::Contract.read(session, id).await?;
+    // The draft history does not contain an accepted contract's version, which differs from that of its last draft.
+    // Fail only if the requested version is not the contract's current version either.
+    if let Some(why) = not_found
+        && version != Some(&contract.version)
+    {
+        return Err(why);
+    }
+    let name = format!("{id} ({}, version {})", contract.state, contract.version);
+    Ok((name, contract.version, (contract.data, contract.purpose)))
 }
