@@ -72,7 +72,7 @@ async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> R
     }
     let actions = session.proposal_actions(&item.id).await?;
     for summary in describe_changes(&actions, session).await?.iter().filter_map(voting::summarise_changes) {
-        context.note(format!("note: proposal {}: {}", short(&item.id), toolkit::output::one_line(&summary)));
+        context.note(format!("note: proposal {}: {}", short(&item.id), one_line(&summary)));
     }
     let findings = check_actions(&actions, session).await?;
     for finding in findings.iter().filter(|finding| finding.severity != Severity::Note && !finding.is_implied) {
@@ -186,9 +186,11 @@ fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
         InboxKind::Rollback => vec![show, "member confirm".into()],
         InboxKind::Rules => vec![show, "constitution propose --vote".into()],
         InboxKind::Invitation => vec![other("show", "accept")],
-        InboxKind::Proposal => vec![show.clone(), format!("{} --accept", other("show", "vote"))],
+
         InboxKind::UserDocument if item.job().is_some() => vec![show.clone(), other("show", "approve")],
-        InboxKind::UserDocument => vec![show.clone(), format!("{} --accept", other("show", "vote"))],
+        InboxKind::Proposal | InboxKind::UserDocument => {
+            vec![show.clone(), format!("{} --accept", other("show", "vote"))]
+        }
         _ => vec![show],
     };
     words.iter().map(|words| context.command(words)).collect()

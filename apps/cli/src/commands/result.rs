@@ -18,8 +18,11 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, confirmation, one_line, short},
 };
-use workflows::results::ResultVerdict;
-use workflows::{decisions::Subject, jobs::Run, results::is_inline};
+use workflows::{
+    decisions::Subject,
+    jobs::Run,
+    results::{ResultVerdict, is_inline},
+};
 
 use crate::{
     commands::{job, question::arguments::format_values, receipt},
@@ -159,7 +162,9 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
     context
         .online(async |session| match verb {
             ResultCommand::List(args) => list(args, session, context).await,
-            ResultCommand::Show(args) => show_result(args, session, context).await,
+            ResultCommand::Show(ShowArgs { contract, result }) => {
+                print(contract, &find(contract, result, session).await?, session, context).await
+            }
             ResultCommand::Review(args) => review(args, session, context).await,
             ResultCommand::Open(args) => {
                 let result = lookup::find_approved(&args.contract, &args.result, session, context).await?;
@@ -241,7 +246,7 @@ async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Resu
     // JSON output is one document, which describes the decision if there is one.
     let results = if is_decided && is_json { Results::AsNotes } else { Results::Printed };
     decrypt::run_open(&args.open, result.clone(), true, session, &context.for_step(&session.profile, results)).await?;
-    let has_approved = result.approvals.iter().any(|id| session.me() == Some(id));
+    let has_approved = ResultVerdict::Approve.is_signed(&result, session.me());
     if !has_approved && args.reject.is_none() {
         explain_approval(contract, &result, session, context).await?;
     }
@@ -426,11 +431,6 @@ async fn list(args: &ListArgs, session: &Session, context: &Context) -> Result {
     })
 }
 
-async fn show_result(args: &ShowArgs, session: &Session, context: &Context) -> Result {
-    let result = find(&args.contract, &args.result, session).await?;
-    print(&args.contract, &result, session, context).await
-}
-
 /// Adds a result's state and its reviewers' decisions to `table`.
 fn add_review(table: &mut Table, result: &CleanRoomResult, people: &MemberDirectory) {
     let CleanRoomResult { state, needs, approvals, .. } = result;
@@ -477,7 +477,7 @@ fn text(contract: &str, result: &CleanRoomResult, me: Option<&str>, people: &Mem
         table.pair("location", location);
     }
     let next = match state {
-        ResultState::Pending if !result.approvals.iter().any(|reviewer| Some(reviewer.as_str()) == me) => {
+        ResultState::Pending if !ResultVerdict::Approve.is_signed(result, me) => {
             review_command(Some(contract), &Subject::Result(id.clone()))
         }
         ResultState::Approved => format!("result open {contract} {id}{}", file_arguments(result)),

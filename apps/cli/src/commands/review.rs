@@ -9,7 +9,7 @@ mod upgrade;
 
 use std::{collections::BTreeSet, path::PathBuf};
 
-use client::{Names, with_shared_reads};
+use client::with_shared_reads;
 use deployment::MeasuredGuest;
 use serde_json::{Value, json};
 use toolkit::{
@@ -18,7 +18,7 @@ use toolkit::{
     output::one_line,
 };
 use workflows::{
-    decisions::{OwnFiles, Subject},
+    decisions::Subject,
     tasks::{Agenda, Checklist},
 };
 
@@ -28,7 +28,7 @@ use crate::{
     support::{countersigning, gate::AcceptArgs, next_steps::review_command},
 };
 use decision::{Decision, Verdict};
-use result::ResultFiles;
+
 use upgrade::UpgradeArgs;
 
 /// Approve or reject whatever waits for you
@@ -207,9 +207,9 @@ impl<'a> Review<'a> {
             let Some(contract) = &self.args.contract else {
                 return Agenda::read(session).await;
             };
-            let members = session.members().await?;
+            let people = session.people().await?;
             // The argument can also be a proposal's ID.
-            let checklist = Checklist::read(session, contract, &members, &Names::new(&members)).await;
+            let checklist = Checklist::read(session, contract, people.members(), people.names()).await;
             let checklist = workflows::check::unless_refused(checklist)?;
             Ok(checklist.map(|checklist| Agenda::from_checklist(checklist, session)).unwrap_or_default())
         };
@@ -240,17 +240,8 @@ impl<'a> Review<'a> {
         Ok(items)
     }
 
-    async fn load(&self, (contract, subject): &Item) -> Result<Decision> {
-        let files = ResultFiles { file: self.args.file.clone(), to: self.args.to.clone() };
-        with_shared_reads(Box::pin(Decision::load(
-            contract.as_deref(),
-            subject,
-            files,
-            &self.args.upgrade,
-            OwnFiles { images: &self.guests, copies: self.copy.as_slice() },
-            self.session,
-        )))
-        .await
+    async fn load(&self, item: &Item) -> Result<Decision> {
+        with_shared_reads(Box::pin(Decision::load(item, self))).await
     }
 
     /// Shows every selected item. A signature can end or start other decisions, so the list is then read again. One

@@ -12,7 +12,7 @@ use workflows::{
 
 use crate::context::{Context, Session};
 
-async fn terms_and_names(contract: &str, session: &Session) -> Result<(ResultTerms, Names)> {
+pub(crate) async fn terms_and_names(contract: &str, session: &Session) -> Result<(ResultTerms, Names)> {
     let (terms, members) = tokio::try_join!(read_terms(session, contract), session.members())?;
     Ok((terms.results.unwrap_or_default(), Names::new(&members)))
 }

@@ -190,11 +190,8 @@ impl OutputRequest<'_> {
     fn repeat_with_directory(&self, file: Option<&str>, context: &Context) -> String {
         let (command, option) = if self.is_review { ("review", " --file") } else { ("result open", "") };
         let file = file.map(|file| format!("{option} {}", shell_word(file))).unwrap_or_default();
-        context.command(&format!("{command} {}{file} --to DIR", self.arguments()))
-    }
-
-    fn arguments(&self) -> String {
-        format!("{} {}", shell_word(&self.run.contract), shell_word(&self.run.question.id))
+        let (contract, id) = (shell_word(&self.run.contract), shell_word(&self.run.question.id));
+        context.command(&format!("{command} {contract} {id}{file} --to DIR"))
     }
 }
 

@@ -8,11 +8,8 @@ use toolkit::{
 use workflows::decisions::{Caller, OwnFiles, Subject};
 
 use super::{
-    carry_over::CarriedItem,
-    document::ProposedDocument,
-    proposal,
-    result::{PendingResult, ResultFiles},
-    upgrade::{UpgradeArgs, WaitingUpgrade},
+    Item, Review, carry_over::CarriedItem, document::ProposedDocument, proposal, result::PendingResult,
+    upgrade::WaitingUpgrade,
 };
 use crate::{
     context::{Context, Session},
@@ -60,26 +57,23 @@ impl Verdict {
 }
 
 impl Decision {
-    pub(super) async fn load(
-        contract: Option<&str>,
-        subject: &Subject,
-        files: ResultFiles,
-        upgrade: &UpgradeArgs,
-        own: OwnFiles<'_>,
-        session: &Session,
-    ) -> Result<Self> {
-        let contract = contract.unwrap_or_default();
+    pub(super) async fn load((contract, subject): &Item, review: &Review<'_>) -> Result<Self> {
+        let Review { args, session, .. } = *review;
+        let contract = contract.as_deref().unwrap_or_default();
         Ok(match subject {
             Subject::Proposal(id) => {
+                let own = OwnFiles { images: &review.guests, copies: review.copy.as_slice() };
                 let loaded = LoadedProposal::load(id, own, session).await?;
                 let proposer = loaded.people.name(&loaded.decision.details.proposal.proposer_id);
                 let headline = format!("{proposer} proposes to {}.", loaded.decision.request);
                 Self::Proposal(loaded.into(), headline)
             }
             Subject::Document(id) => Self::Document(Box::pin(ProposedDocument::load(id, session)).await?.into()),
-            Subject::Upgrade(id) => Self::Upgrade(Box::pin(WaitingUpgrade::load(id, upgrade, session)).await?.into()),
+            Subject::Upgrade(id) => {
+                Self::Upgrade(Box::pin(WaitingUpgrade::load(id, &args.upgrade, session)).await?.into())
+            }
             Subject::Result(id) => {
-                Self::Result(Box::pin(PendingResult::load(contract, id, files, session)).await?.into())
+                Self::Result(Box::pin(PendingResult::load(contract, id, args, session)).await?.into())
             }
             Subject::CarryOver(kind, name) => {
                 Self::CarryOver(Box::pin(CarriedItem::load(contract, *kind, name, session)).await?.into())

@@ -1,15 +1,14 @@
 //! The review of a result that a clean room has submitted.
 
-use std::path::PathBuf;
-
-use client::{CleanRoomResult, Names, ResultState, UserBallot};
+use client::{CleanRoomResult, ResultState, UserBallot};
 use crypto::shell_word;
 use toolkit::{
     error::{CliError, Result},
     output::one_line,
 };
-use workflows::{jobs::list_members, results::ResultVerdict, tables::read_terms};
+use workflows::{jobs::list_members, results::ResultVerdict};
 
+use super::ReviewArgs;
 use crate::{
     commands::result::{
         decrypt::{self, OpenArgs},
@@ -18,12 +17,6 @@ use crate::{
     context::{Context, Session},
 };
 
-/// The files of a result that the service does not store, or that cannot be shown as text.
-pub(super) struct ResultFiles {
-    pub(super) file: Option<PathBuf>,
-    pub(super) to: Option<PathBuf>,
-}
-
 pub(super) struct PendingResult {
     pub(super) headline: String,
     open: OpenArgs,
@@ -31,10 +24,10 @@ pub(super) struct PendingResult {
 }
 
 impl PendingResult {
-    pub(super) async fn load(contract: &str, id: &str, files: ResultFiles, session: &Session) -> Result<Self> {
+    pub(super) async fn load(contract: &str, id: &str, args: &ReviewArgs, session: &Session) -> Result<Self> {
         Ok(Self {
             headline: format!("The result {id} in {contract} needs your review."),
-            open: OpenArgs::new(contract, id, files.file, files.to),
+            open: OpenArgs::new(contract, id, args.file.clone(), args.to.clone()),
             result: session.result(contract, id).await?,
         })
     }
@@ -85,10 +78,10 @@ impl PendingResult {
         let after = verdict.sign(session, contract, &self.result, reason).await?;
         Ok(match after.state {
             ResultState::Pending => {
-                let (terms, members) = tokio::try_join!(read_terms(session, contract), session.members())?;
-                let mut others = terms.results.unwrap_or_default().reviewers;
+                let (terms, names) = readers::terms_and_names(contract, session).await?;
+                let mut others = terms.reviewers;
                 others.retain(|reviewer| !after.approvals.contains(reviewer));
-                let others = list_members(&others, &Names::new(&members));
+                let others = list_members(&others, &names);
                 format!(
                     "It has {} of {} approvals, and waits for {}",
                     after.approvals.len(),
