@@ -102,8 +102,9 @@ pub(crate) async fn run(verb: &ConstitutionCommand, context: &Context) -> Result
 async fn show(args: &ShowArgs, session: &Session, context: &Context) -> Result {
     let text = if args.shipped { sandbox::DEFAULT_CONSTITUTION.to_owned() } else { session.constitution().await? };
     let shipped = text == sandbox::DEFAULT_CONSTITUTION;
+    let digest = crypto::sha256_hex(&text);
     let Some(file) = args.to.as_ref().or(args.file.as_ref()) else {
-        let value = json!({ "digest": crypto::sha256_hex(&text), "shipped": shipped, "constitution": text });
+        let value = json!({ "digest": digest, "shipped": shipped, "constitution": text });
         return context.show(&value, || text.clone());
     };
     if args.to.is_some() && !args.force && has_other_content(file, &text) {
@@ -115,10 +116,10 @@ async fn show(args: &ShowArgs, session: &Session, context: &Context) -> Result {
         );
     }
     files::save(file, &text)?;
-    let value = json!({ "digest": crypto::sha256_hex(&text), "shipped": shipped, "file": file });
+    let value = json!({ "digest": digest, "shipped": shipped, "file": file });
     context.show(&value, || {
         let whose = if shipped { "matches the default constitution" } else { "DIFFERS from the default constitution" };
-        format!("wrote the constitution to {}; it {whose}, {}", file.display(), crypto::sha256_hex(&text))
+        format!("wrote the constitution to {}; it {whose}, {digest}", file.display())
     })
 }
 
@@ -130,12 +131,13 @@ fn has_other_content(file: &Path, text: &str) -> bool {
 
 async fn difference(args: &DiffArgs, session: &Session, context: &Context) -> Result {
     let (new, name) = load_constitution(&args.paths)?;
+    let digest = crypto::sha256_hex(&new);
     let current = session.constitution().await?;
     let difference = difference_between(&current, &new, &name);
-    let value = json!({ "equal": current == new, "digest": crypto::sha256_hex(&new), "diff": difference });
+    let value = json!({ "equal": current == new, "digest": digest, "diff": difference });
     context.show(&value, || match difference.as_str() {
-        "" => format!("no differences: {}", crypto::sha256_hex(&new)),
-        difference => format!("{difference}\ndigest: {}", crypto::sha256_hex(&new)),
+        "" => format!("no differences: {digest}"),
+        difference => format!("{difference}\ndigest: {digest}"),
     })
 }
 
@@ -157,21 +159,22 @@ fn names(paths: &[PathBuf]) -> String {
 
 async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
     let (new, name) = load_constitution(&args.paths)?;
+    let digest = crypto::sha256_hex(&new);
     check(&new)?;
     let current = session.constitution().await?;
     if current == new {
-        bail!("nothing to propose: this is already the current constitution ({})", crypto::sha256_hex(&new));
+        bail!("nothing to propose: this is already the current constitution ({digest})");
     }
     let difference = difference_between(&current, &new, &name);
     if !context.output.is_json() {
-        context.show(&(), || format!("{difference}\ndigest: {}\n", crypto::sha256_hex(&new)))?;
+        context.show(&(), || format!("{difference}\ndigest: {digest}\n"))?;
     }
     let actions = [Action::new("set_constitution", json!({ "constitution": new }))];
     args.proposing.check_vote(&actions, session).await?;
     let made = session.propose(&actions).await?;
     ReviewText::for_proposal(&made.id, &json!(actions)).record_made(session, context)?;
     let outcome = args.proposing.vote_if_asked(session, made, &actions).await?;
-    let more = [("digest".to_owned(), crypto::sha256_hex(&new).into()), ("diff".to_owned(), difference.into())];
+    let more = [("digest".to_owned(), digest.into()), ("diff".to_owned(), difference.into())];
     outcome.show(Map::from_iter(more), context)?;
     outcome.check()
 }

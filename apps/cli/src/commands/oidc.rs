@@ -17,10 +17,12 @@ use toolkit::{
 use crate::{
     context::{Context, Session},
     support::{
-        service_key,
+        service_key::{self, ServiceKeyKind},
         voting::{self, ProposeOptions},
     },
 };
+
+const KEY: ServiceKeyKind = ServiceKeyKind::Issuer;
 
 /// Path of the discovery document (OpenID Connect Discovery 1.0, section 4).
 const DISCOVERY_PATH: &str = ".well-known/openid-configuration";
@@ -176,11 +178,10 @@ pub(crate) struct RotateArgs {
 pub(crate) async fn run(verb: &OidcCommand, context: &Context) -> Result {
     context
         .online(async |session| match verb {
-            OidcCommand::Enable(how) => {
-                service_key::enable(service_key::ServiceKeyKind::Issuer, *how, session, context).await
-            }
+            OidcCommand::Enable(how) => service_key::enable(KEY, *how, session, context).await,
             OidcCommand::Rotate(args) if args.compromised => {
-                service_key::replace_compromised_issuer_key(args.proposing, session, context).await?;
+                let action = "oidc_issuer_replace_compromised_signing_key";
+                service_key::rotate(KEY, action, args.proposing, session, context).await?;
                 context.remark(
                     "as soon as the new key has been generated, run `cgs oidc export DIR` and publish the result. \
                      Cloud providers will accept tokens signed with the old keys until they fetch the update. If you \
@@ -189,11 +190,10 @@ pub(crate) async fn run(verb: &OidcCommand, context: &Context) -> Result {
                 Ok(())
             }
             OidcCommand::Rotate(args) => {
-                service_key::rotate(service_key::ServiceKeyKind::Issuer, args.proposing, session, context).await
+                service_key::rotate(KEY, "oidc_issuer_enable_rotate_signing_key", args.proposing, session, context)
+                    .await
             }
-            OidcCommand::GenerateKey => {
-                service_key::generate(service_key::ServiceKeyKind::Issuer, session, context).await
-            }
+            OidcCommand::GenerateKey => service_key::generate(KEY, session, context).await,
             OidcCommand::Issuer(IssuerVerb::Set(args)) => set(args, session, context).await,
             OidcCommand::Set(setting) => propose_setting(setting, session, context).await,
             OidcCommand::Issuer(IssuerVerb::Show) | OidcCommand::Show => show(session, context).await,

@@ -15,9 +15,8 @@ use serde_json::{Map, Value, json};
 use toolkit::{
     error::{CliError, Exit, Result, bail, usage},
     files,
-    output::Printer,
 };
-use workflows::policy_change::{Operation, PolicyChange};
+use workflows::policy_change::Operation;
 
 use crate::{
     commands::attestation::{self, SignedSoftware, SupportingFiles, VerifyArgs, policy},
@@ -221,7 +220,12 @@ async fn run_cancel_replacement(contract: &str, session: &Session, context: &Con
 }
 
 async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -> Result {
-    let change = read_complete_policy(&args.claims, &args.kind, Operation::Replace, context.output)?;
+    let wanted = ProposedClaims::read(&args.claims, &args.kind, Operation::Replace)?;
+    if let Some(note) = wanted.note {
+        context.note(note);
+    }
+    // A replacement is a complete policy, so host data alone needs the remaining claims.
+    let change = if wanted.is_host_data { wanted.change.with_default_claims() } else { wanted.change };
     let is_generated = args.claims.source.file.is_none();
     let mut action =
         nonce::secure(change, is_generated, &Map::new(), session, context.reporter())?.action(&args.contract);
@@ -243,15 +247,6 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
         context.note(format!("note: {} has no attestation policy yet, so there is nothing to replace", args.contract));
     }
     args.accept.deposit(context, voting::propose(session, context, &[action], args.proposing)).await
-}
-
-/// Reads a complete attestation policy. If only host data was given, fills in the remaining claims.
-fn read_complete_policy(from: &Claims, kind: &str, operation: Operation, output: Printer) -> Result<PolicyChange> {
-    let wanted = ProposedClaims::read(from, kind, operation)?;
-    if let Some(note) = wanted.note {
-        output.remark(note);
-    }
-    Ok(if wanted.is_host_data { wanted.change.with_default_claims() } else { wanted.change })
 }
 
 /// Returns the actions that set a new contract's attestation policy, or an empty list if no policy was given.

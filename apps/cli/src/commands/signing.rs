@@ -5,8 +5,13 @@ use toolkit::{error::Result, output::show_file};
 
 use crate::{
     context::Context,
-    support::{service_key, voting::ProposeOptions},
+    support::{
+        service_key::{self, ServiceKeyKind},
+        voting::ProposeOptions,
+    },
 };
+
+const KEY: ServiceKeyKind = ServiceKeyKind::Signing;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -40,15 +45,11 @@ pub(crate) enum SigningCommand {
 pub(crate) async fn run(verb: &SigningCommand, context: &Context) -> Result {
     context
         .online(async |session| match verb {
-            SigningCommand::Enable(how) => {
-                service_key::enable(service_key::ServiceKeyKind::Signing, *how, session, context).await
-            }
+            SigningCommand::Enable(how) => service_key::enable(KEY, *how, session, context).await,
             SigningCommand::Rotate(how) => {
-                service_key::rotate(service_key::ServiceKeyKind::Signing, *how, session, context).await
+                service_key::rotate(KEY, "signing_enable_rotate_signing_key", *how, session, context).await
             }
-            SigningCommand::GenerateKey => {
-                service_key::generate(service_key::ServiceKeyKind::Signing, session, context).await
-            }
+            SigningCommand::GenerateKey => service_key::generate(KEY, session, context).await,
             SigningCommand::Show => {
                 let signing = session.signing().await?;
                 show_file(context.output, &signing, public_key(&signing).map_err(|why| context.complete(&why)))

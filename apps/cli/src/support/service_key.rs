@@ -5,7 +5,7 @@ use client::Action;
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use toolkit::{
-    error::{CliError, Result, bail, usage},
+    error::{CliError, Result, bail},
     files::extend,
     time_format::format_minute,
 };
@@ -40,14 +40,6 @@ impl ServiceKeyKind {
         Ok(Action::new(name, json!({ "kid": kid })))
     }
 
-    fn rotate_action(self) -> Action {
-        let name = match self {
-            Self::Issuer => "oidc_issuer_enable_rotate_signing_key",
-            Self::Signing => "signing_enable_rotate_signing_key",
-        };
-        Action::new(name, json!({}))
-    }
-
     async fn is_enabled(self, session: &Session) -> Result<bool> {
         Ok(match self {
             Self::Issuer => session.issuer().await?.enabled,
@@ -77,29 +69,19 @@ pub(crate) async fn enable(kind: ServiceKeyKind, how: ProposeOptions, session: &
     propose(kind, kind.enable_action()?, how, session, context).await
 }
 
-/// Proposes rotating a key, and generates the new key if the proposal is accepted immediately.
-pub(crate) async fn rotate(kind: ServiceKeyKind, how: ProposeOptions, session: &Session, context: &Context) -> Result {
-    require_enabled(kind, session).await?;
-    propose(kind, kind.rotate_action(), how, session, context).await
-}
-
-/// Proposes replacing a compromised ID token signing key.
-pub(crate) async fn replace_compromised_issuer_key(
+/// Proposes the named action, which rotates or replaces a key, and generates the new key if the proposal is accepted
+/// immediately.
+pub(crate) async fn rotate(
+    kind: ServiceKeyKind,
+    action: &str,
     how: ProposeOptions,
     session: &Session,
     context: &Context,
 ) -> Result {
-    let kind = ServiceKeyKind::Issuer;
-    require_enabled(kind, session).await?;
-    let action = Action::new("oidc_issuer_replace_compromised_signing_key", json!({}));
-    propose(kind, action, how, session, context).await
-}
-
-async fn require_enabled(kind: ServiceKeyKind, session: &Session) -> Result {
-    if kind.is_enabled(session).await? {
-        return Ok(());
+    if !kind.is_enabled(session).await? {
+        bail!("there is no key to rotate. Run `cgs {} enable` first", kind.noun());
     }
-    Err(usage!("there is no key to rotate. Run `cgs {} enable` first", kind.noun()))
+    propose(kind, Action::new(action, json!({})), how, session, context).await
 }
 
 async fn propose(

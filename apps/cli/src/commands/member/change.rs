@@ -117,29 +117,16 @@ fn read_successor_keys(given: &[String], people: &MemberDirectory, context: &Con
 
 pub(super) async fn set_data(args: &SetDataArgs, context: &Context) -> Result {
     let data = files::object(&args.data)?;
-    let action = |member: &Member| {
+    let proposing = context.online(async |session| {
+        let people = session.people().await?;
+        let member = people.find(&args.who)?;
         if let Some(lost) = members::removed_fields(&member.member_data, &data) {
             context.note(lost);
         }
-        Action::new("set_member_data", json!({ "member_id": member.id, "member_data": data }))
-    };
-    let proposing = change(context, &args.who, args.proposing, action);
+        let action = Action::new("set_member_data", json!({ "member_id": member.id, "member_data": data }));
+        voting::propose(session, context, &[action], args.proposing).await
+    });
     args.accept.deposit(context, proposing).await
-}
-
-async fn change(
-    context: &Context,
-    who: &str,
-    proposing: ProposeOptions,
-    action: impl FnOnce(&Member) -> Action,
-) -> Result {
-    context
-        .online(async |session| {
-            let people = session.people().await?;
-            let action = action(people.find(who)?);
-            voting::propose(session, context, &[action], proposing).await
-        })
-        .await
 }
 
 // The consequences of removing a member, and how the removal is decided.

@@ -203,9 +203,8 @@ pub(super) async fn find_change(
     }
     let keys = service.members_keys().await;
     match keys.map(|keys| keys.into_iter().flatten().find(is_changed)) {
-        Ok(None) if is_undecided(why) => Err(CliError::usage(unknown())),
-        Ok(found) => Ok(found),
-        Err(_) => Err(CliError::usage(unknown())),
+        Ok(found) if found.is_some() || !is_undecided(why) => Ok(found),
+        _ => Err(CliError::usage(unknown())),
     }
 }
 

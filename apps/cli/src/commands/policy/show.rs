@@ -63,7 +63,7 @@ pub(super) async fn run(contract: &str, session: &Session, context: &Context) ->
     session.record_policy_shown(contract, &status)?;
     let next = next.iter().map(|next| &next.claims);
     let voted = std::iter::once(&policy.claims).chain(next);
-    voted.for_each(|policy| remark_claims(policy, context));
+    voted.flat_map(remarks).for_each(|(level, text)| context.note(format!("{level}: {text}")));
     remark_delegates(&policy.claims, &delegates, context);
     Ok(())
 }
@@ -121,13 +121,6 @@ fn table(claims: &Map<String, Value>) -> String {
         table.pair(name, values);
     }
     table.to_string()
-}
-
-/// Prints a note about whom an attestation policy trusts, and warnings about any mistakes in it.
-fn remark_claims(policy: &Map<String, Value>, context: &Context) {
-    for (level, text) in remarks(policy) {
-        context.note(format!("{level}: {text}"));
-    }
 }
 
 /// Returns the notes and warnings about an attestation policy, each with its level.

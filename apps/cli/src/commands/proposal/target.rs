@@ -94,28 +94,24 @@ impl ProposalSelector {
 /// Finds the proposal to use when no ID was given, which must be the only candidate.
 async fn find_default(default: DefaultSelection, session: &Session, context: &Context) -> Result<Proposal> {
     let mut open = session.open_proposals().await?;
-    if default == DefaultSelection::Mine {
+    let (none, why) = if default == DefaultSelection::Mine {
         open.retain(|proposal| Some(proposal.proposer_id.as_str()) == session.me());
-        if open.is_empty() {
-            return Err(CliError::usage("you have no open proposals. Run `cgs proposal list` to see all proposals"));
+        ("you have no open proposals", "you can withdraw")
+    } else {
+        let inbox = if session.me().is_some() { session.inbox().await?.items } else { Vec::new() };
+        let awaits =
+            |proposal: &Proposal| inbox.iter().any(|item| item.kind == InboxKind::Proposal && item.id == proposal.id);
+        if default == DefaultSelection::AwaitingVote || open.iter().any(awaits) {
+            open.retain(awaits);
+            ("no proposals are waiting for your vote", "your vote is needed on")
+        } else {
+            ("there are no open proposals", "there are")
         }
-        return choose(open, "you can withdraw", None, session, context).await;
+    };
+    if open.is_empty() {
+        bail!("{none}. Run `cgs proposal list` to see all proposals");
     }
-    let inbox = if session.me().is_some() { session.inbox().await?.items } else { Vec::new() };
-    let awaits =
-        |proposal: &Proposal| inbox.iter().any(|item| item.kind == InboxKind::Proposal && item.id == proposal.id);
-    let by_vote = default == DefaultSelection::AwaitingVote || open.iter().any(awaits);
-    open.retain(|proposal| !by_vote || awaits(proposal));
-    match (open.is_empty(), default) {
-        (true, DefaultSelection::AwaitingVote) => {
-            Err(CliError::usage("no proposals are waiting for your vote. Run `cgs proposal list` to see all proposals"))
-        }
-        (true, _) => Err(CliError::usage("there are no open proposals. Run `cgs proposal list` to see all proposals")),
-        (false, _) => {
-            let why = if by_vote { "your vote is needed on" } else { "there are" };
-            choose(open, why, None, session, context).await
-        }
-    }
+    choose(open, why, None, session, context).await
 }
 
 /// Returns the only proposal in `found`, or an error that lists the command for each candidate.
