@@ -98,7 +98,7 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
 fn refuse(refusal: &Refusal<'_>, planned: &ConsortiumPlan, context: &Context) -> Result {
     Err(CliError::Conflict(match refusal {
         Refusal::Blocked => {
-            context.show(&planned.value(), || planned.text(&|words| context.command(words)))?;
+            context.show(&planned.value(), || planned.text(context.follow_up()))?;
             "nothing was written, because an entry is blocked".into()
         }
         Refusal::Changed => format!(
@@ -182,7 +182,7 @@ fn show(applied: &[Attempt<'_>], planned: &ConsortiumPlan, me: &str, context: &C
                 (false, Step::Propose) => format!("{name}: skipped, because only its parties can propose it\n"),
                 (false, _) => format!("{name}: skipped, because only its parties can decide on it\n"),
                 (true, Step::Propose) => continue,
-                (true, _) => format!("{name}: {}\n", planned.step(entry, &|words| context.command(words))),
+                (true, _) => format!("{name}: {}\n", planned.step(entry, context.follow_up())),
             };
         }
         if planned.matches_service() {

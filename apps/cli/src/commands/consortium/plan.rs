@@ -10,6 +10,7 @@ use toolkit::{
     error::{CliError, Exit, Result},
     files,
     output::{date, indent_continuation_lines, one_line, short, visible},
+    suggested_commands::FollowUp,
     time_format::format_minute,
 };
 use workflows::{
@@ -79,9 +80,9 @@ pub(super) struct TextArgs {
 pub(crate) async fn run(args: &PlanArgs, context: &Context) -> Result {
     let planned = context.online(async |session| ConsortiumPlan::read(&args.text, session, context).await).await?;
     if let Some(file) = &args.report {
-        files::save(file, &comment(&planned.text(&|words| format!("cgs {words}"))))?;
+        files::save(file, &comment(&planned.text(&FollowUp::default())))?;
     }
-    context.show(&planned.value(), || planned.text(&|words| context.command(words)))?;
+    context.show(&planned.value(), || planned.text(context.follow_up()))?;
     if planned.plan.is_blocked() {
         return Err(CliError::Verdict(Exit::Conflict));
     }
@@ -169,18 +170,18 @@ impl ConsortiumPlan {
         json!({ "number": self.plan.number(), "entries": entries, "notInText": unnamed, "drift": self.drift })
     }
 
-    /// Renders the plan as text. `command` expands each suggested command into a full command line.
-    pub(super) fn text(&self, command: &dyn Fn(&str) -> String) -> String {
+    /// Renders the plan as text. `follow_up` supplies the global options of each suggested command.
+    pub(super) fn text(&self, follow_up: &FollowUp) -> String {
         let mut text = String::new();
         for ((entry, deciders), terms) in self.entries().zip(&self.terms) {
             if entry.step != Step::Nothing {
-                text += &self.entry(entry, deciders, terms, command);
+                text += &self.entry(entry, deciders, terms, follow_up);
             }
         }
         if self.matches_service() {
             text += "the service matches consortium.yaml\n";
         }
-        text += &self.describe_drift(command);
+        text += &self.describe_drift(follow_up);
         let is_drift = |kind: EntryKind, name: &str| {
             kind == EntryKind::Member || self.drift.iter().any(|drift| drift.kind == kind && drift.name == name)
         };
@@ -191,13 +192,13 @@ impl ConsortiumPlan {
             text += &format!("left unchanged (not in consortium.yaml): {}\n", unnamed.join(", "));
         }
         if self.plan.differs() {
-            text += &self.summary(command);
+            text += &self.summary(follow_up);
         }
         text
     }
 
     /// Lists the drift that the plan's entries do not already show.
-    fn describe_drift(&self, command: &dyn Fn(&str) -> String) -> String {
+    fn describe_drift(&self, follow_up: &FollowUp) -> String {
         let mut text = String::new();
         for drift in &self.drift {
             let mut entries = self.plan.entries.iter().filter(|entry| entry.step != Step::Nothing);
@@ -212,7 +213,7 @@ impl ConsortiumPlan {
             text += &format!("drift: {value}the {} {} {how}\n", noun(drift.kind), one_line(&drift.name));
         }
         if !text.is_empty() {
-            let export = command(&format!("export {} --replace", self.dir));
+            let export = follow_up.command(&format!("export {} --replace", self.dir));
             text += &format!(
                 "The drift is left unchanged. To overwrite the file with the service's state, run: {export}\n"
             );
@@ -220,7 +221,7 @@ impl ConsortiumPlan {
         text
     }
 
-    fn summary(&self, command: &dyn Fn(&str) -> String) -> String {
+    fn summary(&self, follow_up: &FollowUp) -> String {
         let count = |is_counted: fn(&Step) -> bool| {
             let counted = self.plan.entries.iter().filter(|entry| is_counted(&entry.step));
             counted.count()
@@ -239,26 +240,19 @@ impl ConsortiumPlan {
                  {number}\n"
         );
         if propose + in_vote > 0 && blocked.is_empty() {
-            text += &format!("next: {}\n", command(&self.next()));
+            text += &format!("next: {}\n", follow_up.command(&self.next()));
         }
         text
     }
 
     /// Describes an entry: its name and required step, its consequences, and the changed lines.
-    fn entry(
-        &self,
-        entry: &PlannedEntry,
-        deciders: &[String],
-        terms: &str,
-        command: &dyn Fn(&str) -> String,
-    ) -> String {
+    fn entry(&self, entry: &PlannedEntry, deciders: &[String], terms: &str, follow_up: &FollowUp) -> String {
         let name = one_line(&entry.name);
-        let mut text = format!("{name}: {}\n", self.step(entry, command));
+        let mut text = format!("{name}: {}\n", self.step(entry, follow_up));
         let mut line =
             |line: &str| text += &format!("{:INDENT$}{}\n", "", indent_continuation_lines(line.trim_end(), INDENT));
         if matches!(entry.step, Step::Later(_)) {
-            let request = workflows::request(&entry.actions, self.people.names());
-            line(&format!("then: {}", one_line(&request.to_string())));
+            line(&format!("then: {}", self.request(&entry.actions)));
         }
         if matches!(entry.step, Step::Propose | Step::Later(_)) {
             self.consequences(entry).iter().for_each(|consequence| line(consequence));
@@ -267,13 +261,8 @@ impl ConsortiumPlan {
             line(terms);
         }
         if entry.step == Step::Propose {
-            let names = deciders.iter().map(|id| self.people.name(id));
-            line(
-                &Phrase::default()
-                    .names(names)
-                    .text(if deciders.len() == 1 { " decides" } else { " decide" })
-                    .to_string(),
-            );
+            let verb = if deciders.len() == 1 { "decides" } else { "decide" };
+            line(&format!("{} {verb}", self.list_names(deciders)));
         }
         for finding in &entry.findings {
             if finding.is_error() {
@@ -295,8 +284,7 @@ impl ConsortiumPlan {
         let mut text = String::new();
         for (who, actions) in [("the proposal", &mismatch.extra), ("consortium.yaml", &mismatch.missing)] {
             if !actions.is_empty() {
-                let request = workflows::request(actions, self.people.names()).to_string();
-                text += &format!("{:INDENT$}only in {who}: {}\n", "", one_line(&request));
+                text += &format!("{:INDENT$}only in {who}: {}\n", "", self.request(actions));
             }
         }
         let [proposed, wanted] = mismatch.documents();
@@ -322,16 +310,14 @@ impl ConsortiumPlan {
     }
 
     /// Describes in one line the step that an entry requires.
-    pub(super) fn step(&self, entry: &PlannedEntry, command: &dyn Fn(&str) -> String) -> String {
-        let request =
-            |actions: &[Action]| one_line(&workflows::request(actions, self.people.names()).to_string()).into_owned();
+    pub(super) fn step(&self, entry: &PlannedEntry, follow_up: &FollowUp) -> String {
         match &entry.step {
             Step::Nothing => "nothing to do".into(),
-            Step::Propose => request(&entry.actions),
+            Step::Propose => self.request(&entry.actions),
             Step::InVote(proposals) => {
-                let mut shown = proposals.iter().map(|id| command(&format!("proposal show {}", short(id))));
+                let mut shown = proposals.iter().map(|id| follow_up.command(&format!("proposal show {}", short(id))));
                 let shown = shown.join(", ");
-                format!("open for voting: {}. To review it, run: {shown}", request(&entry.actions))
+                format!("open for voting: {}. To review it, run: {shown}", self.request(&entry.actions))
             }
             Step::Later(missing) => {
                 let mut missing = missing.iter().map(|missing| match missing {
@@ -341,10 +327,14 @@ impl ConsortiumPlan {
                 format!("waiting: {}", missing.join(", and "))
             }
             Step::Ended(ended) => {
-                let again = command(&format!("apply {} --again {}", self.arguments(), crypto::shell_word(&entry.name)));
+                let again = follow_up.command(&format!(
+                    "apply {} --again {}",
+                    self.arguments(),
+                    crypto::shell_word(&entry.name)
+                ));
                 format!("{}. To propose it again, run: {again}", self.describe_decision(entry, ended))
             }
-            Step::Blocked(obstacle) => format!("blocked: {}", describe_obstacle(entry, obstacle, command)),
+            Step::Blocked(obstacle) => format!("blocked: {}", describe_obstacle(entry, obstacle, follow_up)),
         }
     }
 
@@ -357,11 +347,9 @@ impl ConsortiumPlan {
             (_, EntryKind::Policy) => "cancelled",
             _ => "removed",
         };
-        let by = Phrase::default().names(ended.by.iter().map(|id| self.people.name(id)));
-        let mut text = format!("{how} by {}", one_line(&by.to_string()));
-        if how == "removed" {
-            text = format!("removed at the request of {}", one_line(&by.to_string()));
-        }
+        let by = one_line(&self.list_names(&ended.by)).into_owned();
+        let mut text =
+            if how == "removed" { format!("removed at the request of {by}") } else { format!("{how} by {by}") };
         if let Some(time) = ended.time {
             text += &format!(" on {}", date(time));
         }
@@ -385,9 +373,8 @@ impl ConsortiumPlan {
             ));
         }
         if let Some(last) = &entry.last_change {
-            let by = Phrase::default().names(last.by.iter().map(|id| self.people.name(id)));
             let time = last.time.map(|time| format!(" on {}", date(time))).unwrap_or_default();
-            let mut text = format!("last changed{time} at the request of {}", one_line(&by.to_string()));
+            let mut text = format!("last changed{time} at the request of {}", one_line(&self.list_names(&last.by)));
             if entry.restores_earlier_value {
                 text += ". This entry restores an earlier value, so your consortium.yaml may be out of date";
             }
@@ -404,9 +391,16 @@ impl ConsortiumPlan {
         }
         all
     }
-}
 
-impl ConsortiumPlan {
+    /// Describes in one line what the actions request.
+    fn request(&self, actions: &[Action]) -> String {
+        one_line(&workflows::request(actions, self.people.names()).to_string()).into_owned()
+    }
+
+    fn list_names(&self, ids: &[String]) -> String {
+        Phrase::default().names(ids.iter().map(|id| self.people.name(id))).to_string()
+    }
+
     /// Describes the existing draft that an entry would overwrite, including its author.
     pub(super) fn describe_replaced_draft(&self, below: &OverwrittenDraft) -> String {
         let author = below.author.as_deref().map_or("somebody", |id| self.people.name(id));
@@ -416,7 +410,7 @@ impl ConsortiumPlan {
 }
 
 /// Explains why an entry cannot be proposed, and how to resolve that.
-fn describe_obstacle(entry: &PlannedEntry, obstacle: &Obstacle, command: &dyn Fn(&str) -> String) -> String {
+fn describe_obstacle(entry: &PlannedEntry, obstacle: &Obstacle, follow_up: &FollowUp) -> String {
     let name = one_line(&entry.name);
     match obstacle {
         Obstacle::Text if entry.kind == EntryKind::Document => {
@@ -444,7 +438,7 @@ fn describe_obstacle(entry: &PlannedEntry, obstacle: &Obstacle, command: &dyn Fn
             let id = short(id);
             format!(
                 "a conflicting proposal is open. Review it and vote on it first: {}",
-                command(&format!("proposal show {id}"))
+                follow_up.command(&format!("proposal show {id}"))
             )
         }
     }
