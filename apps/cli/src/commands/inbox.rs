@@ -186,7 +186,6 @@ fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
         InboxKind::Rollback => vec![show, "member confirm".into()],
         InboxKind::Rules => vec![show, "constitution propose --vote".into()],
         InboxKind::Invitation => vec![other("show", "accept")],
-
         InboxKind::UserDocument if item.job().is_some() => vec![show.clone(), other("show", "approve")],
         InboxKind::Proposal | InboxKind::UserDocument => {
             vec![show.clone(), format!("{} --accept", other("show", "vote"))]

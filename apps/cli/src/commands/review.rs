@@ -28,7 +28,6 @@ use crate::{
     support::{countersigning, gate::AcceptArgs, next_steps::review_command},
 };
 use decision::{Decision, Verdict};
-
 use upgrade::UpgradeArgs;
 
 /// Approve or reject whatever waits for you

@@ -339,7 +339,6 @@ pub(crate) async fn titles<'a>(
     if context.output.is_json() {
         return titles;
     }
-
     let ids: Vec<&str> = ids.unique().take(MAX_TITLES).collect();
     for some in ids.chunks(MAX_CONCURRENT_TITLES) {
         let documents = join_all(some.iter().map(|id| session.user_document(id))).await;

@@ -126,7 +126,6 @@ async fn amended_terms(args: &AmendArgs, session: &Session, context: &Context) -
     if in_force.unknown().next().is_some() {
         bail!("{old} has terms that this version of cgs cannot copy. Upgrade cgs");
     }
-
     let mut changes = Terms::default();
     ends.add_to(&mut changes, &people, session.me())?;
     ends.remark().into_iter().for_each(|remark| context.note(remark));

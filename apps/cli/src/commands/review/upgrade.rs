@@ -87,7 +87,6 @@ impl WaitingUpgrade {
         let retires_anchors = args.retire_anchors || upgrade.retires_anchors();
         let offers = std::iter::once(&upgrade.successor.offer).chain(&upgrade.joining);
         let nodes: Vec<_> = offers.map(|offer| json!([offer.key.origin, offer.url])).collect();
-
         Ok(Self {
             headline: format!("Upgrade the service to {}", pluralise(nodes.len() as u64, "new node")),
             digest: digest(&json!([nodes, retires_anchors])),
