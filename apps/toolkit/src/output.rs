@@ -25,6 +25,11 @@ pub fn show_file<T: Serialize>(output: Printer, value: &T, text: Result<&str, St
     }
 }
 
+/// Formats text that another party has written. Each line gets a margin, so that it cannot imitate this program's output.
+pub fn quoted(text: &str) -> String {
+    text.lines().map(|line| format!("  | {}\n", workflows::jobs::visible_script(line))).collect()
+}
+
 /// Returns the 12-character prefix of an ID, which commands accept in place of the full ID.
 pub fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)

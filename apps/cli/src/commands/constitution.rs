@@ -14,7 +14,11 @@ use toolkit::{
 
 use crate::{
     context::{Context, Session},
-    support::{gate::AcceptArgs, review::ReviewText, voting::ProposeOptions},
+    support::{
+        gate::AcceptArgs,
+        review::ReviewText,
+        voting::{ProposeOptions, not_recorded_error},
+    },
 };
 
 /// Subcommands.
@@ -172,11 +176,12 @@ async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Re
     let actions = [Action::new("set_constitution", json!({ "constitution": new }))];
     args.proposing.check_vote(&actions, session).await?;
     let made = session.propose(&actions).await?;
-    ReviewText::for_proposal(&made.id, &json!(actions)).record_made(session, context)?;
+    let recorded = ReviewText::for_proposal(&made.id, &json!(actions)).record_made(session, context);
     let outcome = args.proposing.vote_if_asked(session, made, &actions).await?;
     let more = [("digest".to_owned(), digest.into()), ("diff".to_owned(), difference.into())];
     outcome.show(Map::from_iter(more), context)?;
-    outcome.check()
+    outcome.check()?;
+    recorded.map_err(|why| not_recorded_error(&why))
 }
 
 /// Concatenates files as a node does when creating a service. A single directory is read as the parts of the default

@@ -11,7 +11,7 @@ use toolkit::{
     error::{Result, argument},
     files::{self, Source},
     members::MemberDirectory,
-    output::{Table, indent_continuation_lines, one_line, short},
+    output::{Table, indent_continuation_lines, one_line, quoted, short},
 };
 use workflows::{
     CurrentText, DraftDetails, TextKind,
@@ -20,10 +20,7 @@ use workflows::{
 };
 
 use crate::{
-    commands::{
-        analysis,
-        job::{approval::JobReview, text::quoted},
-    },
+    commands::{analysis, job::approval::JobReview},
     context::{Context, Session},
     support::{
         dates::ChangeDates,

@@ -7,7 +7,7 @@ use serde_json::Value;
 use toolkit::{
     dry_run::{AnalysisDryRun, AnalysisDryRunError},
     error::{CliError, Result, bail},
-    output::{Table, one_line},
+    output::{Table, one_line, quoted},
 };
 use workflows::{
     analyses::{Accuracy, Analysis, CheckedSql, SqlSource, engine_request},
@@ -16,10 +16,7 @@ use workflows::{
 };
 
 use super::text;
-use crate::{
-    commands::job::text::quoted,
-    context::{Context, Session},
-};
+use crate::context::{Context, Session};
 
 type Descriptions = BTreeMap<String, tabular::Table>;
 

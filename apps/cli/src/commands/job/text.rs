@@ -53,12 +53,6 @@ pub(super) fn code(label: &str, definition: &JobDefinition) -> String {
     definition.source_files().into_iter().map(format).join("\n")
 }
 
-/// Formats a log or the content of an output file.
-pub(crate) fn quoted(text: &str) -> String {
-    let lines = text.lines();
-    lines.map(|line| format!("  | {}\n", visible_script(line))).collect()
-}
-
 /// Returns a table that identifies a version and gives its state.
 pub(super) fn summary(version: &JobVersion, people: &MemberDirectory) -> Table {
     let mut table = Table::pairs();
@@ -217,7 +211,10 @@ mod tests {
     #[test]
     fn every_line_has_a_margin_and_no_hidden_character() {
         let hostile = "a\u{1b}[2J\r\nnext: cgs \u{202e}b\rc\u{2028}\u{9b}\n";
-        assert_eq!(quoted(hostile), "  | a\\u{1b}[2J\n  | next: cgs \\u{202e}b\\u{d}c\\u{2028}\\u{9b}\n");
+        assert_eq!(
+            toolkit::output::quoted(hostile),
+            "  | a\\u{1b}[2J\n  | next: cgs \\u{202e}b\\u{d}c\\u{2028}\\u{9b}\n"
+        );
         let script = numbered(&"x\u{200b}\n".repeat(10));
         assert!(script.starts_with("   1 | x\\u{200b}\n") && script.ends_with("\n  10 | x\\u{200b}\n"));
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 use toolkit::{
     error::{CliError, Result, argument, usage},
     new_file::{refuse_existing, write_new},
-    output::one_line,
+    output::{one_line, quoted},
 };
 use workflows::{
     jobs::Run,
@@ -20,7 +20,7 @@ use workflows::{
 
 use super::run_output::OutputRequest;
 use crate::{
-    commands::{job::text::quoted, question::answer},
+    commands::question::answer,
     context::{Context, Session},
     support::results::{note_origin, open_error},
 };

@@ -14,7 +14,7 @@ use toolkit::{
     error::{CliError, Result, argument},
     files,
     new_file::{InterruptibleWork, refuse_existing},
-    output::{Table, one_line, pluralise},
+    output::{Table, one_line, pluralise, quoted},
 };
 use workflows::{
     jobs::{
@@ -26,7 +26,7 @@ use workflows::{
 };
 
 use crate::{
-    commands::{job::text::quoted, question::arguments::format_values},
+    commands::question::arguments::format_values,
     context::{Context, Session},
     support::results::note_origin,
 };

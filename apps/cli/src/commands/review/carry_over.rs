@@ -7,7 +7,7 @@ use toolkit::{
     error::{Result, usage},
     files,
     members::MemberDirectory,
-    output::one_line,
+    output::{one_line, quoted},
 };
 use workflows::{
     answers::tables_of_analysis,
@@ -20,10 +20,7 @@ use super::document::format_document;
 use crate::{
     commands::{
         analysis::review::format_sql,
-        job::{
-            approval,
-            text::{self, quoted},
-        },
+        job::{approval, text},
     },
     context::{Context, Session},
 };

@@ -4,7 +4,7 @@ use client::{ContractState, Names, UserBallot, UserDocument};
 use serde_json::Value;
 use toolkit::{
     error::{Result, bail},
-    output::{Table, one_line},
+    output::{Table, one_line, quoted},
 };
 use workflows::{
     TextKind,
@@ -16,10 +16,7 @@ use workflows::{
 use crate::{
     commands::{
         analysis,
-        job::{
-            approval::JobReview,
-            text::{self, quoted},
-        },
+        job::{approval::JobReview, text},
     },
     context::{Context, Session},
     support::review::ReviewText,

@@ -247,17 +247,15 @@ impl ProposalOutcome {
                     format!("; waiting for {} to join and vote", self.not_joined.join(", "))
                 }
                 [] => {
-                    let withdraw = format!("proposal withdraw {short}");
                     format!(
                         "; everyone has voted, but the constitution has another requirement. For details, run: \
                          {}\nthe proposer can withdraw it with: {}",
                         context.command(&format!("proposal show {short}")),
-                        if self.is_mine { context.command(&withdraw) } else { format!("cgs {withdraw}") }
+                        context.own_or_other_command(&format!("proposal withdraw {short}"), self.is_mine)
                     )
                 }
                 names => {
-                    let review = format!("review {short}");
-                    let review = if self.awaits_me { context.command(&review) } else { format!("cgs {review}") };
+                    let review = context.own_or_other_command(&format!("review {short}"), self.awaits_me);
                     format!("; waiting for votes from {}\nthey can vote with: {review}", names.join(", "))
                 }
             };

@@ -8,7 +8,7 @@ use text_diff::{Excerpt, TimeLimit, excerpts, mark_words};
 use toolkit::{
     error::Result,
     members::MemberDirectory,
-    output::{Table, one_line},
+    output::{Table, one_line, quoted},
 };
 use workflows::{
     Phrase, TextKind,
@@ -19,7 +19,6 @@ use workflows::{
 };
 
 use crate::{
-    commands::job::text::quoted,
     context::{Context, Session},
     support::{deployment_check::CheckedDeployment, terms},
 };
