@@ -34,7 +34,7 @@ impl<'a> TransactionAuthors<'a> {
     /// is the viewer's own organisation, and otherwise the name of the member `by`.
     pub(crate) fn get<'b>(&'b self, by: &'b str, transaction: &str) -> &'b str {
         match self.people.get(transaction) {
-            Some(name) if self.visit.session.member_id() == Some(by) && !name.trim().is_empty() => name,
+            Some(name) if self.visit.is_me(by) && !name.trim().is_empty() => name,
             _ => self.visit.names.of(by),
         }
     }

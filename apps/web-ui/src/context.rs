@@ -3,17 +3,19 @@
 use std::ops::Deref;
 
 use agent::Session;
+use askama::filters::Safe;
 use axum::extract::FromRequestParts;
-use client::{Inbox, InboxItem, Member, Names, Service};
+use client::{DraftId, Inbox, InboxItem, Member, Names, Service};
 use http::{StatusCode, request::Parts};
 use workflows::decisions::Viewer;
 
 use crate::{
     error_page::{Refusal, Result},
     page::{PageFooter, PageLayout, Section},
+    read_marks::DraftReadState,
     simulation::Guidance,
     state::Site,
-    text::segment,
+    text::{first_names, segment},
 };
 
 /// Maximum number of contracts or documents whose details are fetched concurrently.
@@ -34,9 +36,19 @@ impl PartContext {
         ids.into_iter().map(|id| self.names.of(id.as_ref()).to_owned()).collect()
     }
 
+    /// Lists members by name, as HTML.
+    pub(crate) fn list_members(&self, ids: impl IntoIterator<Item = impl AsRef<str>>) -> Safe<String> {
+        first_names(&self.names_of(ids), "/ui/members")
+    }
+
     /// Returns the service client, for requests that need no signature.
     pub(crate) fn service(&self) -> &Service {
         self.session.service()
+    }
+
+    /// Returns the viewer's read history for a contract or document.
+    pub(crate) fn read_state<'a>(&'a self, draft: DraftId<'a>) -> DraftReadState<'a> {
+        self.site.readings().for_draft(draft, self.service())
     }
 
     /// Returns the viewer, for a page that has no [`PageContext`].
@@ -67,7 +79,17 @@ impl PartContext {
 
     /// Returns the viewer's own member record, or `None` if the viewer is a user rather than a member.
     pub(crate) fn my_record(&self) -> Option<&Member> {
-        self.members.iter().find(|member| self.session.member_id() == Some(&member.id))
+        self.members.iter().find(|member| self.is_me(&member.id))
+    }
+
+    /// Returns whether `id` is the viewer's member ID.
+    pub(crate) fn is_me(&self, id: &str) -> bool {
+        self.session.member_id() == Some(id)
+    }
+
+    /// Returns whether the viewer is a member that has joined, and so can make proposals.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.my_record().is_some_and(Member::is_active)
     }
 
     /// Returns the viewing member's name, or "User" for a non-member.

@@ -37,10 +37,10 @@ use crate::{
     contract_tabs::Tab,
     error_page::Result,
     page::{PageLayout, Section, page},
-    proposals::member_names,
+    proposals::list_with_viewer,
     routes::Routes,
     search::{Search, SearchResults},
-    text::{first_names, list, segment},
+    text::{first_names, segment},
     text_pages::TextPages as _,
 };
 pub(crate) use agreement::signatures;
@@ -256,7 +256,7 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
         status.terms.as_ref().map(TermsDocument::from)
     } else {
         let now = TextKind::Contract.read(service, id).await?;
-        let readings = visit.site.readings().for_draft(now.draft(), service);
+        let readings = visit.read_state(now.draft());
         details.is_unread = !readings.has_shown(&now.version);
         details.is_changed = details.is_unread && readings.has_any();
         details.title = now.title().map(str::to_owned);
@@ -276,6 +276,5 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
 fn stopped_by(consent: &Consent, visit: &PageContext) -> Option<String> {
     let members = visit.members.iter().map(|member| member.id.clone());
     let who: Vec<String> = members.filter(|id| consent.disabled_by.contains(id)).collect();
-    let names = member_names(&who, &visit.names, visit.session.member_id());
-    (!names.is_empty()).then(|| format!("Suspended by {}", list(&names)))
+    list_with_viewer(&who, visit).map(|names| format!("Suspended by {names}"))
 }

@@ -230,7 +230,7 @@ fn approver_signatures(now: &CurrentText, proposal: &UserProposal, visit: &PageC
         let ballot = proposal.ballots.iter().find(|ballot| ballot.approver_id == approver.id);
         Signature {
             name: approver_name(approver, &visit.names),
-            is_me: approver.kind == ApproverKind::Member && visit.session.member_id() == Some(&approver.id),
+            is_me: approver.kind == ApproverKind::Member && visit.is_me(&approver.id),
             vote: ballot.map(|ballot| ballot.ballot == UserBallot::Accepted),
             ..Signature::default()
         }
@@ -264,7 +264,7 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
         "" => Vec::new(),
         proposal => service.user_proposal(proposal).await.map(|proposal| proposal.ballots)?,
     };
-    if ballots.iter().any(|ballot| visit.session.member_id() == Some(&ballot.approver_id)) {
+    if ballots.iter().any(|ballot| visit.is_me(&ballot.approver_id)) {
         // The form was submitted twice. Redirect to the page, which shows the recorded vote.
         return Ok(redirect_to(&now.address()));
     }

@@ -241,8 +241,8 @@ impl InboxLists {
             more,
             asked: [ApprovalStage::Signed, ApprovalStage::Asked].into_iter().flat_map(dual_approval_rows).collect(),
             steps: Vec::new(),
-            news: news::section(&context.site, service, names, me).await,
-            mine: open.iter().map(|details| row(details, names, describe_missing_votes(details, names, me))).collect(),
+            news: news::section(context).await,
+            mine: open.iter().map(|details| row(details, names, describe_missing_votes(details, context))).collect(),
             more_mine,
             decided: closed.iter().map(|details| row(details, names, proposals::summary(details, names))).collect(),
             decisions,
@@ -346,9 +346,11 @@ fn row(details: &ProposalDetails, names: &Names, state: String) -> InboxRow {
 }
 
 /// Describes whose votes an open proposal is waiting for.
-fn describe_missing_votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> String {
-    let others = proposals::member_names(&details.missing_voters().unwrap_or_default(), names, me);
-    if others.is_empty() { proposals::summary(details, names) } else { format!("Waiting for {}", list(&others)) }
+fn describe_missing_votes(details: &ProposalDetails, context: &PartContext) -> String {
+    match proposals::list_with_viewer(&details.missing_voters().unwrap_or_default(), context) {
+        Some(missing) => format!("Waiting for {missing}"),
+        None => proposals::summary(details, &context.names),
+    }
 }
 
 /// Describes what a proposal asks for. Returns `None` if the proposal has been decided and removed.

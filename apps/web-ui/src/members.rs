@@ -55,7 +55,7 @@ impl<'a> MemberRow<'a> {
         Self {
             id: &member.id,
             name: visit.names.of(&member.id),
-            is_me: visit.session.member_id() == Some(&member.id),
+            is_me: visit.is_me(&member.id),
             has_joined: member.is_active(),
             duties: duties(member),
             share: share(member),
@@ -113,7 +113,7 @@ async fn list(visit: PageContext, Query(search): Query<UserQuery>) -> Result {
         rows,
         more_members,
         users,
-        may_propose: create::require_membership(&visit).is_ok(),
+        may_propose: visit.has_joined(),
         fields: ProposalFields::default(),
         issuers: issuers?.issuers.into_keys().collect(),
     }))
@@ -128,7 +128,7 @@ fn changed_since_last_view(changes: &client::Result<Vec<Change>>, visit: &PageCo
         return BTreeSet::new();
     };
     let latest = &latest.transaction_id;
-    let seen = shown::track_recent_change(visit.site.agent(), visit.service(), "members", latest);
+    let seen = shown::track_recent_change(visit, "members", latest);
     let Some(seen) = seen.and_then(|seen| seen.parse::<TxId>().ok()) else {
         return BTreeSet::new();
     };
@@ -171,7 +171,7 @@ async fn show_member(visit: PageContext, Path(id): Path<String>) -> Result {
         is_ending: certificate.as_ref().is_some_and(|cert| client::now() >= cert.expiry_warning_from()),
         certificate,
         data: render_member_data(member, &visit),
-        may_propose: create::require_membership(&visit).is_ok(),
+        may_propose: visit.has_joined(),
         fields: create::data_fields(member),
         address: visit.service().connection().url(),
         has_spare_key: spare_key::is_registered(&visit, member).await?,
@@ -182,7 +182,7 @@ async fn show_member(visit: PageContext, Path(id): Path<String>) -> Result {
 fn render_member_data(member: &Member, visit: &PageContext) -> Safe<String> {
     let data = &member.member_data;
     let thing = format!("member/{}", member.id);
-    match shown::track_recent_change(visit.site.agent(), visit.service(), &thing, data) {
+    match shown::track_recent_change(visit, &thing, data) {
         Some(before) => document_view::difference(Some(&before), Some(data), TimeLimit::start()).changed,
         None => document_view::document(data),
     }

@@ -130,7 +130,7 @@ pub(crate) async fn load_details(proposals: Vec<Proposal>, viewer: Viewer<'_>) -
 
 /// Loads a proposal's description, and compares its PDF file with the copy that the viewer has last supplied for it.
 pub(crate) async fn load_decision(id: &str, visit: &PageContext) -> client::Result<ProposalDecision> {
-    let copy: Option<String> = shown::last(visit.site.agent(), visit.service(), &copy_note(id));
+    let copy: Option<String> = shown::last(visit, &copy_note(id));
     Box::pin(ProposalDecision::load(id, OwnFiles { images: &[], copies: copy.as_slice() }, visit.viewer())).await
 }
 
@@ -180,23 +180,23 @@ async fn poll_votes(context: PartContext, Path(id): Path<String>, Query(known): 
     // out-of-band swap.
     let lead = lead(&details, reader);
     let beside = format!("<p id=\"outlook\" hx-swap-oob=\"innerHTML\">{lead}</p>");
-    let part = polling::LiveFragment::new(&votes_url(&id), &votes(&details, reader.names, reader.me))?;
+    let part = polling::LiveFragment::new(&votes_url(&id), &votes(&details, &context))?;
     Ok(part.with_out_of_band(beside).respond(&known))
 }
 
 /// Renders a proposal's votes as a live fragment.
-pub(crate) fn render_votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Result<Safe<String>> {
-    polling::part(&votes_url(&details.proposal.id), &votes(details, names, me))
+pub(crate) fn render_votes(details: &ProposalDetails, context: &PartContext) -> Result<Safe<String>> {
+    polling::part(&votes_url(&details.proposal.id), &votes(details, context))
 }
 
 fn votes_url(id: &str) -> String {
     format!("{}/votes", proposal_url(id))
 }
 
-fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> VotesFragment {
+fn votes(details: &ProposalDetails, context: &PartContext) -> VotesFragment {
     let signature = |voter: Voter| Signature {
-        name: names.of(&voter.id).to_owned(),
-        is_me: me == Some(voter.id.as_str()),
+        name: context.names.of(&voter.id).to_owned(),
+        is_me: context.is_me(&voter.id),
         vote: voter.vote,
         time: voter.time,
         reason: voter.reason,
@@ -208,11 +208,16 @@ fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> VotesFra
         let is_missing = entry.vote.is_none();
         (is_missing, is_missing && entry.is_me, if is_missing { entry.name.clone() } else { String::new() })
     });
-    VotesFragment { summary: Safe(summary(details, names)), signatures: signatures::html(&signatures) }
+    VotesFragment { summary: Safe(summary(details, &context.names)), signatures: signatures::html(&signatures) }
+}
+
+/// Lists members as HTML, with the viewer last as "you". Returns `None` if there are none.
+pub(crate) fn list_with_viewer(ids: &[String], context: &PartContext) -> Option<String> {
+    (!ids.is_empty()).then(|| list(&member_names(ids, &context.names, context.session.member_id())))
 }
 
 /// Returns the members' names as sorted HTML, with the viewer last as "you".
-pub(crate) fn member_names(ids: &[String], names: &Names, me: Option<&str>) -> Vec<String> {
+fn member_names(ids: &[String], names: &Names, me: Option<&str>) -> Vec<String> {
     let is_me = |id: &&String| me == Some(id.as_str());
     let mut people: Vec<String> = ids.iter().filter(|id| !is_me(id)).map(|id| name(names.of(id))).collect();
     people.sort_unstable();

@@ -202,8 +202,7 @@ fn caller_member_id(service: &Service) -> &str {
 
 /// Returns a key that identifies the viewer across services, members and portal users.
 fn viewer_key(service: &Service) -> String {
-    let person = crate::user::current_user().map(|person| person.id.clone());
-    let whose = service.connection().service().id() + caller_member_id(service) + &person.unwrap_or_default();
+    let whose = service.connection().service().id() + caller_member_id(service) + &crate::user::current_user_id();
     let whose = crypto::sha256_hex(&whose);
     whose.get(..16).unwrap_or_default().to_owned()
 }

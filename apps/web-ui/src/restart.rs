@@ -1,6 +1,6 @@
 //! The page on which each member confirms the service's most recent restart.
 
-use askama::Template;
+use askama::{Template, filters::Safe};
 use client::{AccessWithdrawal, PinPolicy, resume::Status};
 use http::StatusCode;
 use serde::Deserialize;
@@ -11,9 +11,8 @@ use crate::{
     error_page::Result,
     form::{Form, check_seen, seen},
     page::{PageLayout, Section, redirect_to},
-    proposals::member_names,
+    proposals::list_with_viewer,
     routes::Routes,
-    text::list,
     user::{ApprovalPage, FormAction, approval_page},
 };
 
@@ -56,8 +55,8 @@ impl ApprovalPage for RestartPage {
 struct RestartView {
     /// ID of the last transaction before the restart.
     last: String,
-    signed: Option<askama::filters::Safe<String>>,
-    awaited: Option<askama::filters::Safe<String>>,
+    signed: Option<Safe<String>>,
+    awaited: Option<Safe<String>>,
     /// The confirmation form, if the viewer has not confirmed yet.
     request: Option<RestartRequest>,
 }
@@ -93,13 +92,8 @@ async fn restart(visit: PageContext) -> Result {
 
 impl RestartView {
     fn new(status: Status, request: Option<RestartRequest>, visit: &PageContext) -> Self {
-        let names = |ids: &[String]| {
-            let people = member_names(ids, &visit.names, visit.session.member_id());
-            (!people.is_empty()).then(|| askama::filters::Safe(list(&people)))
-        };
-        let signed = names(&status.signed);
         let awaited: Vec<String> = status.waits_for().cloned().collect();
-        let awaited = names(&awaited);
+        let [signed, awaited] = [&status.signed, &awaited].map(|ids| list_with_viewer(ids, visit).map(Safe));
         Self { last: status.statement.previous_transaction_id, signed, awaited, request }
     }
 }

@@ -25,7 +25,7 @@ use crate::{
     document_view,
     error_page::Result,
     page::{self, PageLayout, Section},
-    proposals::create::{self, ProposalFields},
+    proposals::create::ProposalFields,
     read_marks::shown,
     routes::Routes,
     text::short,
@@ -126,7 +126,7 @@ async fn service(visit: PageContext, Extension(verifiers): Extension<VerifierCac
                 .filter(|member| member.holds_share() || member.holds_recovery_secret())
                 .count(),
             rules: Rules::new(&assessment.constitution),
-            may_propose: create::require_membership(&visit).is_ok(),
+            may_propose: visit.has_joined(),
             fields: ProposalFields::default(),
             confirmation: Confirmation::new(&visit, &assessment),
             machines,
@@ -160,7 +160,7 @@ fn describe_state(
 
 /// Renders the changes since the user last viewed the service page, or returns `None` if nothing changed.
 fn render_changes(now: &BTreeSet<String>, visit: &PageContext) -> Option<Safe<String>> {
-    let before = shown::track_recent_change(visit.site.agent(), visit.service(), "service", now)?;
+    let before = shown::track_recent_change(visit, "service", now)?;
     let gone: Vec<String> = before.difference(now).cloned().collect();
     let new: Vec<String> = now.difference(&before).cloned().collect();
     (gone.len() + new.len() > 0).then(|| document_view::changed_list(&gone, &new))

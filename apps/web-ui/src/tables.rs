@@ -99,7 +99,7 @@ impl TableRow {
             address: table_url(contract, &one.name),
             name: one.name.clone(),
             owner: visit.names.of(&one.owner).to_owned(),
-            is_mine: visit.session.member_id() == Some(&one.owner),
+            is_mine: visit.is_me(&one.owner),
             words: summary::describe_table(&one.table),
             time: one.time,
             state: one.state(),
@@ -191,7 +191,7 @@ impl LoadedTable {
 
     /// Fails with 403 unless the current member owns the table.
     fn check_owner(&self, visit: &PageContext) -> Result<()> {
-        if visit.session.member_id() == Some(&self.0.owner) {
+        if visit.is_me(&self.0.owner) {
             return Ok(());
         }
         let why = "Only the organisation that owns the table can do this.";

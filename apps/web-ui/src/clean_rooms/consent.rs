@@ -224,7 +224,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
     let parties = terms.and_then(|terms| terms.known.parties);
     let me = view.my_record();
     let is_asked = me.filter(|me| parties.as_ref().map_or_else(|| me.is_counted(), |parties| parties.contains(&me.id)));
-    let others = view.members.iter().filter(|other| Some(&other.id) != me.map(|me| &me.id));
+    let others = view.members.iter().map(|member| &member.id).filter(|id| !view.is_me(id));
     let prefix = me.map(|me| format!("{}_", me.id)).unwrap_or_default();
     // The switch works without the list of the member's secrets, so treat a failure to fetch that list as an empty
     // list.
@@ -237,7 +237,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         seen,
         read_at: None,
         mine: is_asked.map(|me| !withdrawn.contains(&me.id)),
-        others: others.filter(|member| withdrawn.contains(&member.id)).map(|member| name(view, &member.id)).collect(),
+        others: view.names_of(others.filter(|id| withdrawn.contains(id))),
         obstacle: status.reason.filter(|reason| reason.code != WITHDRAWN).map(|reason| reason.message),
         // If the policy could not be read, do not claim that there is none.
         has_policy: policy.is_none_or(|policy| !policy.claims.is_empty()),
@@ -255,10 +255,6 @@ fn terms_of(answer: client::Result<TermsStatus>) -> client::Result<Option<TermsD
 /// Returns the terms and policy to which a member consents.
 fn basis(terms: Option<&TermsDocument>, policy: Option<&Policy>) -> serde_json::Value {
     serde_json::json!([terms.map(TermsDocument::normalize), policy.map(|policy| &policy.claims)])
-}
-
-fn name(view: ContractContext<'_>, id: &str) -> String {
-    view.names.of(id).to_owned()
 }
 
 fn not_accepted(contract: &str) -> Refusal {

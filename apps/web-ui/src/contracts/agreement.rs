@@ -181,7 +181,7 @@ pub(super) async fn page(visit: &PageContext, annexes: &AnnexCache, now: &Curren
         outputs,
         changes,
         deployment,
-        is_member: crate::proposals::create::require_membership(visit).is_ok(),
+        is_member: visit.has_joined(),
         proof,
         discussions,
         next: drafts::render_next_steps(now, visit, obstacle.as_ref()).await?,
@@ -275,7 +275,7 @@ pub(crate) fn signatures(
         let ballot = log.iter().find(|entry| entry.kind == "ballot" && entry.by.as_deref() == Some(&vote.member_id));
         Signature {
             name: visit.names.of(&vote.member_id).to_owned(),
-            is_me: visit.session.member_id() == Some(&vote.member_id),
+            is_me: visit.is_me(&vote.member_id),
             vote: Some(vote.vote),
             time: ballot.and_then(|ballot| ballot.time),
             reason: ballot.and_then(|ballot| ballot.reason.clone()),

@@ -93,7 +93,7 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText, notice: &DataNo
         tables,
         data_sets: data_sets?,
         own: own?,
-        is_member: crate::proposals::create::require_membership(visit).is_ok(),
+        is_member: visit.has_joined(),
         is_replaced: status.is_some_and(|status| status.replaced_by.is_some()),
         has_policy: !policy.present.claims.is_empty(),
         policy_notice: policy_notice::html(visit, id, &policy, outputs.as_deref(), usize::MAX)?,

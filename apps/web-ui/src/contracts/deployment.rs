@@ -105,8 +105,7 @@ pub(super) async fn show(visit: PageContext, Path(id): Path<String>) -> Result {
         tokio::join!(TextKind::Contract.read(service, &id), DeploymentChecks::for_contract(service, &id));
     let now = now?;
     Ok(page(&DeploymentPage {
-        may_propose: now.state == ContractState::Accepted
-            && crate::proposals::create::require_membership(&visit).is_ok(),
+        may_propose: now.state == ContractState::Accepted && visit.has_joined(),
         frame: visit.frame(Section::Contracts),
         id: &now.id,
         judged: judged?,

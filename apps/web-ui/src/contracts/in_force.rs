@@ -90,7 +90,7 @@ impl RulesInForce {
     /// Returns page sections that describe what changed since the viewer last looked, and records the current state as
     /// seen.
     pub(super) fn changes(&self, contract: &str, visit: &PageContext) -> Result<Vec<ChangeSection>> {
-        match shown::track_recent_change(visit.site.agent(), visit.service(), &note_subject(contract), self) {
+        match shown::track_recent_change(visit, &note_subject(contract), self) {
             Some(before) => self.changes_since(before, contract, visit),
             None => Ok(Vec::new()),
         }
@@ -98,7 +98,7 @@ impl RulesInForce {
 
     /// Returns whether [`Self::changes`] would show anything. No change counts as seen afterwards.
     pub(super) fn have_changed(&self, contract: &str, visit: &PageContext) -> bool {
-        shown::has_recent_change(visit.site.agent(), visit.service(), &note_subject(contract), self)
+        shown::has_recent_change(visit, &note_subject(contract), self)
     }
 
     fn changes_since(&self, before: Self, contract: &str, visit: &PageContext) -> Result<Vec<ChangeSection>> {

@@ -154,7 +154,7 @@ pub(super) async fn read(
             continue;
         };
         let by = change.as_ref().and_then(|change| change.by.as_deref());
-        let is_mine = by.is_some() && by == visit.session.member_id();
+        let is_mine = by.is_some_and(|by| visit.is_me(by));
         let written = change.as_ref().and_then(transaction);
         let author =
             change.as_ref().and_then(|change| Some(authors.get(change.by.as_deref()?, &change.transaction_id)));
@@ -174,7 +174,7 @@ pub(super) async fn read(
 /// That ID is returned for one day, so that newer comments stay marked as new.
 fn seen_before(now: &CurrentText, latest: &str, visit: &PageContext) -> Option<TxId> {
     let thing = format!("comments/{}", now.id);
-    let before = shown::track_recent_change(visit.site.agent(), visit.service(), &thing, &latest.to_owned());
+    let before = shown::track_recent_change(visit, &thing, &latest.to_owned());
     before?.parse().ok()
 }
 

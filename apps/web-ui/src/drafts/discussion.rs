@@ -114,8 +114,7 @@ impl Discussions {
         }
         let mut all = list_comments(&now.id, visit.service()).await?;
         let is_open = now.state != ContractState::Accepted;
-        let is_member = crate::proposals::create::require_membership(visit).is_ok();
-        let may_write = is_member && is_open && user::may(FormPermission::Draft);
+        let may_write = visit.has_joined() && is_open && user::may(FormPermission::Draft);
         if all.is_empty() && !may_write {
             return Ok(Self::default());
         }

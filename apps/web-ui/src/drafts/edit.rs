@@ -120,7 +120,7 @@ async fn save_and_respond(
 
 /// Makes the draft page highlight the changes since version `base`.
 fn highlight_changes_since(kind: TextKind, visit: &PageContext, id: &str, (base, version): (&str, TxId)) {
-    let readings = visit.site.readings().for_draft(kind.draft(None, id), visit.service());
+    let readings = visit.read_state(kind.draft(None, id));
     readings.mark_merged(base, version);
 }
 
@@ -193,7 +193,7 @@ async fn own_proposal(now: &CurrentText, visit: &PageContext) -> client::Result<
         return Ok(Some(now.address()));
     }
     let proposal = visit.service().proposal(&now.proposal).await?;
-    let is_mine = visit.session.member_id() == Some(&proposal.proposer_id);
+    let is_mine = visit.is_me(&proposal.proposer_id);
     Ok(is_mine.then(|| change::proposal_url(&now.proposal)))
 }
 

@@ -69,7 +69,7 @@ impl DraftChanges {
                 decided,
             }
         });
-        let readings = visit.site.readings().for_draft(now.draft(), service);
+        let readings = visit.read_state(now.draft());
         let read = readings.last_read(&past, &now.version).await?;
         readings.mark_shown(&now.version);
         let sealed = match now.seal {
@@ -114,10 +114,9 @@ impl DraftChanges {
 /// Compares sealed text with the clauses that the viewer has already seen, and records it as shown. Returns `None` if
 /// nothing has changed.
 fn unread_sealed_clauses(now: &CurrentText, visit: &PageContext) -> Option<SealedChanges> {
-    let service = visit.service();
     let sealed = SealedClauses::new(&now.id, &now.data);
-    let unread = sealed.unread(visit.site.agent(), service, &now.data);
-    sealed.mark_shown(visit.site.agent(), service);
+    let unread = sealed.unread(visit, &now.data);
+    sealed.mark_shown(visit);
     unread.filter(SealedChanges::is_changed)
 }
 

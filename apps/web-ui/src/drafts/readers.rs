@@ -10,7 +10,6 @@ use workflows::{TextKind, terms::is_sealed};
 use crate::{
     context::PageContext,
     page::{PageLayout, Section, page},
-    text::first_names,
     text_pages::TextPages as _,
 };
 
@@ -107,15 +106,14 @@ pub(super) fn confirm_disclosure(visit: &PageContext, new: &NewReaders, disclosi
             members.filter(|id| !present.contains(id)).collect()
         }
     };
-    let named = |ids: &[&str]| first_names(&visit.names_of(ids), "/ui/members");
     let fields = disclosing.form.iter();
     page(&DisclosurePage {
         frame: visit.frame(Section::Contracts),
         address: &TextKind::Contract.address(disclosing.contract),
         id: disclosing.contract,
         is_for_all: *new == NewReaders::All,
-        readers: named(&present),
-        new_readers: named(&new_ids),
+        readers: visit.list_members(present),
+        new_readers: visit.list_members(new_ids),
         fields: fields.filter(|(name, _)| name != "form_token" && name != "sealed").collect(),
         disclose: disclosing.disclose,
         keep: disclosing.keep,

@@ -97,7 +97,7 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
             time: removal.and_then(|entry| entry.time),
             author: named(&written),
             text: sealed_commitment(&last.data).is_none().then(|| document_view::document(&last.data)),
-            may_write: crate::proposals::create::require_membership(visit).is_ok() && user::may(FormPermission::Draft),
+            may_write: visit.has_joined() && user::may(FormPermission::Draft),
             last: &last,
         },
     ))

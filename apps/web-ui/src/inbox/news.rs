@@ -6,9 +6,9 @@ use futures_util::future::join_all;
 use serde_json::Value;
 
 use crate::{
+    context::PartContext,
     questions,
     read_marks::shown,
-    state::Site,
     text::{escape, last_day_plain, name, phrase},
 };
 
@@ -33,26 +33,26 @@ struct NewsRow {
 }
 
 /// Renders the news list, or an empty string if there is no news.
-pub(super) async fn section(site: &Site, service: &Service, names: &Names, me: Option<&str>) -> Safe<String> {
-    let mut news = site.agent().news().await;
-    news.retain(|item| !is_read(site, service, item));
-    let mut rows = approval_rows(site, service, me).await;
+pub(super) async fn section(context: &PartContext) -> Safe<String> {
+    let mut news = context.site.agent().news().await;
+    news.retain(|item| !is_read(context, item));
+    let mut rows = approval_rows(context).await;
     let more = (rows.len() + news.len()).saturating_sub(MAX_ROWS);
     rows.truncate(MAX_ROWS);
     news.truncate(MAX_ROWS - rows.len());
-    let others = news.iter().map(|item| row(item, service, names));
+    let others = news.iter().map(|item| row(item, context.service(), &context.names));
     rows.extend(join_all(others.collect::<Vec<_>>()).await);
     let section = NewsSection { rows, more };
     // Rendering this template cannot fail.
     Safe(section.render().unwrap_or_default())
 }
 
-/// Returns a row for each analysis of the member `me` that the other approvers have recently accepted.
-async fn approval_rows(site: &Site, service: &Service, me: Option<&str>) -> Vec<NewsRow> {
-    let Some(me) = me else {
+/// Returns a row for each analysis of the viewer that the other approvers have recently accepted.
+async fn approval_rows(context: &PartContext) -> Vec<NewsRow> {
+    let Some(me) = context.session.member_id() else {
         return Vec::new();
     };
-    let approvals = questions::approval_news(site.agent(), service, me, client::now() - DECISION_SECONDS).await;
+    let approvals = questions::approval_news(context, me, client::now() - DECISION_SECONDS).await;
     let rows = approvals.into_iter().map(|approval| NewsRow {
         address: approval.address,
         text: Safe(format!("Approved: your analysis {}. Run a query", approval.title.html().0)),
@@ -63,21 +63,17 @@ async fn approval_rows(site: &Site, service: &Service, me: Option<&str>) -> Vec<
 
 /// Returns whether the viewer has seen the page that a news item is about. A contract's upcoming expiry remains news
 /// until the contract expires.
-fn is_read(site: &Site, service: &Service, news: &News) -> bool {
+fn is_read(context: &PartContext, news: &News) -> bool {
     let contract = news.contract.as_deref().unwrap_or_default();
-    let has_shown = |draft: DraftId<'_>| site.readings().for_draft(draft, service).has_shown(&news.event);
+    let has_shown = |draft: DraftId<'_>| context.read_state(draft).has_shown(&news.event);
     match (news.kind, &news.document) {
         (NewsKind::Draft, _) => has_shown(DraftId::Contract(contract)),
         (NewsKind::Document, Some(id)) => has_shown(DraftId::MemberDocument { contract, id }),
         (NewsKind::Comment, _) => {
-            let thing = format!("comments/{contract}");
-            let last = shown::previous_state(site.agent(), service, &thing, &String::new());
-            last.and_then(|(last, _)| last.parse::<TxId>().ok()) >= news.transaction()
+            let last = shown::last::<String>(context, &format!("comments/{contract}"));
+            last.and_then(|last| last.parse::<TxId>().ok()) >= news.transaction()
         }
-        (NewsKind::Accepted, _) => {
-            let thing = format!("in-force/{contract}");
-            shown::previous_state(site.agent(), service, &thing, &Value::Null).is_some()
-        }
+        (NewsKind::Accepted, _) => shown::last::<Value>(context, &format!("in-force/{contract}")).is_some(),
         (NewsKind::Decision, _) => news.time.is_some_and(|time| time < client::now() - DECISION_SECONDS),
         _ => false,
     }

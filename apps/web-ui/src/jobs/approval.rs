@@ -12,7 +12,7 @@ use workflows::{
 
 use super::{
     changes,
-    summary::{JobDetails, JobStep, label, member_names, with_title},
+    summary::{JobDetails, JobStep, label, with_title},
     urls,
 };
 use crate::{
@@ -121,7 +121,7 @@ fn owner_signatures(context: &PartContext, version: &JobVersion) -> Vec<Signatur
     }
     let signature = |owner: &str| Signature {
         name: context.names.of(owner).to_owned(),
-        is_me: context.session.member_id() == Some(owner),
+        is_me: context.is_me(owner),
         vote: version.is_signed_by(owner).then_some(true),
         ..Signature::default()
     };
@@ -145,7 +145,7 @@ impl<'a> ApprovalStatus<'a> {
             version,
             names: &context.names,
             awaits_me: context.session.member_id().is_some_and(|me| version.awaits(me)),
-            awaited: member_names(context, &version.awaited),
+            awaited: context.list_members(&version.awaited),
         }
     }
 }

@@ -13,7 +13,7 @@ use workflows::jobs::{ApprovalFacts, CarriedJob, Catalogue, JobDefinition, NewJo
 use super::{
     approval::find_version,
     changes,
-    summary::{JobDetails, JobStep, member_names, with_title},
+    summary::{JobDetails, JobStep, with_title},
     urls,
 };
 use crate::{
@@ -190,14 +190,13 @@ async fn preview(visit: &PageContext, job: &NewJob, notes: &[String]) -> Result 
     };
     let definition = &job.definition;
     let facts = ApprovalFacts::of_definition(visit.service(), &job.contract, definition, &visit.names).await?;
-    let owners: Vec<String> = definition.job.owners().into_iter().map(str::to_owned).collect();
     let data = definition.to_document();
     let fields = JobFields::from_definition(&job.name, definition, &visit.members);
     let page = PreviewPage {
         frame: visit.frame(Section::Contracts),
         job,
         notes,
-        owners: member_names(visit, &owners),
+        owners: visit.list_members(definition.job.owners()),
         details: Safe(render(&JobDetails { definition, facts: &facts, changes })?),
         json: data.to_string(),
         seen: seen(&(&job.name, &data)),

@@ -12,7 +12,7 @@ use strict_input::json::unquoted;
 use workflows::jobs::{Run, RunStage, explain_start_failure};
 
 use super::{
-    summary::{JobStep, label, member_names},
+    summary::{JobStep, label},
     urls,
 };
 use crate::{
@@ -228,19 +228,20 @@ pub(super) struct RunsQuery {
 impl RunRow {
     /// `countersigners` are the members whose countersignature the contract waits for.
     fn new(context: &PartContext, run: &Run, countersigners: &[String]) -> Self {
-        let is_me = |id: &String| context.session.member_id() == Some(id);
         let state = match run.stage {
             _ if run.blocked.is_some() => r#"<b class="no">Blocked</b>"#.into(),
             RunStage::Cancelled => {
-                format!("Cancelled by {}", member_names(context, run.question.cancelled_by.as_slice()).0)
+                format!("Cancelled by {}", context.list_members(run.question.cancelled_by.as_slice()).0)
             }
             RunStage::Waiting => "Waiting for the runner".into(),
             RunStage::Running if !countersigners.is_empty() => {
-                format!("Waiting for {} to countersign", member_names(context, countersigners).0)
+                format!("Waiting for {} to countersign", context.list_members(countersigners).0)
             }
             RunStage::Running => "Running".into(),
-            RunStage::InReview if run.next_reviewers.iter().any(is_me) => "<b>Awaiting your review</b>".into(),
-            RunStage::InReview => format!("Awaiting review by {}", member_names(context, &run.awaited).0),
+            RunStage::InReview if run.next_reviewers.iter().any(|id| context.is_me(id)) => {
+                "<b>Awaiting your review</b>".into()
+            }
+            RunStage::InReview => format!("Awaiting review by {}", context.list_members(&run.awaited).0),
             RunStage::Released => "Released".into(),
             RunStage::Rejected => r#"<b class="no">Rejected</b>"#.into(),
             RunStage::NotStarted => r#"<b class="no">Failed to start</b>"#.into(),

@@ -11,7 +11,7 @@ use workflows::jobs::{ApprovalFacts, Catalogue, Fact, FactKind, JobVersion, Para
 use super::{
     approval::find_version,
     runs,
-    summary::{self, JobStep, VersionRow, label, member_names, with_title},
+    summary::{self, JobStep, VersionRow, label, with_title},
     urls,
 };
 use crate::{
@@ -186,8 +186,8 @@ async fn obstacle(context: &PartContext, version: &JobVersion) -> client::Result
     let service = context.service();
     let (consent, terms) =
         tokio::try_join!(service.contract_consent(&version.contract), service.contract_terms(&version.contract))?;
-    let names = |ids: &[String]| member_names(context, ids).0;
-    let is_me = |id: &String| context.session.member_id() == Some(id);
+    let names = |ids: &[String]| context.list_members(ids).0;
+
     let askers = version.definition.askers.as_deref();
     Ok(if terms.replaced_by.is_some() {
         Some("This job cannot run, because its contract has been replaced. Its owners can carry it over on the new contract's Overview.".into())
@@ -200,7 +200,7 @@ async fn obstacle(context: &PartContext, version: &JobVersion) -> client::Result
     } else if version.runs_left() == 0 {
         Some("All approved runs have been used. To run the job again, propose its next version.".into())
     } else {
-        let others = askers.filter(|askers| !askers.iter().any(is_me));
+        let others = askers.filter(|askers| !askers.iter().any(|id| context.is_me(id)));
         others.map(|askers| format!("Only {} can run this job.", names(askers)))
     })
 }

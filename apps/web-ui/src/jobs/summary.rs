@@ -8,7 +8,7 @@ use super::{listing, urls};
 use crate::{
     context::PartContext,
     rich_text::RichText,
-    text::{count, first_names, name},
+    text::{count, name},
 };
 
 /// The steps from a script to a reviewed output.
@@ -39,11 +39,6 @@ pub(super) fn with_title(headline: RichText, definition: &JobDefinition) -> Rich
     headline.add_title(definition.title.as_deref())
 }
 
-/// Lists members by name, as HTML.
-pub(super) fn member_names(context: &PartContext, ids: &[String]) -> Safe<String> {
-    first_names(&context.names_of(ids), "/ui/members")
-}
-
 /// Formats a number of runs, such as `1 run`.
 pub(super) fn runs(number: u64) -> String {
     match number {
@@ -71,9 +66,9 @@ impl VersionRow {
                 None => "Not open for approval".into(),
             },
             VersionState::Proposed if awaits_me => "<b>Awaiting your approval</b>".into(),
-            VersionState::Proposed => format!("Awaiting approval by {}", member_names(context, &version.awaited).0),
+            VersionState::Proposed => format!("Awaiting approval by {}", context.list_members(&version.awaited).0),
             VersionState::Approved if !version.paused_by.is_empty() => {
-                format!("<b>Paused</b> by {}", member_names(context, &version.paused_by).0)
+                format!("<b>Paused</b> by {}", context.list_members(&version.paused_by).0)
             }
             VersionState::Approved => format!("Approved, {} left", runs(version.runs_left())),
         };

@@ -20,7 +20,7 @@ use crate::{
 /// Returns whether the viewer has registered a spare key. Returns `None` on another member's page, or if the service
 /// version does not support spare keys.
 pub(super) async fn is_registered(visit: &PageContext, member: &Member) -> client::Result<Option<bool>> {
-    if visit.session.member_id() != Some(&member.id) || !member.is_active() {
+    if !visit.is_me(&member.id) || !member.is_active() {
         return Ok(None);
     }
     let keys = visit.service().members_keys().await?;

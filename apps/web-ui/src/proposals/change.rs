@@ -178,14 +178,13 @@ pub(crate) fn mark_shown(decision: &ProposalDecision, parts: &[ChangeSection], v
     if !decision.details.proposal.is_open() {
         return;
     }
-    let service = visit.service();
     for text in decision.texts() {
-        text.version
-            .iter()
-            .for_each(|version| visit.site.readings().for_draft(text.draft(), service).mark_shown(version));
+        if let Some(version) = &text.version {
+            visit.read_state(text.draft()).mark_shown(version);
+        }
     }
     for sealed in parts.iter().filter_map(|part| part.sealed.as_ref()) {
-        sealed.mark_shown(visit.site.agent(), service);
+        sealed.mark_shown(visit);
     }
 }
 

@@ -265,9 +265,8 @@ async fn describe_other_signers(visit: &PageContext, actions: &[Action]) -> clie
     if needs_one_party(actions) {
         return Ok(at_once());
     }
-    let me = visit.session.member_id();
     let mut others = required_approvers(actions, visit.viewer()).await?;
-    others.retain(|id| me != Some(id));
+    others.retain(|id| !visit.is_me(id));
     if others.is_empty() {
         return Ok(at_once());
     }
@@ -275,7 +274,7 @@ async fn describe_other_signers(visit: &PageContext, actions: &[Action]) -> clie
     names.sort_unstable();
     let names = first_names(&names, "/ui/members").0;
     // Operators can perform some actions without a vote.
-    let is_operator = visit.members.iter().any(|member| me == Some(&member.id) && !member.is_counted());
+    let is_operator = visit.my_record().is_some_and(|me| !me.is_counted());
     let unless = if is_operator { "Unless operators can make this change without a vote, " } else { "" };
     Ok(Safe(format!("{unless}{names} will be asked to vote. You can withdraw the proposal until it is decided.")))
 }
@@ -424,7 +423,7 @@ impl SimilarProposal {
         for (proposal, actions) in open.iter().zip(join_all(requests).await) {
             let actions: Vec<Action> = headline_actions(&actions?);
             if workflows::request(&actions, &visit.names) == *request {
-                let is_mine = visit.session.member_id() == Some(&proposal.proposer_id);
+                let is_mine = visit.is_me(&proposal.proposer_id);
                 let by = (!is_mine).then(|| visit.names.of(&proposal.proposer_id).to_owned());
                 similar.push(Self { id: proposal.id.clone(), by });
             }

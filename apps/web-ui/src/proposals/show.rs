@@ -89,7 +89,7 @@ pub(super) async fn page(visit: PageContext, Path(id): Path<String>) -> Result {
 /// Remembers the digest of the viewer's copy of a PDF file. The file itself is not kept.
 pub(super) async fn supply_copy(visit: PageContext, Path(id): Path<String>, form: MultipartForm) -> Result {
     let file = form.file("file").ok_or_else(|| Refusal::invalid("Nothing was compared.", "Choose a file first."))?;
-    shown::mark_shown(visit.site.agent(), visit.service(), &super::copy_note(&id), crypto::sha256_hex(&file.content));
+    shown::mark_shown(&visit, &super::copy_note(&id), crypto::sha256_hex(&file.content));
     Ok(redirect_to(&proposal_url(&id)))
 }
 
@@ -102,8 +102,6 @@ pub(super) async fn show_signed_actions(visit: PageContext, Path(id): Path<Strin
 /// Renders a proposal's page. `draft` refills the voting form after a failed submission.
 async fn render(visit: &PageContext, decision: &ProposalDecision, draft: &VoteDraft) -> Result {
     let details = &decision.details;
-    let names = &visit.names;
-    let me = visit.session.member_id();
     let parts = change::parts(decision, visit).await?;
     change::mark_shown(decision, &parts, visit);
     let actions: Vec<Value> = details.actions.iter().map(|action| serde_json::json!(action)).collect();
@@ -120,13 +118,13 @@ async fn render(visit: &PageContext, decision: &ProposalDecision, draft: &VoteDr
         headline: headline(details, visit),
         lead: Safe(lead(details, visit.viewer())),
         parts,
-        votes: proposals::render_votes(details, names, me)?,
+        votes: proposals::render_votes(details, visit)?,
         signed: Some(signed).filter(|signed| signed.0.len() <= MAX_SIGNED_BYTES),
         answer,
         risks,
         needs_copy: decision.missing_copy.is_some(),
         contract: contract_of(details),
-        can_withdraw: details.proposal.is_open() && me == Some(details.proposal.proposer_id.as_str()),
+        can_withdraw: details.proposal.is_open() && visit.is_me(&details.proposal.proposer_id),
         details,
         error: draft.error.as_deref(),
     };
@@ -186,7 +184,7 @@ pub(super) async fn withdraw(
     Form(EmptyForm {}): Form<EmptyForm>,
 ) -> Result {
     let details = ProposalDetails::load(&id, visit.viewer()).await?;
-    let is_mine = visit.session.member_id() == Some(&details.proposal.proposer_id);
+    let is_mine = visit.is_me(&details.proposal.proposer_id);
     if is_mine && details.proposal.state == "Withdrawn" {
         return Ok(redirect_to(&proposal_url(&id)));
     }
@@ -220,7 +218,7 @@ fn contract_of(details: &ProposalDetails) -> Option<&str> {
 
 /// Returns a headline that says who proposes what.
 pub(crate) fn headline(details: &ProposalDetails, visit: &PageContext) -> RichText {
-    let is_mine = visit.session.member_id() == Some(details.proposal.proposer_id.as_str());
+    let is_mine = visit.is_me(&details.proposal.proposer_id);
     let who = if is_mine {
         RichText::from_text("You")
     } else {

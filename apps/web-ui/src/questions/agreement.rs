@@ -10,7 +10,6 @@ use crate::{
     context::PartContext,
     error_page::Result,
     polling::{self, PollQuery},
-    text::first_names,
     text_pages::TextPages as _,
 };
 
@@ -30,12 +29,10 @@ impl ApprovalStatus {
     async fn read(context: &PartContext, id: &str) -> Result<Self> {
         let document = context.service().user_document(id).await?;
         let undecided = pending_approvers(context.service(), &document).await?;
-        let is_other = |approver: &&Approver| context.session.member_id() != Some(&approver.id);
-        let names = undecided.iter().filter(is_other);
-        let names: Vec<String> = names.map(|pending| context.names.of(&pending.id).to_owned()).collect();
+        let ids = undecided.iter().map(|approver| &approver.id);
         Ok(Self {
             state: document.state,
-            undecided: first_names(&names, "/ui/members"),
+            undecided: context.list_members(ids.filter(|id| !context.is_me(id))),
             document: TextKind::UserDocument.address(id),
             ask: ask_url(&document.contract_id, id),
         })

@@ -26,7 +26,6 @@ use crate::{
     page::{PageLayout, Section, page, render},
     rich_text::RichText,
     terms,
-    text::first_names,
     text_pages::TextPages as _,
 };
 
@@ -92,7 +91,7 @@ impl<'a> AnalysisView<'a> {
     ) -> Result<Self> {
         let tables = catalog::as_pinned(tables, &analysis.tables);
         let facts = AccuracyFacts::load(&visit.site, &tables, analysis, &analysis.default_values()).await;
-        let names = |ids: &[String]| first_names(&visit.names_of(ids), "/ui/members");
+        let names = |ids: &[String]| visit.list_members(ids);
         let places = analysis.choices().into_iter().map(|(name, range)| (name, range.describe()));
         let has_preview = facts.accuracy.refusal.is_none();
         let preview = PreviewForm { analysis, trial: dry_run_url(contract), back, form_token: visit.site.form_token() };

@@ -29,11 +29,11 @@ use crate::{
     error_page::Result,
     form::{Form, PARAMETER_PREFIX, check_seen, seen},
     page::{PageLayout, Section, page, page_with, redirect_to},
-    proposals::member_names,
+    proposals::list_with_viewer,
     rich_text::RichText,
     state::Site,
     terms,
-    text::{escape, first_names, list, name},
+    text::{escape, list, name},
     text_pages::TextPages as _,
     user::{ApprovalPage, FormAction, approval_page},
 };
@@ -100,7 +100,7 @@ pub(super) async fn show(
     let approved = analysis_view::find_approved(&visit, &contract, &document).await?;
     let given: Map<String, Value> = given.into_iter().map(|(name, value)| (name, value.into())).collect();
     let asked = AskPage::new(&visit, &contract, &approved, &given).await?;
-    mark_approval_seen(visit.site.agent(), visit.service(), &document);
+    mark_approval_seen(&visit, &document);
     Ok(approval_page(StatusCode::OK, &asked))
 }
 
@@ -154,11 +154,9 @@ impl<'a> AskPage<'a> {
         let budgets = Budgets::load(visit, contract, &tables).await?;
         let terms = terms::status(service, contract).await?;
         let reviewers = analysis_view::reviewers(terms.as_ref());
-        let reviewers = visit.names_of(&reviewers);
         let left = budgets.answers_left(analysis);
-        let is_asker = |ids: &&Vec<String>| me.is_some_and(|me| ids.iter().any(|id| id == me));
+        let is_asker = |ids: &&Vec<String>| ids.iter().any(|id| visit.is_me(id));
         let askers = analysis.askers.as_ref().filter(|ids| !is_asker(ids));
-        let askers = askers.map(|ids| visit.names_of(ids));
         let tables = catalog::as_pinned(tables, &analysis.tables);
         let prefilled = valid_values(analysis, given);
         let mut usual = analysis.default_values();
@@ -182,10 +180,10 @@ impl<'a> AskPage<'a> {
             seen: seen(analysis),
             id: new_id(document)?,
             has_places: !analysis.parameters.is_empty(),
-            reviewers: first_names(&reviewers, "/ui/members"),
+            reviewers: visit.list_members(&reviewers),
             charge: budgets.describe_charge(analysis),
             left_after: left.map(|left| left.saturating_sub(1)),
-            askers: askers.map(|names| first_names(&names, "/ui/members")),
+            askers: askers.map(|ids| visit.list_members(ids)),
             fits: left != Some(0),
             before: None,
             again: String::new(),
@@ -215,10 +213,7 @@ fn describe_replacement(next: &str) -> Safe<String> {
 
 /// Explains, as HTML, who has withdrawn consent to the whole contract or else paused the analysis.
 fn describe_withdrawn_consent(visit: &PageContext, contract: &Consent, analysis: &Consent) -> Option<Safe<String>> {
-    let stoppers = |consent: &Consent| {
-        let people = member_names(&consent.disabled_by, &visit.names, visit.session.member_id());
-        (!people.is_empty()).then(|| list(&people))
-    };
+    let stoppers = |consent: &Consent| list_with_viewer(&consent.disabled_by, visit);
     let words = match (stoppers(contract), stoppers(analysis)) {
         (Some(people), _) => {
             format!(

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use agent::Agent;
 use client::{InboxItem, InboxKind, Question, Service};
 use futures_util::future::join_all;
 use protocol::jobs::parse_document_id;
@@ -13,7 +12,7 @@ use super::{
     ask_url,
     catalog::{self, ApprovedAnalysis},
 };
-use crate::{jobs, read_marks::shown, rich_text::RichText};
+use crate::{context::PartContext, jobs, read_marks::shown, rich_text::RichText};
 
 /// Maximum number of documents fetched concurrently. Other members control how many documents are pending and how large
 /// they are.
@@ -92,15 +91,15 @@ pub(crate) struct ApprovalNews {
 /// Returns the analyses that the member `me` proposed, that were approved after the Unix time `since`, and whose
 /// question page the viewer has not opened yet. The result is empty if a request fails, so that the inbox still
 /// renders.
-pub(crate) async fn approval_news(agent: &Agent, service: &Service, me: &str, since: i64) -> Vec<ApprovalNews> {
-    let accepted = catalog::accepted_since(service, since).await.unwrap_or_default();
+pub(crate) async fn approval_news(context: &PartContext, me: &str, since: i64) -> Vec<ApprovalNews> {
+    let accepted = catalog::accepted_since(context.service(), since).await.unwrap_or_default();
     let news = accepted.into_iter().filter_map(|(document, time)| {
         let approvers = document.approvers.as_deref().unwrap_or_default();
         if document.proposer_id != me || approvers.iter().all(|approver| approver.id == me) {
             return None;
         }
         let analysis = Analysis::from_document(&document.data)?;
-        let is_seen = shown::previous_state(agent, service, &read_mark(&document.id), &false).is_some();
+        let is_seen = shown::last::<bool>(context, &read_mark(&document.id)).is_some();
         (!is_seen).then(|| ApprovalNews {
             title: RichText::from_name(analysis.title_or(&document.id)),
             address: ask_url(&document.contract_id, &document.id),
@@ -111,8 +110,8 @@ pub(crate) async fn approval_news(agent: &Agent, service: &Service, me: &str, si
 }
 
 /// Records that the viewer knows that an analysis has been approved.
-pub(super) fn mark_approval_seen(agent: &Agent, service: &Service, document: &str) {
-    shown::mark_shown(agent, service, &read_mark(document), true);
+pub(super) fn mark_approval_seen(context: &PartContext, document: &str) {
+    shown::mark_shown(context, &read_mark(document), true);
 }
 
 fn read_mark(document: &str) -> String {

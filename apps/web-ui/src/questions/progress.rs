@@ -137,8 +137,7 @@ fn review_status(view: ContractContext<'_>, result: &CleanRoomResult, terms: &Re
         ResultState::Rejected => r#"<b class="no">Rejected</b>"#.into(),
         _ => {
             let undecided = terms.reviewers.iter().filter(|id| !result.approvals.contains(id));
-            let (mine, others): (Vec<&String>, Vec<&String>) =
-                undecided.partition(|id| view.session.member_id() == Some(id.as_str()));
+            let (mine, others): (Vec<&String>, Vec<&String>) = undecided.partition(|id| view.is_me(id));
             if !mine.is_empty() {
                 return "<b>Awaiting your review</b>".into();
             }

@@ -22,7 +22,6 @@ use crate::{
     error_page::{Refusal, Result},
     form::Form,
     page::{redirect_to, render},
-    text::first_names,
     text_pages::TextPages as _,
 };
 
@@ -55,17 +54,16 @@ impl SignForm<'_> {
     ) -> Result<Safe<String>> {
         let data = analysis.to_document();
         let approvers = visit.service().usual_approvers(contract, &data).await?;
-        let is_me = |id: &str| visit.session.member_id() == Some(id);
-        let others = approvers.iter().filter(|approver| !is_me(&approver.id));
-        let others: Vec<String> = others.map(|approver| visit.names.of(&approver.id).to_owned()).collect();
+        let ids = approvers.iter().map(|approver| &approver.id);
+        let (mine, others): (Vec<_>, Vec<_>) = ids.partition(|id| visit.is_me(id));
         Ok(Safe(render(&SignForm {
             address: new_analysis_url(contract),
             form_token: visit.site.form_token(),
             json: data.to_string(),
             sql: sql.map(|sql| serde_json::json!(sql).to_string()),
             title: analysis.title.as_deref().unwrap_or_default(),
-            decides: approvers.iter().any(|approver| is_me(&approver.id)),
-            others: first_names(&others, "/ui/members"),
+            decides: !mine.is_empty(),
+            others: visit.list_members(others),
             is_for_several: crate::user::current_user().is_some(),
         })?))
     }

@@ -3,12 +3,13 @@
 
 use std::collections::BTreeSet;
 
-use agent::Agent;
-use client::Service;
 use serde_json::Value;
 
 use super::shown;
-use crate::document_view::{self, MarkedDocument};
+use crate::{
+    context::PartContext,
+    document_view::{self, MarkedDocument},
+};
 
 /// Length of a truncated clause digest, which is enough to distinguish the clauses of one contract.
 const DIGEST_BYTES: usize = 12;
@@ -46,8 +47,8 @@ impl SealedClauses {
     }
 
     /// Compares the text with what the viewer saw previously. Returns `None` on the first viewing.
-    pub(crate) fn unread(&self, agent: &Agent, service: &Service, text: &Value) -> Option<SealedChanges> {
-        let (known, _) = shown::previous_state(agent, service, &self.thing, &self.digests)?;
+    pub(crate) fn unread(&self, context: &PartContext, text: &Value) -> Option<SealedChanges> {
+        let (known, _) = shown::previous_state(context, &self.thing, &self.digests)?;
         Some(self.compare_with(&known, text))
     }
 
@@ -63,8 +64,8 @@ impl SealedClauses {
     }
 
     /// Records that the viewer has been shown this text.
-    pub(crate) fn mark_shown(&self, agent: &Agent, service: &Service) {
-        shown::mark_shown(agent, service, &self.thing, self.digests.clone());
+    pub(crate) fn mark_shown(&self, context: &PartContext) {
+        shown::mark_shown(context, &self.thing, self.digests.clone());
     }
 }
 

@@ -88,8 +88,7 @@ pub(crate) async fn sections(
         return Ok(TableSections { obstacle, ..TableSections::default() });
     }
     let successor = status.and_then(|status| status.replaced_by.as_deref());
-    let is_party = crate::proposals::create::require_membership(visit).is_ok()
-        && visit.session.member_id().is_some_and(|me| terms.has_party(me) != Some(false));
+    let is_party = visit.has_joined() && visit.session.member_id().is_some_and(|me| terms.has_party(me) != Some(false));
     let can_add = is_party && successor.is_none();
     let carry_over = match can_add && terms.replaces.is_some() {
         true => carry_over::form(visit, contract).await?,

@@ -33,7 +33,7 @@ pub(super) async fn parts(
     let mut read = None;
     if let Some(version) = version {
         let past = load_history(text.draft(), service).await?;
-        read = visit.site.readings().for_draft(text.draft(), service).last_read(&past, version).await?;
+        read = visit.read_state(text.draft()).last_read(&past, version).await?;
     }
     let mut parts = Vec::new();
     if text.kind == TextKind::Contract {
@@ -54,7 +54,7 @@ pub(super) async fn parts(
         (Some(data), Some(read)) if read.has_text() => mark_since(&mut part, data, read, limit),
         (Some(data), _) if text.is_sealed && is_open => {
             let sealed = SealedClauses::new(&text.id, data);
-            if let Some(unread) = sealed.unread(visit.site.agent(), service, data) {
+            if let Some(unread) = sealed.unread(visit, data) {
                 part.note = unread.summary();
                 part.body = unread.text.html;
             }
