@@ -28,7 +28,6 @@ use axum::extract::{Path, Query};
 use client::{ContractState, EarlierDraft, LogEntry, Service};
 use http::StatusCode;
 use itertools::Itertools;
-use protocol::terms::key;
 use serde::Deserialize;
 use workflows::{
     CurrentText, Seal, TextKind, check::ProposalFinding, decisions::required_approvers, terms::comparison::Replacement,
@@ -177,10 +176,9 @@ impl ProposalObstacle {
 /// Returns the IDs of the parties whose signatures an accepted contract or document needed, or `None` if all members at
 /// the time decided.
 pub(crate) async fn signers(now: &CurrentText, visit: &PageContext) -> client::Result<Option<Vec<String>>> {
-    let has_parties = now.terms.as_ref().is_some_and(|terms| terms.get(key::PARTIES).is_some());
     match (now.state, now.kind, &now.contract) {
         _ if !visit.has_shipped_rules => Ok(None),
-        (ContractState::Accepted, TextKind::Contract, _) if has_parties => {
+        (ContractState::Accepted, TextKind::Contract, _) if terms::has_parties(now) => {
             required_approvers(now.action().as_slice(), visit.viewer()).await.map(Some)
         }
         (ContractState::Accepted, TextKind::Document, Some(contract)) => {

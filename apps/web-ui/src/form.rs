@@ -6,6 +6,7 @@ use axum::{
     body::Bytes,
     extract::{FromRequest, Multipart, Request, multipart::MultipartError},
 };
+use client::MAX_REASON_CHARS;
 use http::StatusCode;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -43,7 +44,7 @@ impl<T: DeserializeOwned> FromRequest<Site> for Form<T> {
         let broken =
             |why: serde_urlencoded::de::Error| Refusal::invalid("Not sent.", format!("The form is incomplete: {why}."));
         let mut fields: Vec<(String, String)> = serde_urlencoded::from_bytes(&body).map_err(broken)?;
-        check_token(site, fields.iter().find(|(name, _)| name == TOKEN_FIELD).map(|(_, value)| value.as_str()))?;
+        check_token(site, value_of(&fields, TOKEN_FIELD))?;
         fields.iter_mut().for_each(|(_, value)| *value = value.replace("\r\n", "\n"));
         let fields =
             serde_urlencoded::to_string(&fields).map_err(|why| Refusal::invalid("Not sent.", why.to_string()))?;
@@ -94,7 +95,7 @@ impl MultipartForm {
 
     /// Returns a text field's value, or an empty string if it is missing.
     pub(crate) fn text(&self, field: &str) -> &str {
-        self.texts.iter().find(|(name, _)| name == field).map_or("", |(_, text)| text)
+        value_of(&self.texts, field).unwrap_or_default()
     }
 
     /// Returns the file uploaded in `field`, or `None` if no file was chosen.
@@ -145,6 +146,13 @@ impl FromRequest<Site> for MultipartForm {
         }
         if is_checked { Ok(form) } else { check_token(site, None).map(|()| form) }
     }
+}
+
+/// Explains that the reason for a vote is too long, or returns `None` if it fits.
+pub(crate) fn reason_length_error(reason: &str) -> Option<String> {
+    let length = reason.chars().count();
+    (length > MAX_REASON_CHARS)
+        .then(|| format!("The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}."))
 }
 
 /// Returns the value of the first field with the given name.

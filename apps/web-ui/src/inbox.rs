@@ -491,7 +491,7 @@ impl FeaturedProposal {
             .and_then(|me| VoteForm::new(&decision, visit, me, &VoteDraft::default()));
         Ok(Some(Self {
             address: proposal_url(&details.proposal.id),
-            headline: headline(details, visit).html(),
+            headline: headline(&decision, visit).html(),
             lead: Safe(lead(details, visit.viewer())),
             answer_by: visit.site.agent().answer_by(item),
             parts,

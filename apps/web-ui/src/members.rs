@@ -91,12 +91,11 @@ async fn list(visit: PageContext, Query(search): Query<UserQuery>) -> Result {
         tokio::join!(service.changes(ChangeKind::Members), UserList::load(service, search), service.token_issuers());
     let new = changed_since_last_view(&changes, &visit);
     let changed = last_change_times(changes)?;
-    let row = |member| MemberRow::new(member, &visit, None);
-    let mut rows: Vec<MemberRow<'_>> = visit.members.iter().map(row).collect();
-    for row in &mut rows {
-        row.changed = changed.get(row.id).copied();
-        row.is_new = new.contains(row.id);
-    }
+    let rows = visit.members.iter().map(|member| MemberRow {
+        is_new: new.contains(&member.id),
+        ..MemberRow::new(member, &visit, changed.get(&member.id).copied())
+    });
+    let mut rows: Vec<MemberRow<'_>> = rows.collect();
     rows.sort_by_key(|row| (!row.is_me, row.name.to_lowercase()));
     let users = users?;
     if rows.len() > MAX_ROWS {

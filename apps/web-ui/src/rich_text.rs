@@ -1,7 +1,7 @@
 //! Sentences that are needed both as HTML and as plain text.
 
 use askama::filters::Safe;
-use workflows::{Part, Phrase};
+use workflows::Phrase;
 
 use crate::text::{self, MAX_LISTED_NAMES, escape};
 
@@ -47,12 +47,10 @@ impl RichText {
         self
     }
 
-    pub(crate) fn add_phrase(self, phrase: &Phrase) -> Self {
-        phrase.parts().iter().fold(self, |sentence, part| match part {
-            Part::Name(name) => sentence.add_name(name),
-            Part::Text(text) => sentence.add_text(text),
-            Part::Jargon(_) => sentence,
-        })
+    pub(crate) fn add_phrase(mut self, phrase: &Phrase) -> Self {
+        self.html += &text::phrase(phrase).0;
+        self.plain += &phrase.plain();
+        self
     }
 
     pub(crate) fn append(mut self, other: &Self) -> Self {

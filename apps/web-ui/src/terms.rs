@@ -17,7 +17,7 @@ use workflows::{
 use crate::{
     assessment::protection_warning,
     state::Site,
-    text::{escape, name, phrase, segment},
+    text::{escape, phrase, segment},
 };
 
 const SECONDS_PER_DAY: i64 = 86_400;
@@ -35,8 +35,8 @@ pub(crate) struct Fact {
 
 #[derive(Template)]
 #[template(path = "terms.html")]
-struct Facts {
-    facts: Vec<Fact>,
+pub(crate) struct Facts {
+    pub(crate) facts: Vec<Fact>,
 }
 
 /// Renders a contract's purpose and terms as a list of facts. `status` is given for an accepted contract, whose terms may have been
@@ -182,14 +182,6 @@ fn days_after(now: i64, seconds: i64) -> String {
         ..=0 => "today".to_owned(),
         1 => "tomorrow".to_owned(),
         days => format!("in {days} days"),
-    }
-}
-
-/// Splits a secret ID into its owner, if the ID includes one, and its name. Both are returned as HTML.
-pub(crate) fn secret(id: &str, names: &Names) -> (Option<String>, String) {
-    match id.split_once('_').filter(|(owner, _)| crypto::is_sha256(owner)) {
-        Some((owner, secret)) => (Some(name(names.of(owner))), name(secret)),
-        None => (None, name(id)),
     }
 }
 

@@ -167,7 +167,7 @@ pub(super) async fn begin(
     State(site): State<Site>,
     Extension(audits): Extension<AuditSlot>,
     Path(contract): Path<String>,
-    Form(EmptyForm {}): Form<EmptyForm>,
+    _: Form<EmptyForm>,
 ) -> Result {
     let Some(auditor) = site.auditor() else {
         return Err(Refusal::new(

@@ -43,7 +43,7 @@ pub(crate) fn section(view: ContractContext<'_>, contract: &CurrentText) -> Resu
 pub(super) async fn download_statement(
     State(site): State<Site>,
     Path(contract): Path<String>,
-    Form(EmptyForm {}): Form<EmptyForm>,
+    _: Form<EmptyForm>,
 ) -> Result {
     let session = site.session().await?;
     let service = session.service();

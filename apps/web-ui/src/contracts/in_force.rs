@@ -12,7 +12,7 @@ use crate::{
     context::PageContext,
     document_view,
     error_page::Result,
-    proposals::change::{self, ChangeSection},
+    proposals::change::{self, ChangeSection, StatedTerms},
     read_marks::shown,
     terms,
     text::{escape, list},
@@ -104,8 +104,8 @@ impl RulesInForce {
     fn changes_since(&self, before: Self, contract: &str, visit: &PageContext) -> Result<Vec<ChangeSection>> {
         let mut parts = Vec::new();
         if before.terms != self.terms {
-            let terms = change::terms_section("Terms", Some(&before.terms), Some(&self.terms), &visit.names)?;
-            parts.push(terms);
+            let [before, after] = [&before.terms, &self.terms].map(|terms| StatedTerms::new(None, Some(terms)));
+            parts.push(change::terms_section(Some(&before), &after, &visit.names)?);
         }
         let policy = change::policy_part(contract, before.policy, self.policy.clone());
         parts.extend(policy);

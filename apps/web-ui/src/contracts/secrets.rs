@@ -1,6 +1,6 @@
 //! The list of a contract's secrets, by name.
 
-use askama::{Template, filters::Safe};
+use askama::Template;
 use axum::extract::{Path, Query};
 use client::Names;
 use workflows::TextKind;
@@ -10,17 +10,16 @@ use crate::{
     error_page::Result,
     page::{PageLayout, Section, page},
     search::{Search, SearchResults},
-    terms,
     text_pages::TextPages as _,
 };
 
 /// Maximum number of secrets shown on the Data tab. A separate page lists them all.
 const MAX_SECRETS: usize = 20;
 
-/// A secret's owner and name, both as HTML.
+/// A secret's name, and its owner if its ID includes one.
 pub(super) struct SecretRow {
-    pub(super) owner: Option<Safe<String>>,
-    pub(super) name: Safe<String>,
+    pub(super) owner: Option<String>,
+    pub(super) name: String,
 }
 
 impl SecretRow {
@@ -30,8 +29,10 @@ impl SecretRow {
     }
 
     fn new(id: &str, names: &Names) -> Self {
-        let (owner, name) = terms::secret(id, names);
-        Self { owner: owner.map(Safe), name: Safe(name) }
+        match id.split_once('_').filter(|(owner, _)| crypto::is_sha256(owner)) {
+            Some((owner, name)) => Self { owner: Some(names.of(owner).to_owned()), name: name.to_owned() },
+            None => Self { owner: None, name: id.to_owned() },
+        }
     }
 }
 

@@ -313,12 +313,10 @@ pub(super) async fn remove(visit: PageContext, Path(id): Path<String>, Form(name
 }
 
 async fn remove_one(visit: &PageContext, contract: &str, comment: &str) -> Result<()> {
-    let contract = contract.to_owned();
-    let comment = comment.to_owned();
     visit
         .session
         .signed(|service| async move {
-            let draft = DraftId::MemberDocument { contract: &contract, id: &comment };
+            let draft = DraftId::MemberDocument { contract, id: comment };
             // If the comment is already gone, the form was submitted twice.
             workflows::if_found(service.delete_draft(draft, None).await).map(drop)
         })

@@ -43,7 +43,7 @@ struct ConflictView {
     name: String,
     /// Path of the conflicting field in a JSON document.
     path: String,
-    before: Option<Safe<String>>,
+    before: Option<String>,
     theirs: Safe<String>,
     yours: Safe<String>,
     /// Label and text of a third way to resolve the conflict, offered in addition to keeping the other author's text or
@@ -184,7 +184,7 @@ impl ConflictView {
         Self {
             name,
             path: path.join(" › "),
-            before: before.as_ref().map(|before| Safe(crate::text::escape(before))),
+            before: before.clone(),
             theirs: changed(theirs),
             yours: changed(mine),
             other: (proposed.0, written.unwrap_or(proposed.1)),

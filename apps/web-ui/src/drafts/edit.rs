@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::response::Response;
-use client::{Approver, ClientError, ContractState, MAX_REASON_CHARS, PrivateActions, TxId, sealed_commitment};
+use client::{Approver, ClientError, ContractState, PrivateActions, sealed_commitment};
 use http::StatusCode;
 use serde::Deserialize;
 use strict_input::visible::collapse_whitespace;
@@ -20,7 +20,7 @@ use super::{
 use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
-    form::check_seen,
+    form::{check_seen, reason_length_error},
     page::{PageLayout, Section, redirect_to},
     proposals::change,
     text::segment,
@@ -88,21 +88,15 @@ async fn save_and_respond(
     edit: &EditedText,
     change: TextChange,
 ) -> Result {
-    let named = id.to_owned();
-    let outcome = visit.session.signed(|service| async move { save_draft(&service, kind, &named, change).await }).await;
+    let outcome = visit.session.signed(|service| async move { save_draft(&service, kind, id, change).await }).await;
     Ok(match outcome {
-        Ok(SaveOutcome::Saved { merged: None, version }) => {
-            // After a file upload, highlight what the user changed outside the web UI.
-            if let Some(version) = version.filter(|_| edit.is_from_file) {
-                highlight_changes_since(kind, visit, id, (&edit.version, version));
+        Ok(SaveOutcome::Saved { merged, version }) => {
+            // Highlight what was merged in, and what the user changed outside the web UI before a file upload.
+            if let Some(version) = version.filter(|_| merged.is_some() || edit.is_from_file) {
+                visit.read_state(kind.draft(None, id)).mark_merged(&edit.version, version);
             }
-            redirect_to(&kind.address(id))
-        }
-        Ok(SaveOutcome::Saved { merged: Some(theirs), version }) => {
-            if let Some(version) = version {
-                highlight_changes_since(kind, visit, id, (&edit.version, version));
-            }
-            redirect_to(&format!("{}?merged={}", kind.address(id), segment(&theirs)))
+            let query = merged.map(|theirs| format!("?merged={}", segment(&theirs))).unwrap_or_default();
+            redirect_to(&format!("{}{query}", kind.address(id)))
         }
         Ok(SaveOutcome::Conflict(disagreement)) => conflict::show_conflicts(visit, &disagreement).await,
         Ok(SaveOutcome::Refused(why)) => render_editor(visit, kind, id, edit, Some(&why)),
@@ -116,12 +110,6 @@ async fn save_and_respond(
             render_editor(visit, kind, id, edit, Some(&crate::error_page::user_message(&why)))
         }
     })
-}
-
-/// Makes the draft page highlight the changes since version `base`.
-fn highlight_changes_since(kind: TextKind, visit: &PageContext, id: &str, (base, version): (&str, TxId)) {
-    let readings = visit.read_state(kind.draft(None, id));
-    readings.mark_merged(base, version);
 }
 
 /// Renders the editor, preserving the user's text if there is an error.
@@ -200,17 +188,12 @@ async fn own_proposal(now: &CurrentText, visit: &PageContext) -> client::Result<
 /// Validates a vote's reason before anything is sent, replacing line breaks with spaces.
 fn validate_reason(typed: &str, seal: Seal) -> Result<String> {
     let reason = collapse_whitespace(typed);
-    let refused = |why: String| Err(Refusal::invalid("Nothing was signed.", why));
-    match reason.chars().count() {
-        0 => Ok(reason),
-        _ if seal != Seal::None => {
-            refused("The text is sealed, but a reason would be visible to everyone. Leave the reason blank.".into())
-        }
-        length if length > MAX_REASON_CHARS => {
-            refused(format!("The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}."))
-        }
-        _ => Ok(reason),
-    }
+    let problem = if seal != Seal::None && !reason.is_empty() {
+        Some("The text is sealed, but a reason would be visible to everyone. Leave the reason blank.".to_owned())
+    } else {
+        reason_length_error(&reason)
+    };
+    problem.map_or(Ok(reason), |why| Err(Refusal::invalid("Nothing was signed.", why)))
 }
 
 /// Proposes a user document to its approvers.
@@ -239,6 +222,8 @@ pub(super) async fn approvers(now: &CurrentText, visit: &PageContext) -> client:
 
 #[cfg(test)]
 mod tests {
+    use client::MAX_REASON_CHARS;
+
     use super::*;
 
     #[test]

@@ -3,7 +3,6 @@
 
 use askama::filters::Safe;
 use client::ContractState;
-use serde_json::Value;
 use workflows::{
     CurrentText, Seal,
     draft_history::{ClosedProposal, load_history},
@@ -13,7 +12,7 @@ use crate::{
     context::PageContext,
     document_view::{ClauseAnnotations, ComparisonBaseline, DocumentView},
     error_page::Result,
-    proposals::change,
+    proposals::change::{StatedTerms, terms_section},
     read_marks::{
         LastRead,
         sealed::{SealedChanges, SealedClauses},
@@ -79,8 +78,10 @@ impl DraftChanges {
         let Some(read) = read.filter(|_| now.seal != Seal::Closed) else {
             return Ok(Self { known: sealed, ended, ..Self::default() });
         };
-        let (terms, have_changed) = terms_since(&read, now, visit)?;
-        let marks = have_changed.then(|| format!("Changes since {} are highlighted", read.since()));
+        let before = StatedTerms::new(read.purpose, read.draft.terms.as_ref());
+        let after = StatedTerms::new(now.purpose, now.terms.as_ref());
+        let terms = terms_section(Some(&before), &after, &visit.names)?.body;
+        let marks = (before != after).then(|| format!("Changes since {} are highlighted", read.since()));
         let known = if read.has_text() { ReadBaseline::Version(Box::new(read)) } else { sealed };
         Ok(Self { known, terms: Some(terms), marks, ended })
     }
@@ -92,22 +93,18 @@ impl DraftChanges {
         beside: &ClauseAnnotations,
         signatures: &[Signature],
     ) -> DocumentView {
-        match &self.known {
-            ReadBaseline::Nothing => DocumentView::new(&now.data, &ComparisonBaseline::Nothing, beside, signatures),
+        let is_new;
+        let since = match &self.known {
+            ReadBaseline::Nothing => ComparisonBaseline::Nothing,
             ReadBaseline::Version(read) => {
-                let since = ComparisonBaseline::Version(&read.draft.data, format!("since {}", read.since()));
-                DocumentView::new(&now.data, &since, beside, signatures)
+                ComparisonBaseline::Version(&read.draft.data, format!("since {}", read.since()))
             }
             ReadBaseline::Sealed(unread) => {
-                let is_new = |clause: &str| unread.is_new(clause);
-                DocumentView::new(
-                    &now.data,
-                    &ComparisonBaseline::Clauses(&is_new, unread.summary()),
-                    beside,
-                    signatures,
-                )
+                is_new = move |clause: &str| unread.is_new(clause);
+                ComparisonBaseline::Clauses(&is_new, unread.summary())
             }
-        }
+        };
+        DocumentView::new(&now.data, &since, beside, signatures)
     }
 }
 
@@ -118,14 +115,4 @@ fn unread_sealed_clauses(now: &CurrentText, visit: &PageContext) -> Option<Seale
     let unread = sealed.unread(visit, &now.data);
     sealed.mark_shown(visit);
     unread.filter(SealedChanges::is_changed)
-}
-
-/// Renders the terms, highlighting changes since the viewer last read them. Also returns whether anything changed.
-fn terms_since(read: &LastRead, now: &CurrentText, visit: &PageContext) -> Result<(Safe<String>, bool)> {
-    let none = Value::Object(serde_json::Map::new());
-    let earlier = read.draft.terms.as_ref().unwrap_or(&none);
-    let present = now.terms.as_ref().unwrap_or(&none);
-    let terms =
-        change::contract_section("", Some((read.purpose, earlier)), (now.purpose, Some(present)), &visit.names)?;
-    Ok((terms.body, earlier != present || read.purpose != now.purpose))
 }

@@ -82,20 +82,18 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
         return Err(why.into());
     };
     let removal = find_removal_entry(kind, id, service).await?;
-    let made = |by: Option<&str>, transaction: &str| by.map(|by| (by.to_owned(), transaction.to_owned()));
-    let removed = removal.as_ref().and_then(|entry| made(entry.by.as_deref(), &entry.transaction_id));
-    let written = made(last.by.as_ref().map(|by| by.id.as_str()), &last.version);
-    let both = removed.iter().chain(&written);
-    let authors = TransactionAuthors::look_up(visit, both.map(|(by, at)| (by.as_str(), at.as_str()))).await;
-    let named = |change: &Option<(String, String)>| change.as_ref().map(|(by, at)| authors.get(by, at).to_owned());
+    let removed = removal.as_ref().and_then(|entry| Some((entry.by.as_deref()?, entry.transaction_id.as_str())));
+    let written = last.by.as_ref().map(|by| (by.id.as_str(), last.version.as_str()));
+    let authors = TransactionAuthors::look_up(visit, removed.into_iter().chain(written)).await;
+    let named = |change: Option<(&str, &str)>| change.map(|(by, at)| authors.get(by, at).to_owned());
     Ok(approval_page(
         StatusCode::OK,
         &DraftsRemovedPage {
             frame: visit.frame(Section::Contracts),
             kind,
-            by: named(&removed),
-            time: removal.and_then(|entry| entry.time),
-            author: named(&written),
+            by: named(removed),
+            time: removal.as_ref().and_then(|entry| entry.time),
+            author: named(written),
             text: sealed_commitment(&last.data).is_none().then(|| document_view::document(&last.data)),
             may_write: visit.has_joined() && user::may(FormPermission::Draft),
             last: &last,

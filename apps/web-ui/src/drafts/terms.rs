@@ -5,7 +5,7 @@ use axum::{extract::Path, response::Response};
 use client::{ClientError, ContractState, Member, Service};
 use http::StatusCode;
 use protocol::{JsonFields as _, terms::key};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use workflows::{CurrentText, TextKind};
 
 use super::{
@@ -17,9 +17,9 @@ use super::{
 };
 use crate::{
     context::PageContext,
-    error_page::{Refusal, Result},
+    error_page::{Refusal, Result, stop_if_blocked, user_message},
     page::{PageLayout, Section, redirect_to},
-    proposals::change,
+    proposals::change::{StatedTerms, terms_section},
     text_pages::TextPages as _,
 };
 
@@ -129,13 +129,11 @@ pub(super) async fn save(
     now.purpose = fields.purpose;
     now.terms = terms.as_object().is_some_and(|terms| !terms.is_empty()).then_some(terms);
     let written = visit.session.signed(|service| async move { now.replace(&service, &now.data).await }).await;
-    if let Err(why) = &written {
-        crate::error_page::stop_if_blocked(why, &id)?;
-    }
     match written {
         Ok(_) => Ok(redirect_to(&format!("{}#terms", TextKind::Contract.address(&id)))),
         Err(why) => {
-            Ok(render_form(&visit, &id, &fields, has_parties, (None, Some(&crate::error_page::user_message(&why)))))
+            stop_if_blocked(&why, &id)?;
+            Ok(render_form(&visit, &id, &fields, has_parties, (None, Some(&user_message(&why)))))
         }
     }
 }
@@ -150,15 +148,15 @@ async fn changed_since(version: &str, now: &CurrentText, visit: &PageContext) ->
         Err(ClientError::Refused { .. } | ClientError::Malformed { .. }) => (None, None),
         earlier => earlier.map(|(draft, purpose)| (draft.terms, purpose))?,
     };
-    let none = Value::Object(Map::new());
-    let [before, after] = [&earlier, &now.terms].map(|terms| terms.as_ref().unwrap_or(&none));
-    if before == after && purpose == now.purpose {
+    let before = StatedTerms::new(purpose, earlier.as_ref());
+    let after = StatedTerms::new(now.purpose, now.terms.as_ref());
+    if before == after {
         return Ok(None);
     }
-    Ok(Some(change::contract_section("", Some((purpose, before)), (now.purpose, Some(after)), &visit.names)?.body))
+    Ok(Some(terms_section(Some(&before), &after, &visit.names)?.body))
 }
 
-fn has_parties(now: &CurrentText) -> bool {
+pub(super) fn has_parties(now: &CurrentText) -> bool {
     now.terms.as_ref().is_some_and(|terms| terms.get(key::PARTIES).is_some())
 }
 

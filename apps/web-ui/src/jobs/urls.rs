@@ -5,7 +5,7 @@ use workflows::{
     jobs::{JobVersion, Run},
 };
 
-use crate::{contract_tabs::Tab, text::segment, text_pages::TextPages as _};
+use crate::{contract_tabs::Tab, results::result_url, text::segment, text_pages::TextPages as _};
 
 /// Returns the URL of the tab that lists the contract's jobs.
 pub(crate) fn tab(contract: &str) -> String {
@@ -46,5 +46,5 @@ pub(crate) fn progress(run: &Run) -> String {
 }
 
 pub(crate) fn output(run: &Run) -> String {
-    format!("{}/results/{}", contract(&run.contract), segment(&run.question.id))
+    result_url(&run.contract, &run.question.id)
 }

@@ -68,7 +68,7 @@ pub(crate) fn download(site: &Site, me: &str, form: &PassphraseForm) -> Result {
 }
 
 /// Registers the most recently generated spare key with the service.
-pub(super) async fn register(visit: PageContext, Form(EmptyForm {}): Form<EmptyForm>) -> Result {
+pub(super) async fn register(visit: PageContext, _: Form<EmptyForm>) -> Result {
     register_downloaded(&visit.site, &visit.session).await?;
     let me = visit.session.member_id().unwrap_or_default();
     Ok(redirect_to(&format!("/ui/members/{me}#spare")))

@@ -23,7 +23,7 @@ use crate::{
     findings, policy,
     read_marks::sealed::SealedClauses,
     service::rules::Difference,
-    terms::{Fact, facts},
+    terms::{Fact, Facts, facts},
     text::{escape, list, mark_change, name, phrase, segment},
 };
 
@@ -90,7 +90,7 @@ pub(crate) async fn parts(decision: &ProposalDecision, visit: &PageContext) -> R
 
 fn render(section: &Section, limit: TimeLimit) -> askama::Result<ChangeSection> {
     let mut note = section.note.clone();
-    let terms = |facts: Vec<Fact>| TermsView { facts }.render();
+    let terms = |facts: Vec<Fact>| Facts { facts }.render();
     let body = match &section.content {
         Content::Description(words) => DescriptionView { words, limit }.render()?,
         Content::List(items) => {
@@ -210,35 +210,27 @@ pub(crate) fn proposal_url(proposal: &str) -> String {
     format!("/ui/proposals/{}", segment(proposal))
 }
 
-#[derive(Template)]
-#[template(path = "terms.html")]
-struct TermsView {
-    facts: Vec<Fact>,
+/// The purpose and terms of one version of a contract.
+#[derive(PartialEq)]
+pub(crate) struct StatedTerms {
+    purpose: Option<Purpose>,
+    terms: Value,
 }
 
-/// Returns a section that shows a contract's terms with any changes highlighted.
-pub(crate) fn terms_section(
-    title: &str,
-    before: Option<&Value>,
-    after: Option<&Value>,
-    names: &Names,
-) -> Result<ChangeSection> {
-    contract_section(title, before.map(|before| (None, before)), (None, after), names)
+impl StatedTerms {
+    /// A version without terms is equal to a version with empty terms.
+    pub(crate) fn new(purpose: Option<Purpose>, terms: Option<&Value>) -> Self {
+        Self { purpose, terms: terms.filter(|terms| !terms.is_null()).cloned().unwrap_or_else(|| Map::new().into()) }
+    }
 }
 
-/// Like [`terms_section`], but also compares the contracts' purposes.
-pub(crate) fn contract_section(
-    title: &str,
-    before: Option<(Option<Purpose>, &Value)>,
-    after: (Option<Purpose>, Option<&Value>),
-    names: &Names,
-) -> Result<ChangeSection> {
-    let describe = |(purpose, terms): (Option<Purpose>, Option<&Value>)| -> Vec<Fact> {
-        let purpose = purpose.map(crate::terms::purpose_fact);
-        purpose.into_iter().chain(facts(terms, None, &[], names)).collect()
+/// Returns a section that shows a contract's purpose and terms with any changes highlighted.
+pub(crate) fn terms_section(before: Option<&StatedTerms>, after: &StatedTerms, names: &Names) -> Result<ChangeSection> {
+    let describe = |stated: &StatedTerms| -> Vec<Fact> {
+        let purpose = stated.purpose.map(crate::terms::purpose_fact);
+        purpose.into_iter().chain(facts(Some(&stated.terms), None, &[], names)).collect()
     };
-    let old = before.map(|(purpose, terms)| describe((purpose, Some(terms))));
-    let pairs = pair_up(old.unwrap_or_default(), describe(after), |old, new| old.label == new.label);
+    let pairs = pair_up(before.map(describe).unwrap_or_default(), describe(after), |old, new| old.label == new.label);
     let mut changes = 0;
     let mut shown = Vec::new();
     for (earlier, now) in pairs {
@@ -258,7 +250,7 @@ pub(crate) fn contract_section(
         (_, 0) => "No changes.",
         _ => "Changes are highlighted.",
     };
-    Ok(ChangeSection::new(title, note, Safe(TermsView { facts: shown }.render()?)))
+    Ok(ChangeSection::new("Terms", note, Safe(Facts { facts: shown }.render()?)))
 }
 
 #[cfg(test)]
@@ -316,7 +308,8 @@ mod tests {
     #[test]
     fn changed_terms_are_marked() {
         let [old, new] = ["2100-06-30T00:00:00Z", "2100-12-31T00:00:00Z"].map(|end| json!({ "validUntil": end }));
-        let part = |before: Option<&Value>| terms_section("", before, Some(&new), &Names::default()).ok().unwrap();
+        let [old, new] = [old, new].map(|terms| StatedTerms::new(None, Some(&terms)));
+        let part = |before: Option<&StatedTerms>| terms_section(before, &new, &Names::default()).ok().unwrap();
         let changed = part(Some(&old));
         assert!(changed.body.0.contains("<del>") && changed.body.0.contains("<ins>"), "{}", changed.body.0);
         assert_eq!(changed.body.0.matches("<ins>").count(), 1);

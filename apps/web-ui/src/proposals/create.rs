@@ -13,7 +13,7 @@ mod service;
 use agent::Failure;
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{Action, ClientError, MAX_REASON_CHARS, PrivateActions, Proposal, custody::Acceptance};
+use client::{Action, ClientError, PrivateActions, Proposal, custody::Acceptance};
 use crypto::random_bytes;
 use futures_util::future::join_all;
 use http::StatusCode;
@@ -31,7 +31,7 @@ use crate::{
     context::PageContext,
     document_view::TimeLimit,
     error_page::{Refusal, Result},
-    form::{Form, check_seen, seen},
+    form::{Form, check_seen, reason_length_error, seen},
     page::{PageLayout, Section, page_with, redirect_to},
     proposals,
     rich_text::RichText,
@@ -347,9 +347,7 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     }
     // Collapse whitespace, because a reason must be a single line.
     let reason = collapse_whitespace(&form.reason);
-    let length = reason.chars().count();
-    if length > MAX_REASON_CHARS {
-        let problem = format!("The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}.");
+    if let Some(problem) = reason_length_error(&reason) {
         return show(&visit, &actions, &form.reason, Some(problem)).await;
     }
     let sent = visit.site.submitted_proposal(&form.form);

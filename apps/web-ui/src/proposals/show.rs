@@ -5,7 +5,7 @@ use axum::{extract::Path, response::Response};
 use client::Ballot;
 use http::StatusCode;
 use protocol::JsonFields as _;
-use serde_json::Value;
+use serde_json::json;
 use workflows::decisions::{Caller, ProposalDecision, ProposalDetails};
 
 use super::{
@@ -104,8 +104,7 @@ async fn render(visit: &PageContext, decision: &ProposalDecision, draft: &VoteDr
     let details = &decision.details;
     let parts = change::parts(decision, visit).await?;
     change::mark_shown(decision, &parts, visit);
-    let actions: Vec<Value> = details.actions.iter().map(|action| serde_json::json!(action)).collect();
-    let signed = document_view::document(&Value::Array(actions));
+    let signed = document_view::document(&json!(details.actions));
     let answer = visit.my_record().and_then(|member| VoteForm::new(decision, visit, member, draft));
     let risks = match answer {
         Some(_) => VoteRisks::read(visit.service(), &details.actions).await?,
@@ -115,7 +114,7 @@ async fn render(visit: &PageContext, decision: &ProposalDecision, draft: &VoteDr
         frame: visit.frame(Section::Inbox),
         address: proposal_url(&details.proposal.id),
         title: decision.request.clone().capitalized().to_string(),
-        headline: headline(details, visit),
+        headline: headline(decision, visit),
         lead: Safe(lead(details, visit.viewer())),
         parts,
         votes: proposals::render_votes(details, visit)?,
@@ -178,11 +177,7 @@ pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given)
     Ok(redirect_to(&proposal_url(&id)))
 }
 
-pub(super) async fn withdraw(
-    Path(id): Path<String>,
-    visit: PageContext,
-    Form(EmptyForm {}): Form<EmptyForm>,
-) -> Result {
+pub(super) async fn withdraw(Path(id): Path<String>, visit: PageContext, _: Form<EmptyForm>) -> Result {
     let details = ProposalDetails::load(&id, visit.viewer()).await?;
     let is_mine = visit.is_me(&details.proposal.proposer_id);
     if is_mine && details.proposal.state == "Withdrawn" {
@@ -210,27 +205,21 @@ fn decided_meanwhile(details: &ProposalDetails) -> Refusal {
 
 /// Returns the contract that a proposal concerns, for linking to its page.
 fn contract_of(details: &ProposalDetails) -> Option<&str> {
-    details.actions.iter().find_map(|action| {
-        let args = action.args.as_ref()?;
-        args.text("contractId")
-    })
+    details.actions.iter().find_map(|action| action.args.as_ref()?.text("contractId"))
 }
 
 /// Returns a headline that says who proposes what.
-pub(crate) fn headline(details: &ProposalDetails, visit: &PageContext) -> RichText {
-    let is_mine = visit.is_me(&details.proposal.proposer_id);
-    let who = if is_mine {
-        RichText::from_text("You")
-    } else {
-        RichText::from_name(visit.names.of(&details.proposal.proposer_id))
-    };
-    let verb = match (details.proposal.is_open(), is_mine) {
+pub(crate) fn headline(decision: &ProposalDecision, visit: &PageContext) -> RichText {
+    let proposal = &decision.details.proposal;
+    let is_mine = visit.is_me(&proposal.proposer_id);
+    let who =
+        if is_mine { RichText::from_text("You") } else { RichText::from_name(visit.names.of(&proposal.proposer_id)) };
+    let verb = match (proposal.is_open(), is_mine) {
         (true, true) => " are proposing to ",
         (true, false) => " proposes to ",
         (false, _) => " proposed to ",
     };
-    let request = workflows::request(&details.actions, &visit.names);
-    who.add_text(verb).add_phrase(&request).add_text(".")
+    who.add_text(verb).add_phrase(&decision.request).add_text(".")
 }
 
 #[cfg(test)]

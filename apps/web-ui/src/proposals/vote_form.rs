@@ -1,6 +1,6 @@
 //! The form for voting on a proposal, and the checks made before a vote is signed.
 
-use client::{MAX_REASON_CHARS, Member};
+use client::Member;
 use itertools::Itertools;
 use serde::Deserialize;
 use workflows::decisions::{ProposalDecision, ProposalDetails};
@@ -88,17 +88,15 @@ impl VoteForm {
 
 /// Returns the reason, if any, why a submitted vote cannot be signed.
 pub(super) fn validation_error(details: &ProposalDetails, given: &VoteSubmission, reason: &str) -> Option<String> {
-    let length = reason.chars().count();
-    if length > MAX_REASON_CHARS {
-        return Some(format!("The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}."));
-    }
     let is_outdated = given.vote == Vote::Yes && given.basis != form::seen(&details.basis());
-    is_outdated
-        .then(|| "Another decision has changed the effect of this proposal. Review it again before you sign.".into())
+    let why = "Another decision has changed the effect of this proposal. Review it again before you sign.";
+    form::reason_length_error(reason).or_else(|| is_outdated.then(|| why.into()))
 }
 
 #[cfg(test)]
 mod tests {
+    use client::MAX_REASON_CHARS;
+
     use super::*;
     use crate::proposals::tests::open_proposal;
 

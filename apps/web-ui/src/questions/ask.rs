@@ -33,7 +33,7 @@ use crate::{
     rich_text::RichText,
     state::Site,
     terms,
-    text::{escape, list, name},
+    text::{list, name},
     text_pages::TextPages as _,
     user::{ApprovalPage, FormAction, approval_page},
 };
@@ -207,7 +207,7 @@ fn valid_values(analysis: &Analysis, given: &Map<String, Value>) -> Map<String, 
 
 /// Explains, as HTML, that the contract has been replaced by the contract `next`.
 fn describe_replacement(next: &str) -> Safe<String> {
-    let link = format!(r#"<a href="{}">{}</a>"#, escape(&TextKind::Contract.address(next)), name(next));
+    let link = terms::link_to(next);
     Safe(format!("No queries can be run in this contract, because it has been replaced by {link}"))
 }
 

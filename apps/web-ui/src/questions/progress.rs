@@ -8,7 +8,7 @@ use axum::{
     response::IntoResponse as _,
 };
 use client::{CleanRoomResult, Question, QuestionState, ResultState, ResultTerms, Service};
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::StatusCode;
 use itertools::Itertools;
 use strict_input::json::unquoted;
 use workflows::{TextKind, answers::explain_start_failure, jobs::Run};
@@ -258,9 +258,7 @@ pub(super) async fn poll(
     }
     let question = find(&context, &contract, &id).await?;
     if question.state == QuestionState::Answered {
-        let address = HeaderValue::from_str(&result_url(&contract, &id));
-        let address = address.unwrap_or_else(|_| HeaderValue::from_static("/ui"));
-        return Ok((StatusCode::OK, [(HeaderName::from_static("hx-redirect"), address)]).into_response());
+        return Ok((StatusCode::OK, [("hx-redirect", result_url(&contract, &id))]).into_response());
     }
     polling::respond_to_poll(
         &poll_url(&contract, &id),

@@ -24,7 +24,7 @@ use crate::{
 pub(super) async fn open(
     State(site): State<Site>,
     Path((contract, id)): Path<(String, String)>,
-    Form(EmptyForm {}): Form<EmptyForm>,
+    _: Form<EmptyForm>,
 ) -> Result {
     let session = site.session().await?;
     let unlocked = unlock(&session, &contract, &id).await?;

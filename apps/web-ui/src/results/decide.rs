@@ -84,11 +84,7 @@ struct OneResultPage<'a> {
 }
 
 impl<'a> ReviewPanel<'a> {
-    fn new(view: ContractContext<'a>, shown: &'a ResultView) -> Result<Self> {
-        Self::with_options(view, shown, AnswerOptions::default())
-    }
-
-    fn with_options(view: ContractContext<'a>, shown: &'a ResultView, options: AnswerOptions) -> Result<Self> {
+    fn new(view: ContractContext<'a>, shown: &'a ResultView, options: AnswerOptions) -> Result<Self> {
         let address = result_url(view.contract, &shown.result.id);
         let decided = polling::part(&poll_url(&address, &shown.choices()), &DecidedResult { shown, changed: None })?;
         let site = &view.context.site;
@@ -215,7 +211,7 @@ pub(super) async fn show(
         let why = format!("It had not been approved when {next} replaced the contract. {advice} again there.");
         return Err(Refusal::new(StatusCode::GONE, headline, why));
     }
-    let answers = ReviewPanel::with_options(view, &shown, options)?;
+    let answers = ReviewPanel::new(view, &shown, options)?;
     let page = OneResultPage::new(&visit, view, &shown, answers).await?;
     Ok(approval_page(StatusCode::OK, &page))
 }
@@ -341,13 +337,13 @@ async fn decide(
     let reason = fields.reason.trim().to_owned();
     let why = match obstacle(view, &shown, &fields.seen, &reason, decision)? {
         Some(why) => why,
-        None => match sign(view, shown.result.clone(), decision, &reason).await {
+        None => match sign(&visit, &contract, &shown.result, decision, &reason).await {
             Ok(()) => return Ok(redirect_to(&result_url(&contract, &id))),
             Err(why) => why.message(),
         },
     };
     let attempt = Some(FailedDecision { decision, reason: fields.reason, why });
-    let answers = ReviewPanel { attempt, ..ReviewPanel::new(view, &shown)? };
+    let answers = ReviewPanel { attempt, ..ReviewPanel::new(view, &shown, AnswerOptions::default())? };
     let refused = OneResultPage::new(&visit, view, &shown, answers).await?;
     Ok(page_with(StatusCode::CONFLICT, &refused))
 }
@@ -381,17 +377,15 @@ fn obstacle(
 }
 
 async fn sign(
-    view: ContractContext<'_>,
-    result: CleanRoomResult,
+    context: &PartContext,
+    contract: &str,
+    result: &CleanRoomResult,
     decision: ResultVerdict,
     reason: &str,
 ) -> Result<(), agent::Failure> {
-    let contract = view.contract.to_owned();
-    let reason = Some(reason.to_owned()).filter(|reason| !reason.is_empty());
-    let signing = view.session.signed(|service| async move {
-        let reason = reason.as_deref();
-        decision.sign(&service, &contract, &result, reason).await
-    });
+    let reason = Some(reason).filter(|reason| !reason.is_empty());
+    let signing =
+        context.session.signed(|service| async move { decision.sign(&service, contract, result, reason).await });
     signing.await.map(drop)
 }
 

@@ -83,9 +83,8 @@ pub(super) async fn unlock(session: &Session, contract: &str, id: &str) -> Resul
             "A reviewer rejected this result, and its key has been deleted.",
         ));
     }
-    let of = contract.to_owned();
     let unlocking = session.signed(|service| async move {
-        match UnlockedResult::fetch(&service, &of, &result).await {
+        match UnlockedResult::fetch(&service, contract, &result).await {
             Err(OpenError::Service(why)) => Err(why),
             unlocked => Ok(unlocked.ok()),
         }

@@ -11,6 +11,7 @@ use crypto::Certificate;
 use protocol::{JsonFields as _, nodes::NodeStatus};
 use serde::Deserialize;
 use serde_json::Value;
+use toolkit::output::pluralise;
 
 use super::if_allowed;
 
@@ -222,8 +223,7 @@ fn format_duration(seconds: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(86_400, "day"), (3600, "hour"), (60, "minute")];
     let unit = UNITS.into_iter().find(|(length, _)| seconds >= *length && seconds.is_multiple_of(*length));
     let (length, name) = unit.unwrap_or((1, "second"));
-    let count = seconds / length;
-    format!("{count} {name}{}", if count == 1 { "" } else { "s" })
+    pluralise(seconds / length, name)
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ pub(super) async fn sign(
     Form(form): Form<Vec<(String, String)>>,
 ) -> Result {
     crate::proposals::create::require_membership(&visit)?;
-    let back = format!("{}/data", TextKind::Contract.address(&contract));
+    let back = Tab::Data.url(&contract);
     let mut plan = read(&visit, &contract).await?;
     // The form was submitted twice.
     if plan.is_empty() {

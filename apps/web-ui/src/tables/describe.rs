@@ -27,6 +27,7 @@ use super::{
 };
 use crate::{
     context::PageContext,
+    contract_tabs::Tab,
     error_page::{Refusal, Result, stop_if_blocked, user_message as words_of},
     form::{Form, seen, value_of},
     host_permission::{self, HostPermission},
@@ -141,7 +142,7 @@ pub(super) async fn upload(
     form: Multipart,
 ) -> Result {
     let again = |why: Refusal| {
-        let tables = format!("{}/data", workflows::TextKind::Contract.address(&contract));
+        let tables = Tab::Data.url(&contract);
         why.with_next_step(tables, "Choose another file")
     };
     let file = files.receive(&site, &contract, None, form).await.map_err(again)?;
@@ -394,7 +395,7 @@ pub(super) async fn sign_for(
     }
     files.remove(&described.file.id);
     Ok(redirect_to(&match described.destination {
-        Destination::SharedFolder => format!("{}/data", workflows::TextKind::Contract.address(&contract)),
+        Destination::SharedFolder => Tab::Data.url(&contract),
         _ => table_url(&contract, &name),
     }))
 }

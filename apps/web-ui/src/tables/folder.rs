@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use axum::extract::Path;
 use serde::Deserialize;
-use workflows::{TextKind, owner_store::ProfileStore};
+use workflows::owner_store::ProfileStore;
 
 use crate::{
     context::PageContext,
+    contract_tabs::Tab,
     error_page::{Refusal, Result},
     form::Form,
     page::redirect_to,
-    text_pages::TextPages as _,
 };
 
 #[derive(Debug, Deserialize)]
@@ -25,7 +25,7 @@ pub(super) async fn choose(
     Path(contract): Path<String>,
     Form(fields): Form<FolderFields>,
 ) -> Result {
-    let back = format!("{}/data", TextKind::Contract.address(&contract));
+    let back = Tab::Data.url(&contract);
     let refuse = |why: String| {
         Refusal::invalid("The folder was not changed.", why).with_next_step(back.clone(), "Back to the contract")
     };

@@ -1,14 +1,14 @@
 //! Shows a proposed contract or document, with the changes since the viewer last read its draft.
 
 use askama::filters::Safe;
-use serde_json::{Value, json};
+use serde_json::Value;
 use workflows::{
     TextKind,
     decisions::{ProposedText, Section},
     draft_history::load_history,
 };
 
-use super::{ChangeSection, contract_section, render};
+use super::{ChangeSection, StatedTerms, render, terms_section};
 use crate::{
     context::PageContext,
     document_view::{self, TimeLimit},
@@ -75,13 +75,12 @@ pub(super) async fn parts(
 }
 
 fn terms(text: &ProposedText, read: Option<&LastRead>, visit: &PageContext) -> Result<ChangeSection> {
-    let none = json!({});
     let purpose = text.text.as_ref().and_then(|(_, purpose)| *purpose);
-    let terms = if text.terms.is_null() { &none } else { &text.terms };
-    let before = read.map(|read| (read.purpose, read.draft.terms.as_ref().unwrap_or(&none)));
-    let mut part = contract_section("Terms", before, (purpose, Some(terms)), &visit.names)?;
+    let after = StatedTerms::new(purpose, Some(&text.terms));
+    let before = read.map(|read| StatedTerms::new(read.purpose, read.draft.terms.as_ref()));
+    let mut part = terms_section(before.as_ref(), &after, &visit.names)?;
     if let Some(read) = read {
-        part.note = match before == Some((purpose, terms)) {
+        part.note = match before == Some(after) {
             true => format!("Unchanged since {}", read.since()),
             false => format!("Changes since {} are highlighted", read.since()),
         };

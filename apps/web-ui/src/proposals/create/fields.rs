@@ -8,7 +8,7 @@ use crypto::{KeyFile, KeyFileError};
 use super::ProposeError;
 use crate::{
     error_page::{Refusal, Result},
-    form::{Form, MultipartForm, UploadedFile},
+    form::{Form, MultipartForm, UploadedFile, value_of},
     saved_input::is_multipart,
     state::Site,
 };
@@ -41,7 +41,7 @@ impl FromRequest<Site> for ProposalFields {
 impl ProposalFields {
     /// Returns a text field's trimmed value, or an empty string if it is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
-        self.texts.iter().find(|(field, _)| field == name).map_or("", |(_, text)| text.trim())
+        value_of(&self.texts, name).unwrap_or_default().trim()
     }
 
     /// Returns a required text field. `what` describes it in the error message, for example "a name".
