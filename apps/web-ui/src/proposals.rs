@@ -233,7 +233,7 @@ pub(crate) fn summary(details: &ProposalDetails, names: &Names) -> String {
         let names = voters.iter().filter(|voter| voter.vote == Some(vote)).map(|voter| name(names.of(&voter.id)));
         list(&names.collect::<Vec<_>>())
     };
-    let on = details.decided_at().map(|at| format!(", {}", text::moment(at).0)).unwrap_or_default();
+    let on = text::moment_suffix(details.decided_at()).0;
     match proposal.state.as_str() {
         "Open" => {
             let needed = voters.iter().filter(|voter| voter.is_needed);

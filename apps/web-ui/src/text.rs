@@ -10,7 +10,9 @@ pub use workflows::answers::csv_field;
 use workflows::{Part, Phrase};
 
 pub use time::moment;
-pub(crate) use time::{clock, day, for_all, in_full, last_day, last_day_plain, parse, plain, whole_day_before, zone};
+pub(crate) use time::{
+    clock, day, for_all, in_full, last_day, last_day_plain, moment_suffix, parse, plain, whole_day_before, zone,
+};
 
 /// Characters that are percent-encoded in a URL path segment. Dots are included, because `..` would escape the path.
 const ESCAPED: &percent_encoding::AsciiSet = &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_');

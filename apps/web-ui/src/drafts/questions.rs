@@ -36,7 +36,7 @@ pub(super) struct BudgetFields {
 #[derive(Template)]
 #[template(path = "drafts/budget.html")]
 struct BudgetMeaning<'a> {
-    fields: &'a BudgetFields,
+    budget: &'a BudgetFields,
 }
 
 impl BudgetFields {
@@ -154,8 +154,8 @@ fn is_for_questions(terms: &Terms) -> bool {
 
 /// Serves the explanation of the total that the user is typing.
 pub(super) async fn explain(Query(form): Query<Vec<(String, String)>>) -> Result<Html<String>> {
-    let fields = &BudgetFields::from_form(&form);
-    Ok(Html(render(&BudgetMeaning { fields })?))
+    let budget = &BudgetFields::from_form(&form);
+    Ok(Html(render(&BudgetMeaning { budget })?))
 }
 
 #[cfg(test)]

@@ -11,6 +11,12 @@ pub fn moment(seconds: impl Borrow<i64>) -> Safe<String> {
     with_print_form(*seconds.borrow(), brief_moment)
 }
 
+/// Formats a time like [`moment`] after a comma, to follow a name or a state. The result is empty for an unknown time.
+pub(crate) fn moment_suffix(seconds: impl Borrow<Option<i64>>) -> Safe<String> {
+    let seconds: Option<i64> = *seconds.borrow();
+    Safe(seconds.map(|seconds| format!(", {}", moment(seconds).0)).unwrap_or_default())
+}
+
 /// Formats a Unix timestamp as a date, such as `12 January` or `3 March 2026`.
 pub(crate) fn day(seconds: impl Borrow<i64>) -> Safe<String> {
     with_print_form(*seconds.borrow(), date)
