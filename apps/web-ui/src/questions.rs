@@ -85,11 +85,11 @@ fn dry_run_url(contract: &str) -> String {
     format!("/ui/contracts/{}/trial", segment(contract))
 }
 
-fn ask_url(contract: &str, document: &str) -> String {
+pub(crate) fn ask_url(contract: &str, document: &str) -> String {
     format!("/ui/contracts/{}/analyses/{}", segment(contract), segment(document))
 }
 
-fn question_url(contract: &str, id: &str) -> String {
+pub(crate) fn question_url(contract: &str, id: &str) -> String {
     format!("{}/{}", questions_url(contract), segment(id))
 }
 

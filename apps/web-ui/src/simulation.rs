@@ -4,7 +4,10 @@ use agent::Agent;
 use client::{InboxItem, InboxKind, Service};
 use futures_util::future::join_all;
 
-use crate::text::segment;
+use crate::{
+    questions::{ask_url, question_url},
+    text::segment,
+};
 
 /// The local simulation that a web UI belongs to. Only `cgs dev` supplies one: nothing that a service reports can make
 /// the web UI treat it as a simulation.
@@ -38,7 +41,7 @@ pub struct SampleAnalysis {
 impl SampleAnalysis {
     /// Returns the path of the page on which the analysis can be asked.
     pub fn path(&self) -> String {
-        format!("{}/analyses/{}", contract_path(&self.contract), segment(&self.document))
+        ask_url(&self.contract, &self.document)
     }
 }
 
@@ -114,7 +117,7 @@ impl Simulation {
             Some(question) if question.is_open() => (
                 reviewer,
                 format!("the clean room computes the answer, and then {reviewer} reviews it."),
-                format!("{}/questions/{}", contract_path(&sample.contract), segment(&question.id)),
+                question_url(&sample.contract, &question.id),
             ),
             Some(_) => return None,
             None => (
@@ -134,8 +137,4 @@ async fn inbox(party: &SimulatedParty) -> Vec<InboxItem> {
         return Vec::new();
     };
     session.service().recent_inbox().await.unwrap_or_default().items
-}
-
-fn contract_path(contract: &str) -> String {
-    format!("/ui/contracts/{}", segment(contract))
 }

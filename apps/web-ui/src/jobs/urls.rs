@@ -5,7 +5,9 @@ use workflows::{
     jobs::{JobVersion, Run},
 };
 
-use crate::{contract_tabs::Tab, results::result_url, text::segment, text_pages::TextPages as _};
+use crate::{
+    contract_tabs::Tab, questions::question_url, results::result_url, text::segment, text_pages::TextPages as _,
+};
 
 /// Returns the URL of the tab that lists the contract's jobs.
 pub(crate) fn tab(contract: &str) -> String {
@@ -42,7 +44,7 @@ pub(crate) fn start(contract: &str, document: &str) -> String {
 
 /// Returns the URL of a run's progress page. A run is a question, so it shares that page's route.
 pub(crate) fn progress(run: &Run) -> String {
-    format!("{}/questions/{}", contract(&run.contract), segment(&run.question.id))
+    question_url(&run.contract, &run.question.id)
 }
 
 pub(crate) fn output(run: &Run) -> String {

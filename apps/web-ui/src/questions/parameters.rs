@@ -7,7 +7,10 @@ use tabular::{Column, Rows};
 use workflows::answers::{Language, RowLimits};
 
 use super::{analysis::ValueRange, catalog::DescribedTable};
-use crate::text::{escape, value};
+use crate::{
+    form::value_of,
+    text::{escape, value},
+};
 
 /// Maximum number of conditions in the form, which also limits groupings and steps. Hand-written analyses can have
 /// more.
@@ -71,8 +74,7 @@ impl Choices {
 
     /// Returns a field's trimmed value, or an empty string if it is missing.
     pub(super) fn value(&self, name: &str) -> &str {
-        let found = self.0.iter().find(|(one, _)| one == name);
-        found.map_or("", |(_, value)| value.trim())
+        value_of(&self.0, name).unwrap_or_default().trim()
     }
 
     /// Returns all values of a multi-select field.
