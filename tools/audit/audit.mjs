@@ -16,12 +16,12 @@ import { Jobs } from "./jobs.mjs";
 import { checkLeases } from "./leases.mjs";
 import { checkKeyChange, isKeyChange } from "./key-changes.mjs";
 import { KeyHistory } from "./key-history.mjs";
-import { readLedger } from "./ledger.mjs";
+import { readLedger, transactionIdOf } from "./ledger.mjs";
 import { Tree } from "./merkle.mjs";
 import { checkOwnerAccess } from "./owner-access.mjs";
 import { positionsOf } from "./positions.mjs";
 import { PROPOSALS_INFO, SERVICE_INFO, SIGNATURES } from "./tables.mjs";
-import { idOf, isRecoveryStep } from "./recoveries.mjs";
+import { isRecoveryStep } from "./recoveries.mjs";
 import { Outside } from "./ungoverned-writes.mjs";
 import { checkRehearsal, isRehearsal } from "./rehearsals.mjs";
 import { checkRemovals } from "./removals.mjs";
@@ -109,7 +109,7 @@ export class Audit {
     this.#runCheck((...given) => this.#keys.check(...given), entry);
     this.#runCheck(checkBoundNodes, entry);
     this.#runCheck(checkFrozenLedger, entry);
-    this.#last = { seqno: entry.seqno, id: idOf(entry) };
+    this.#last = { seqno: entry.seqno, id: transactionIdOf(entry) };
     this.#state.apply(entry.seqno, entry.tables);
     this.#tree?.append(entry.leaf());
   }

@@ -4,8 +4,8 @@
 import { isDeepStrictEqual } from "node:util";
 
 import { BASELINE_DATE, toleratedFlaws } from "./baseline.mjs";
+import { check } from "./checks.mjs";
 import { baselineAt, eventAt } from "./custody-chain.mjs";
-import { check } from "./expected-writes.mjs";
 import { verifyBaseline, verifyNode, verifyOrigin } from "./origin-evidence.mjs";
 import { currentOrigin, currentOriginEntry, isBound, parseAttestedOrigin } from "./origins.mjs";
 import { jsonOf, textOf, viewAfter } from "./state.mjs";

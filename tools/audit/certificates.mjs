@@ -2,7 +2,7 @@
 
 import { X509Certificate, createPublicKey } from "node:crypto";
 
-import { sha256 } from "./ledger.mjs";
+import { sha256Hex } from "./ledger.mjs";
 
 const BLOCK = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
 
@@ -17,7 +17,7 @@ export function idOf(pem) {
   if (first === undefined) {
     throw new Error("no PEM block of a certificate");
   }
-  return sha256(first.raw).toString("hex");
+  return sha256Hex(first.raw);
 }
 
 // Whether the text holds one or more certificates.
@@ -54,4 +54,9 @@ function attempt(check) {
   } catch {
     return false;
   }
+}
+
+// The ID of a public key: the SHA-256 digest of its DER encoding.
+export function keyId(key) {
+  return sha256Hex(key.export({ type: "spki", format: "der" }));
 }

@@ -5,10 +5,10 @@
 // analysis charges what its document says, with parameters in the ranges of the document, and only budgets whose owners have
 // accepted it.
 
-import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
 import { jobOf, ownersOf } from "./jobs.mjs";
+import { sha256Hex } from "./ledger.mjs";
 import { decides } from "./resumes.mjs";
 import { ACCEPTED_USER_DOCUMENTS, BUDGETS, CHARGES, CONTRACT_TERMS, FORMAT, MEMBERS_INFO, NEXT_POLICIES } from "./tables.mjs";
 import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
@@ -205,7 +205,7 @@ function faultOfRun(contract, record, { terms, formerParties }, state) {
   if (analysis === undefined || document.contractId !== contract) {
     return `${record.analysis} is no accepted analysis of the contract`;
   }
-  const digest = createHash("sha256").update(JSON.stringify(document.data)).digest("hex");
+  const digest = sha256Hex(JSON.stringify(document.data));
   const charged = exactly({ ...record.amounts, ...record.exactAmounts });
   if (digest !== record.digest || !isDeepStrictEqual(charged, exactly(analysis.amounts ?? {}))) {
     return `another text or other amounts than those of analysis ${record.analysis}`;

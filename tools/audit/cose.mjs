@@ -55,6 +55,10 @@ export function parseRequest(bytes) {
   };
 }
 
+export function parseBase64Request(base64) {
+  return parseRequest(Buffer.from(base64, "base64"));
+}
+
 // The same request with a payload.
 export function withPayload(request, payload) {
   return { ...request, ...payloadOf(request.protectedBytes, payload) };

@@ -7,7 +7,7 @@
 // Each entry changes the hash to SHA-256("cgs custody\0" ‖ previous hash ‖ SHA-256(entry)).
 
 import { sha256 } from "./ledger.mjs";
-import { ONLY, binaryOf, jsonOf } from "./state.mjs";
+import { ONLY, binaryOf, jsonIfValid, jsonOf } from "./state.mjs";
 import { CUSTODY, CUSTODY_TIP, FORMAT, ORIGINS } from "./tables.mjs";
 
 /** @typedef {{ date: string, quote: string }} AttestedBaseline */
@@ -125,10 +125,6 @@ export function parseBaseline(value) {
  * @returns {{ nonce: string, baseline?: AttestedBaseline }}
  */
 function unpredictableFieldsOf(binary) {
-  try {
-    const { nonce, baseline } = jsonOf(binary);
-    return { nonce: typeof nonce === "string" ? nonce : "", baseline: parseBaseline(baseline) };
-  } catch {
-    return { nonce: "" };
-  }
+  const { nonce, baseline } = jsonIfValid(binary) ?? {};
+  return { nonce: typeof nonce === "string" ? nonce : "", baseline: parseBaseline(baseline) };
 }

@@ -4,7 +4,7 @@
 import { readFileSync } from "node:fs";
 
 import { eventsIn, hasCustodyLevel, isQuorum, tipOf } from "./custody-chain.mjs";
-import { sha256 } from "./ledger.mjs";
+import { sha256Hex, transactionIdOf } from "./ledger.mjs";
 import { ONLY, jsonOf, textOf } from "./state.mjs";
 import { CONSTITUTION, FORMAT, SERVICE_INFO } from "./tables.mjs";
 
@@ -17,9 +17,9 @@ export class CustodyHistory {
   // Takes a transaction of any kind.
   check(entry, state, report) {
     checkLevel(entry, state, report);
-    const transaction = `${entry.view}.${entry.seqno}`;
+    const transaction = transactionIdOf(entry);
     const source = jsonOf(entry.tables.get(CONSTITUTION)?.get(ONLY) ?? undefined);
-    const digest = source === undefined ? undefined : sha256(Buffer.from(source)).toString("hex");
+    const digest = source === undefined ? undefined : sha256Hex(Buffer.from(source));
     if (digest !== undefined && digest !== this.#summary.constitutions.at(-1)?.digest) {
       this.#summary.constitutions.push({ transaction, digest, released: RELEASED.includes(digest) });
     }

@@ -4,7 +4,7 @@
 
 import { eventsIn, hasCustodyLevel, isStrict } from "./custody-chain.mjs";
 import { recordEvent, recordOrigin, requireRekey, settleEpoch, startNewService } from "./custody.mjs";
-import { parseRequest } from "./cose.mjs";
+import { parseBase64Request } from "./cose.mjs";
 import { issueShares } from "./effects.mjs";
 import { compareWrites, take } from "./expected-writes.mjs";
 import { recordConfirmation } from "./member-confirmations.mjs";
@@ -76,7 +76,7 @@ function acknowledge(draft, member, request, taken) {
   if (isActivation) {
     draft.put(MEMBERS_INFO, member, binaryOf(sortedJson({ ...info, status: "Active" })));
   }
-  const { payload } = parseRequest(Buffer.from(request, "base64"));
+  const { payload } = parseBase64Request(request);
   recordConfirmation(draft, { member, payload, request, isActivation });
   if (!isActivation || jsonOf(draft.get(SERVICE_INFO, ONLY)).status !== "Open") {
     return;

@@ -11,12 +11,12 @@ import { isDeepStrictEqual } from "node:util";
 
 import { append, hasCustodyLevel, isQuorum, isStarted, isStrict, latestEpoch, putTip, tipOf } from "./custody-chain.mjs";
 import { issueShares, rekey } from "./effects.mjs";
-import { sha256 } from "./ledger.mjs";
+import { sha256Hex } from "./ledger.mjs";
 import { isBound } from "./origins.mjs";
 import { hasOption } from "./records.mjs";
 import { decides, hasVote } from "./resumes.mjs";
 import { sharesOf, raiseThreshold, recoveryKeyDigest } from "./share-holders.mjs";
-import { ONLY, jsonOf, textOf } from "./state.mjs";
+import { ONLY, jsonIfValid, jsonOf, textOf } from "./state.mjs";
 import {
   CONSTITUTION, DEPARTURES, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CONFIRMATIONS, PROPOSALS, PROPOSALS_INFO, SECRETS,
   SERVICE_INFO, THRESHOLD_FOLLOWS,
@@ -89,12 +89,8 @@ export function noteAbandonedProposals(draft) {
 }
 
 function actionsOf(draft, id) {
-  try {
-    const { actions } = jsonOf(draft.get(PROPOSALS, id));
-    return Array.isArray(actions) ? actions : [];
-  } catch {
-    return [];
-  }
+  const actions = jsonIfValid(draft.get(PROPOSALS, id))?.actions;
+  return Array.isArray(actions) ? actions : [];
 }
 
 // What `concludeProposal` compares with; undefined below level 3. It is read before the writes of `apply`.
@@ -265,7 +261,7 @@ function start(draft, entry, flags) {
 }
 
 function recordConstitution(draft, entry) {
-  const digest = sha256(Buffer.from(jsonOf(draft.get(CONSTITUTION, ONLY)))).toString("hex");
+  const digest = sha256Hex(Buffer.from(jsonOf(draft.get(CONSTITUTION, ONLY))));
   append(draft, entry, { kind: "constitution", digest });
 }
 

@@ -28,7 +28,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { noteAbandonedProposals } from "./custody.mjs";
 import { certificateFor } from "./issued-certificates.mjs";
-import { sha256 } from "./ledger.mjs";
+import { sha256, sha256Hex } from "./ledger.mjs";
 import {
   CONSTITUTION, COSE_HISTORY, MEMBERS_ACKS, PROPOSALS, PROPOSALS_INFO, RECENT_PROPOSALS, RECENT_PROPOSERS,
   SERVICE_CONFIG, WAITS,
@@ -40,7 +40,7 @@ import { requestOf } from "./requests.mjs";
 import { run } from "./script-process.mjs";
 import { settle } from "./resolution.mjs";
 import { noteRequest } from "./signed-time.mjs";
-import { Draft, ONLY, jsonOf, textOf } from "./state.mjs";
+import { Draft, ONLY, jsonIfValid, jsonOf, textOf } from "./state.mjs";
 import { clockOf, isEndedByRepeat } from "./waits.mjs";
 
 const DEFAULT_WINDOW = 100;
@@ -73,7 +73,7 @@ async function create(given) {
   const attempt = new Attempt(given, id);
   const text = request.payload.toString("utf8");
   if (root !== undefined) {
-    attempt.expect("proposal id", sha256(root, digest).toString("hex"), id);
+    attempt.expect("proposal id", sha256Hex(root, digest), id);
   }
   const parameters = [text];
   const verdict = await run({
@@ -96,7 +96,7 @@ async function create(given) {
 // A request is identified by its signer, the first half of its signature, and its content.
 function recentKey(request) {
   const half = request.signature.subarray(0, request.signature.length / 2);
-  const fingerprint = sha256(Buffer.from(request.memberId), half, request.payload).toString("hex");
+  const fingerprint = sha256Hex(Buffer.from(request.memberId), half, request.payload);
   return `${String(request.createdAt).padStart(10, "0")}:${fingerprint}`;
 }
 
@@ -240,8 +240,8 @@ class Attempt {
       entry,
       proposal,
       request,
-      recorded: recordedInfo(written),
-      now: clockOf(recordedInfo(entry.tables.get(WAITS)?.get(proposal.id))),
+      recorded: jsonIfValid(written),
+      now: clockOf(jsonIfValid(entry.tables.get(WAITS)?.get(proposal.id))),
       taken: (...wanted) => this.#take(...wanted),
       certify: (wanted) => {
         const certificate = certificateFor(this.draft, entry, wanted);
@@ -291,7 +291,7 @@ class Attempt {
       this.found.push({ what: `${table}[${shownKey(key)}]`, expected: shown(expected), found: shown(recorded) });
       return;
     }
-    const [should, is] = [jsonOf(expected), recordedInfo(recorded) ?? {}];
+    const [should, is] = [jsonOf(expected), jsonIfValid(recorded) ?? {}];
     const fields = new Set([...Object.keys(should), ...Object.keys(is)]);
     const different = [...fields].filter((field) => !isDeepStrictEqual(should[field], is[field]));
     for (const field of different.length > 0 ? different : ["the text of the record"]) {
@@ -315,16 +315,8 @@ class Attempt {
       report.difference(entry, this.id, what, expected, found);
     }
     this.#notes.limited.forEach((text) => report.limited(entry, this.id, text));
-    const info = recordedInfo(entry.tables.get(PROPOSALS_INFO)?.get(this.id));
+    const info = jsonIfValid(entry.tables.get(PROPOSALS_INFO)?.get(this.id));
     return { id: this.id, state: info?.state, ballots: this.#notes.ballots, taken: [...this.#taken.keys()] };
-  }
-}
-
-function recordedInfo(binary) {
-  try {
-    return jsonOf(binary ?? undefined);
-  } catch {
-    return undefined;
   }
 }
 

@@ -4,9 +4,9 @@
 // and the choice, and over the reason for a rejection. The accepted document lists the signers in `signedBy`. A ballot
 // without a signature is valid, but only the service vouches for it.
 
-import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
+import { sha256Hex } from "./ledger.mjs";
 import { isSignedPayload } from "./signed-payloads.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
 import { ACCEPTED_USER_DOCUMENTS, USER_PROPOSALS, USER_PROPOSALS_INFO } from "./tables.mjs";
@@ -47,7 +47,7 @@ function faultOfSignature(proposalId, { approverId, approverIdType, ballot, requ
   if (document === undefined || approverIdType !== "member") {
     return "a signed ballot without a proposal, or from an approver that is not a member";
   }
-  const digest = createHash("sha256").update(JSON.stringify(document.data)).digest("hex");
+  const digest = sha256Hex(JSON.stringify(document.data));
   const payload = { contractId: document.contractId, documentId, proposalId, digest, ballot, ...(reason === undefined ? {} : { reason }) };
   const isValid = isSignedPayload(request, { member: approverId, type: "document_ballot", payload }, state);
   return isValid ? undefined : `member ${approverId} did not sign this vote`;

@@ -3,6 +3,8 @@
 //
 // Dates are not checked, as in the service: processors sign for years, and policies name the oldest firmware that they accept.
 
+import { check } from "./checks.mjs";
+
 const EXTENSIONS = 0xa3;
 const [BOOLEAN, INTEGER, BMP_STRING] = [0x01, 0x02, 0x1e];
 const BASIC_CONSTRAINTS = "2.5.29.19";
@@ -14,12 +16,6 @@ const CONSTRAINTS = ["2.5.29.30", "2.5.29.36"];
 
 // Evidence that this program cannot judge, which says nothing about the evidence. The message names the part that is the reason.
 export class NotChecked extends Error {}
-
-export function check(holds, otherwise) {
-  if (!holds) {
-    throw new Error(otherwise);
-  }
-}
 
 // Checks that each certificate was issued by the next one, which is an authority that may do so. Whether the last one is trusted is
 // for the caller to decide.

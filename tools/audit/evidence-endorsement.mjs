@@ -6,8 +6,9 @@
 
 import { X509Certificate, createHash } from "node:crypto";
 
+import { check } from "./checks.mjs";
 import { isSignedByKey, parseMessage } from "./cose.mjs";
-import { NotChecked, check, checkPath, elements, extensionsOf, subjectOf } from "./evidence-certificates.mjs";
+import { NotChecked, checkPath, elements, extensionsOf, subjectOf } from "./evidence-certificates.mjs";
 import { sha256 } from "./ledger.mjs";
 
 // Labels of protected headers, and of CWT claims.

@@ -6,9 +6,9 @@
 
 import { createPublicKey, verify } from "node:crypto";
 
-import { check } from "./evidence-certificates.mjs";
+import { check } from "./checks.mjs";
 import { SIZE, verifyReport } from "./evidence-report.mjs";
-import { sha256 } from "./ledger.mjs";
+import { sha256, sha256Hex } from "./ledger.mjs";
 
 const [HEADER, CLAIMS_HEADER] = [32, 20];
 const SNP = 2;
@@ -23,7 +23,7 @@ export function verifyMachine({ evidence, nonce, platformCertificates }) {
   const [ofProcessor, claims] = partsOf(Buffer.from(evidence.hclReport, "base64"));
   const report = verifyReport(ofProcessor, platformCertificates);
   check(report.privilegeLevel === 0, "a report that the guest has requested, not the paravisor");
-  check(report.reportData === sha256(claims).toString("hex").padEnd(128, "0"), "runtime claims that the report does not bind");
+  check(report.reportData === sha256Hex(claims).padEnd(128, "0"), "runtime claims that the report does not bind");
   const registers = Object.entries(evidence.pcrs).map(([number, value]) => [Number(number), Buffer.from(value, "base64")]);
   registers.sort(([one], [other]) => one - other);
   const quote = quoteOf(Buffer.from(evidence.tpmQuote, "base64"));
@@ -39,7 +39,7 @@ export function verifyMachine({ evidence, nonce, platformCertificates }) {
 
 // Checks the user data document of evidence that has no GPU reports.
 export function checkUserDataDocument(document, userData) {
-  const isBound = userData?.toLowerCase() === sha256(document).toString("hex").padEnd(128, "0");
+  const isBound = userData?.toLowerCase() === sha256Hex(document).padEnd(128, "0");
   check(isBound, "a user data document that the runtime claims do not bind");
   const { version, gpuCount } = JSON.parse(document.toString("utf8"));
   check(version === 1 && gpuCount === 0, "a user data document of another version, or for GPUs without reports");

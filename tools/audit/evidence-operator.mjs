@@ -2,7 +2,9 @@
 
 import { createPublicKey, verify } from "node:crypto";
 
-import { NotChecked, check } from "./evidence-certificates.mjs";
+import { keyId } from "./certificates.mjs";
+import { check } from "./checks.mjs";
+import { NotChecked } from "./evidence-certificates.mjs";
 import { sha256 } from "./ledger.mjs";
 
 export const OPERATOR = "trusted-host-operator";
@@ -28,7 +30,7 @@ export function proveTrustedHost({ evidence, operatorKey }) {
   const claims = decode(payload);
   const bound = Buffer.from(claims.eat_nonce, "base64");
   check(claims.aud === AUDIENCE && bound.length === 64, "a token that is not the evidence of a trusted host");
-  const id = sha256(key.export({ type: "spki", format: "der" })).toString("hex");
+  const id = keyId(key);
   // The digest of the evidence covers the two keys, but not the nonce in the second half.
   return { claims: { [OPERATOR]: id }, statements: [sha256(id), bound.subarray(0, 32)] };
 }

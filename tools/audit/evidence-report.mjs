@@ -5,8 +5,9 @@
 
 import { verify } from "node:crypto";
 
-import { certificatesOf } from "./certificates.mjs";
-import { check, checkPath, elements, extensionsOf, numberOf, subjectOf } from "./evidence-certificates.mjs";
+import { certificatesOf, keyId } from "./certificates.mjs";
+import { check } from "./checks.mjs";
+import { checkPath, elements, extensionsOf, numberOf, subjectOf } from "./evidence-certificates.mjs";
 import { sha256 } from "./ledger.mjs";
 import { tcbPolicy } from "./tcb.mjs";
 
@@ -57,7 +58,7 @@ export function verifyReport(bytes, pem) {
   check(bytes.length === SIZE, `a report of ${bytes.length} bytes, not ${SIZE}`);
   const chain = certificatesOf(pem);
   check(chain.length === 3, `${chain.length} certificates of the processor, not 3`);
-  const family = FAMILIES[sha256(chain[2].publicKey.export({ type: "spki", format: "der" })).toString("hex")];
+  const family = FAMILIES[keyId(chain[2].publicKey)];
   check(family !== undefined, "a certificate whose root is not one of AMD's");
   checkPath(chain);
   const report = fieldsOf(bytes, family);

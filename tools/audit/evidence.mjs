@@ -8,12 +8,13 @@
 import { readFileSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 
-import { NotChecked, check } from "./evidence-certificates.mjs";
+import { check } from "./checks.mjs";
+import { NotChecked } from "./evidence-certificates.mjs";
 import { verifyEndorsement } from "./evidence-endorsement.mjs";
 import { checkUserDataDocument, verifyMachine } from "./evidence-machine.mjs";
 import { OPERATOR, operatorOf, proveTrustedHost } from "./evidence-operator.mjs";
 import { verifyReport } from "./evidence-report.mjs";
-import { NotReadable, sha256 } from "./ledger.mjs";
+import { NotReadable, sha256, sha256Hex } from "./ledger.mjs";
 import { addedClaims, isUnderEarlierRules, listedClaims } from "./policies.mjs";
 import { byKey, jsonOf, textOf } from "./state.mjs";
 import { CHARGES, RELEASES } from "./tables.mjs";
@@ -125,7 +126,7 @@ function versionDifference(listed, version) {
   return found === version ? undefined : { expected: `version ${version} of the policy`, found };
 }
 
-export const versionOfPolicy = (listed) => sha256(JSON.stringify(Object.fromEntries(listed.toSorted(byKey)))).toString("hex");
+export const versionOfPolicy = (listed) => sha256Hex(JSON.stringify(Object.fromEntries(listed.toSorted(byKey))));
 
 // The entries of a policy that evidence with these claims fails. Claims that evidence cannot prove are not compared.
 export function unmetClaims(policy, claims) {
@@ -158,7 +159,7 @@ function judge(file, digest) {
       throw new NotChecked("GPUs");
     }
     const { claims, statements } = KINDS[name](attestation);
-    const found = sha256(`${name}\0`, ...statements).toString("hex");
+    const found = sha256Hex(`${name}\0`, ...statements);
     check(found === digest, `evidence with the digest ${found}`);
     return { kind: name, claims };
   } catch (error) {

@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 
+import { check } from "./checks.mjs";
 import { textOf } from "./state.mjs";
 
 // Compares the writes to `tables`, which are by default all that the transaction or the draft writes.
@@ -24,12 +25,6 @@ export function take(entry, draft, table, key, faultOf, { isOptional = false } =
   const fault = value === undefined || value === null ? "nothing" : faultOf(value);
   check(fault === undefined, `in ${table}: ${fault}`);
   draft.put(table, key, value);
-}
-
-export function check(holds, otherwise) {
-  if (!holds) {
-    throw new Error(otherwise);
-  }
 }
 
 function shown(binary) {

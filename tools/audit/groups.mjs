@@ -8,6 +8,7 @@ import { isDeepStrictEqual } from "node:util";
 import { faultOfRunner } from "./consent.mjs";
 import { faultOfSpark, jobOf, secondsBetween } from "./jobs.mjs";
 import { hasExecutionLeft } from "./leases.mjs";
+import { sha256Hex } from "./ledger.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
 import { ACCEPTED_USER_DOCUMENTS, BUDGETS, CONTRACT_TERMS, GROUPS, LEASES, QUESTIONS, RELEASES, SEATS } from "./tables.mjs";
 
@@ -150,7 +151,7 @@ function withSeat(group, { endpoint, assurance }) {
 }
 
 function lookupsOf(id, { holder, key, endpoint }) {
-  const certificate = createHash("sha256").update(endpoint.certificate).digest("hex");
+  const certificate = sha256Hex(endpoint.certificate);
   return [`holder/${holder}`, `certificate/${certificate}`, `key/${key}`].map((name) => `${id}/seat/${name}`);
 }
 

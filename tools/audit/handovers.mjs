@@ -5,10 +5,10 @@
 
 import { isDeepStrictEqual } from "node:util";
 
+import { check } from "./checks.mjs";
 import { hasContinuityLevel } from "./continuity.mjs";
 import { append, isCurrentButForTerms, tipOf } from "./custody-chain.mjs";
 import { findDuplicateKey } from "./custody.mjs";
-import { check } from "./expected-writes.mjs";
 import { approvalsOfVoters, recoveryCount, storeApproval } from "./key-approvals.mjs";
 import { verifyOrigin } from "./origin-evidence.mjs";
 import { isBound, isHandover, parseAttestedOrigin } from "./origins.mjs";

@@ -187,7 +187,7 @@ export class Host {
       return view.own.get(key) ?? undefined;
     }
     if (!view.known.has(key) && !view.isComplete) {
-      this.#ask(table);
+      this.#ask();
       // A record there would be a forged answer.
       const value = table === OPEN_SUBJECTS ? undefined : this.#draft.get(table, key);
       this.#count(value?.length ?? 0);
@@ -199,7 +199,7 @@ export class Host {
   #entries(method, table) {
     const view = this.#view(method, table, true);
     if (!view.isComplete) {
-      this.#ask(table);
+      this.#ask();
       const rows = this.#draft.entries(table);
       this.#count(rows.reduce((sum, [key, value]) => sum + key.length + value.length, 0));
       view.known = new Map(rows);
@@ -212,7 +212,7 @@ export class Host {
 
   #version(table, key) {
     this.#view("getVersionOfPreviousWrite", table, true);
-    this.#ask(table);
+    this.#ask();
     return this.#draft.written(table, key);
   }
 

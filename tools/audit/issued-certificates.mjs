@@ -8,7 +8,7 @@
 import { X509Certificate, randomUUID } from "node:crypto";
 
 import { checkCertifiedKey } from "./binding.mjs";
-import { sha256 } from "./ledger.mjs";
+import { sha256Hex } from "./ledger.mjs";
 import { SERVICE_CONFIG, SERVICE_INFO } from "./tables.mjs";
 import { ONLY, jsonOf, textOf } from "./state.mjs";
 
@@ -85,7 +85,7 @@ function startOf(text) {
 
 function requestedKeyId(pem) {
   try {
-    return sha256(keyOfRequest(pem)).toString("hex");
+    return sha256Hex(keyOfRequest(pem));
   } catch {
     return undefined;
   }

@@ -5,9 +5,9 @@
 // document's `signedBy`, and questions.mjs and charges.mjs apply the rules that hold for every question. Grants are private,
 // so the inputs' versions cannot be checked here.
 
-import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
+import { sha256Hex, transactionIdOf } from "./ledger.mjs";
 import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
 import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, FORMAT, LEASES, QUESTIONS, RESULTS } from "./tables.mjs";
 
@@ -49,7 +49,7 @@ export class Jobs {
       const document = jsonOf(value ?? undefined);
       // Before format level 2, a document could have this form without being a job.
       if (jobOf(document) !== undefined && hasJobs(state)) {
-        this.#historyOf(textOf(key)).accepted ??= `${entry.view}.${entry.seqno}`;
+        this.#historyOf(textOf(key)).accepted ??= transactionIdOf(entry);
         const fault = faultOfApproval(document) ?? faultOfLanguage(document, state) ?? faultOfErrors(jobOf(document), state);
         if (fault !== undefined) {
           report.difference(entry, undefined, `job ${textOf(key)}`, "a job that its owners can approve, and have signed", fault);
@@ -235,7 +235,7 @@ function describeJob(id, document, { accepted, requested, started }, state) {
   return {
     contract: document.contractId,
     id,
-    digest: createHash("sha256").update(JSON.stringify(document.data)).digest("hex"),
+    digest: sha256Hex(JSON.stringify(document.data)),
     accepted,
     inputs: job.inputs,
     ...(job.environment && describeProject(job)),

@@ -4,8 +4,8 @@
 
 import { isDeepStrictEqual } from "node:util";
 
-import { parseRequest } from "./cose.mjs";
-import { check } from "./expected-writes.mjs";
+import { check } from "./checks.mjs";
+import { parseBase64Request } from "./cose.mjs";
 import { parseOrigin } from "./origins.mjs";
 import { readRequest } from "./requests.mjs";
 import { decides } from "./resumes.mjs";
@@ -75,7 +75,7 @@ function storedApproval(view, recovery, member) {
   if (message === undefined) {
     return undefined;
   }
-  const request = parseRequest(Buffer.from(message, "base64"));
+  const request = parseBase64Request(message);
   return { ...parseApproval(request), terms: takesTerms(view) ? storedTerms(request.upgrade) : undefined };
 }
 

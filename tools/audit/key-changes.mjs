@@ -15,11 +15,12 @@
 import { X509Certificate, createPublicKey } from "node:crypto";
 
 import { idOf } from "./certificates.mjs";
+import { check } from "./checks.mjs";
 import { hasContinuityLevel } from "./continuity.mjs";
-import { isSignedBy, isSignedByKey, parseRequest } from "./cose.mjs";
+import { isSignedBy, isSignedByKey, parseBase64Request, parseRequest } from "./cose.mjs";
 import { checkDistinctKeys, requireRekey, settleEpoch } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
-import { check, compareWrites, take } from "./expected-writes.mjs";
+import { compareWrites, take } from "./expected-writes.mjs";
 import { confirmRenewedKey } from "./member-confirmations.mjs";
 import { isBound } from "./origins.mjs";
 import { memberNamed } from "./requests.mjs";
@@ -55,7 +56,7 @@ function repeat(entry, state, draft) {
   const changed = [...entry.tables.get(MEMBER_KEYS)];
   check(changed.length === 1 && changed[0][1] !== null, "other records than that of one member");
   const [member, written] = changed[0];
-  const request = parseRequest(Buffer.from(jsonOf(written).request, "base64"));
+  const request = parseBase64Request(jsonOf(written).request);
   const before = jsonOf(state.get(MEMBER_KEYS, member));
   const { spareKey: spare, nextSpareKey } = spareKeysOf(member, before, state);
   const signedBy = signerOf(request, member, spare, state);

@@ -1,7 +1,7 @@
 // Follows the service keys through the custody chain, and verifies each origin's evidence and its link to the previous key.
 
+import { check } from "./checks.mjs";
 import { baselineAt, eventsIn } from "./custody-chain.mjs";
-import { check } from "./expected-writes.mjs";
 import { assessKeys } from "./key-custody.mjs";
 import { verifyBaseline, verifyOrigin } from "./origin-evidence.mjs";
 import { parseAttestedOrigin } from "./origins.mjs";

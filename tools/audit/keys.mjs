@@ -2,6 +2,8 @@
 
 import { X509Certificate, constants, createPublicKey, verify } from "node:crypto";
 
+import { check } from "./checks.mjs";
+
 const MEMBERS = { EC: ["crv", "x", "y"], RSA: ["n", "e"], OKP: ["crv", "x"] };
 const CURVES = { EC: ["P-256", "P-384", "P-521"], OKP: ["Ed25519", "X25519"] };
 
@@ -64,11 +66,5 @@ function explained(what, work) {
     return work();
   } catch (error) {
     throw new Error(what + error.message);
-  }
-}
-
-function check(holds, otherwise) {
-  if (!holds) {
-    throw new Error(otherwise);
   }
 }

@@ -6,7 +6,7 @@
 
 import { createHash } from "node:crypto";
 
-import { check } from "./evidence-certificates.mjs";
+import { check } from "./checks.mjs";
 import { sha256 } from "./ledger.mjs";
 
 const PAGE = 4096;

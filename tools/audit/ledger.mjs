@@ -137,6 +137,14 @@ export function sha256(...parts) {
   return hash.digest();
 }
 
+export function sha256Hex(...parts) {
+  return sha256(...parts).toString("hex");
+}
+
+export function transactionIdOf({ view, seqno }) {
+  return `${view}.${seqno}`;
+}
+
 class Cursor {
   #bytes;
   #at = 0;

@@ -4,8 +4,8 @@
 //
 // An acknowledgement can confirm the registered key, require all shares or accept risks. A renewal confirms the new key.
 
+import { check } from "./checks.mjs";
 import { hasCustodyLevel, isQuorum } from "./custody-chain.mjs";
-import { check } from "./expected-writes.mjs";
 import { hasVote } from "./resumes.mjs";
 import { sharesOf, recoveryKeyDigest } from "./share-holders.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";

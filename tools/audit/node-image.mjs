@@ -3,9 +3,9 @@
 import { readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 
-import { check } from "./evidence-certificates.mjs";
+import { check } from "./checks.mjs";
 import { launchMeasurement } from "./launch-measurement.mjs";
-import { NotReadable, sha256 } from "./ledger.mjs";
+import { NotReadable, sha256Hex } from "./ledger.mjs";
 
 export const DEFAULT_PROCESSORS = 2;
 const FILE_NAME = /^[a-z0-9][\w+.~-]*$/i;
@@ -26,7 +26,7 @@ export function readNodeImage(file, counts) {
       measurement: launchMeasurement({ firmware, kernel, initrd, commandLine, processors }),
       version,
       processors,
-      manifestDigest: sha256(bytes).toString("hex"),
+      manifestDigest: sha256Hex(bytes),
       runsAml: runsAml(commandLine),
     }));
   } catch (error) {
@@ -44,7 +44,7 @@ function readPart(directory, manifest, part) {
   const { file, sha256: listed } = manifest[part] ?? {};
   check(typeof file === "string" && FILE_NAME.test(file), `${part} must be a file beside the manifest`);
   const contents = readRegularFile(join(directory, file));
-  const found = sha256(contents).toString("hex");
+  const found = sha256Hex(contents);
   check(found === listed, `${file} has the SHA-256 digest ${found}, which differs from the digest in the manifest`);
   return contents;
 }

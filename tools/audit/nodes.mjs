@@ -3,7 +3,7 @@
 
 import { hasContinuityLevel } from "./continuity.mjs";
 import { compareWrites } from "./expected-writes.mjs";
-import { sha256 } from "./ledger.mjs";
+import { sha256Hex } from "./ledger.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
 import { HANDOVER_NODES, NODES_CLAIMS, NODES_INFO, SERVICE_INFO } from "./tables.mjs";
@@ -62,7 +62,7 @@ function isAllowed(claims, state) {
 // The program of the members that stands has accepted a signed statement about the host data.
 function isVouchedFor(statement, state) {
   const program = jsonOf(state.get(JOIN_PROGRAM, ONLY));
-  return program !== undefined && statement?.policy === sha256(program).toString("hex");
+  return program !== undefined && statement?.policy === sha256Hex(program);
 }
 
 function isEndorsed(utility, rule) {

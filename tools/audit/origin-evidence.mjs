@@ -3,11 +3,11 @@
 import { isDeepStrictEqual } from "node:util";
 
 import { BASELINE_DATE, UNKNOWN_MODEL, describeFlaws, refusedFlaws, toleratedFlaws } from "./baseline.mjs";
+import { check } from "./checks.mjs";
 import { parseBaseline } from "./custody-chain.mjs";
 import { verifyEndorsement } from "./evidence-endorsement.mjs";
 import { verifyReport } from "./evidence-report.mjs";
-import { check } from "./expected-writes.mjs";
-import { sha256 } from "./ledger.mjs";
+import { sha256Hex } from "./ledger.mjs";
 import { AZURE_FEED, AZURE_ISSUER } from "./policies.mjs";
 import { meetsTcb } from "./tcb.mjs";
 
@@ -97,7 +97,7 @@ function checkHolder({ binding, tolerated }, guest) {
  * @returns {string} The hexadecimal report data of evidence for the statement.
  */
 function reportDataOf(label, statement) {
-  return sha256(label, statement).toString("hex").padEnd(128, "0");
+  return sha256Hex(label, statement).padEnd(128, "0");
 }
 
 /**

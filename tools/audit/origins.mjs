@@ -5,8 +5,8 @@
 //
 // The parsers return the fields in the order in which the service serialises them, because evidence and hash links cover the text.
 
+import { check, isObject } from "./checks.mjs";
 import { eventAt, eventsIn } from "./custody-chain.mjs";
-import { check } from "./expected-writes.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
 import { jsonOf, sortedJson } from "./state.mjs";
 import { ORIGINS } from "./tables.mjs";
@@ -106,8 +106,4 @@ function parseCount(value) {
 
 function optional(parse) {
   return (value) => (value === undefined || value === null ? null : parse(value));
-}
-
-function isObject(value) {
-  return value !== null && typeof value === "object" && !Array.isArray(value);
 }

@@ -7,7 +7,7 @@
 // policies are taken from the ledger; `cgs audit report` recomputes them.
 
 import { hasCustodyLevel } from "./custody-chain.mjs";
-import { jsonOf } from "./state.mjs";
+import { jsonIfValid } from "./state.mjs";
 import { POLICY_VOTES } from "./tables.mjs";
 
 const ALWAYS_RECORDED = ["set_clean_room_policy", "extend_contract"];
@@ -25,7 +25,7 @@ export function takePolicyVotes({ draft, entry, taken }, { id, text, info }) {
   for (const table of new Set([...required, ...recorded])) {
     const voters = JSON.stringify(actions.map(tableOf).includes(table) ? inFavour : []);
     taken(table, id, (binary) => {
-      const listed = votersIn(binary);
+      const listed = JSON.stringify(jsonIfValid(binary)?.voters);
       return listed === voters ? undefined : `the voters ${listed}, where ${voters} voted for it`;
     });
   }
@@ -38,13 +38,5 @@ function actionsIn(text) {
     return Array.isArray(actions) ? actions : [];
   } catch {
     return [];
-  }
-}
-
-function votersIn(binary) {
-  try {
-    return JSON.stringify(jsonOf(binary).voters);
-  } catch {
-    return undefined;
   }
 }

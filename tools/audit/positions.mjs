@@ -3,7 +3,7 @@
 import { isUnconfirmed } from "./absences.mjs";
 import { lineageOf, membersWhoDecide } from "./charges.mjs";
 import { awaitedSinceRecovery, whoWithdrew } from "./consent.mjs";
-import { parseRequest } from "./cose.mjs";
+import { parseBase64Request } from "./cose.mjs";
 import { awaited as awaitedSinceRestart } from "./resumes.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
 import { ACCEPTED_CONTRACTS, CONTRACT_TERMS, COSE_HISTORY, MEMBERS_ACKS, MEMBERS_INFO } from "./tables.mjs";
@@ -65,7 +65,7 @@ function lastSignedDate(member, state) {
   const decided = jsonOf(state.get(COSE_HISTORY, member));
   const acknowledged = jsonOf(state.get(MEMBERS_ACKS, member))?.cose_sign1_req;
   const request = state.written(COSE_HISTORY, member) > state.written(MEMBERS_ACKS, member) ? decided : (acknowledged ?? decided);
-  return request && Number(parseRequest(Buffer.from(request, "base64")).createdAt) * 1000;
+  return request && Number(parseBase64Request(request).createdAt) * 1000;
 }
 
 function unconfirmedParties(contract, terms, state) {

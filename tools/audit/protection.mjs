@@ -3,11 +3,12 @@
 
 import { X509Certificate } from "node:crypto";
 
+import { keyId } from "./certificates.mjs";
 import { verifyEndorsement } from "./evidence-endorsement.mjs";
 import { verifyReport } from "./evidence-report.mjs";
-import { sha256 } from "./ledger.mjs";
+import { transactionIdOf } from "./ledger.mjs";
 import { AZURE_FEED, AZURE_ISSUER } from "./policies.mjs";
-import { ONLY, textOf } from "./state.mjs";
+import { ONLY, jsonIfValid, textOf } from "./state.mjs";
 import { COSE_SIGNATURES, NODES_CERTIFICATES, NODES_INFO, SIGNATURES } from "./tables.mjs";
 
 const [NONE, ENCRYPTED, ATTESTED] = ["none", "memory-encrypted", "program-attested"];
@@ -50,10 +51,10 @@ export class Protection {
   take(entry) {
     // Evidence binds node keys, but not the service key, so anyone can sign copies of genuine nodes' records as a service.
     if (entry.tables.has(COSE_SIGNATURES) && !entry.tables.has(SIGNATURES)) {
-      this.#signedWithoutNode ??= `${entry.view}.${entry.seqno}`;
+      this.#signedWithoutNode ??= transactionIdOf(entry);
     }
     for (const [id, value] of entry.tables.get(NODES_INFO) ?? []) {
-      const record = parsed(value);
+      const record = jsonIfValid(value);
       // Every node except a pending one can sign the ledger, even if its record was never `Trusted`.
       if (value !== null && record?.status !== "Pending") {
         this.#lower(textOf(id), this.#evaluate(textOf(id), record?.quote_info));
@@ -165,7 +166,7 @@ export class Protection {
     const rows = (table) => state.entries(JOIN_POLICY + table).map(([key, value]) => [textOf(key), value]);
     const allowed = (table) => rows(table).flatMap(([key, value]) => (value === ALLOWED ? [key] : []));
     const endorsers = rows("snp.uvm_endorsements").flatMap(([did, feeds]) =>
-      Object.keys(parsed(feeds) ?? {}).map((feed) => [did, feed]),
+      Object.keys(jsonIfValid(feeds) ?? {}).map((feed) => [did, feed]),
     );
     const unattested = [
       ...allowed("snp.measurements")
@@ -194,18 +195,9 @@ const result = (protection, reason) => ({ protection, reason });
 
 const isMicrosoft = (did, feed) => did === AZURE_ISSUER && feed === AZURE_FEED;
 
-// A record as JSON, or undefined if it was removed or is malformed.
-function parsed(value) {
-  try {
-    return JSON.parse(textOf(value));
-  } catch {
-    return undefined;
-  }
-}
-
 function keyIdOf(pem) {
   try {
-    return sha256(new X509Certificate(pem).publicKey.export({ type: "spki", format: "der" })).toString("hex");
+    return keyId(new X509Certificate(pem).publicKey);
   } catch {
     return undefined;
   }

@@ -4,11 +4,11 @@
 // answered together with a new result of the same id; or it fails before anything was charged. A job's run can also be
 // cancelled by a signed request.
 
-import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
 import { faultOfValues, membersWhoDecide } from "./charges.mjs";
 import { hasProjects, jobOf, ownersOf } from "./jobs.mjs";
+import { sha256Hex } from "./ledger.mjs";
 import { isSignedPayload } from "./signed-payloads.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
 import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, MEMBERS_INFO, QUESTIONS, RESULTS } from "./tables.mjs";
@@ -85,7 +85,7 @@ function faultOfAsking({ contract, id }, question, state) {
   if (agreed === undefined) {
     return `${analysis} is no accepted analysis of the contract`;
   }
-  if (createHash("sha256").update(JSON.stringify(document.data)).digest("hex") !== digest) {
+  if (sha256Hex(JSON.stringify(document.data)) !== digest) {
     return `another text than that of analysis ${analysis}`;
   }
   const fault = faultOfValues(agreed, question);

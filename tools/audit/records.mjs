@@ -2,13 +2,14 @@
 
 import { X509Certificate, createPublicKey } from "node:crypto";
 
+import { isObject } from "./checks.mjs";
 import { UNRECORDED } from "./issued-certificates.mjs";
 import { checkHolders } from "./share-holders.mjs";
 import {
   CONSTITUTION, MEMBERS_INFO, MEMBERS_KEYS, NODES_CERTIFICATES, NODES_INFO, OPEN_PROPOSALS, PROPOSALS_INFO,
   SERVICE_CONFIG, SERVICE_INFO, SERVICE_OPTIONS,
 } from "./tables.mjs";
-import { ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
+import { ONLY, binaryOf, jsonIfValid, jsonOf, sortedJson, textOf } from "./state.mjs";
 
 const STATES = ["Open", "Accepted", "Withdrawn", "Rejected", "Failed", "Dropped"];
 const MEMBER_STATES = ["Accepted", "Active"];
@@ -126,19 +127,13 @@ function parsedIfAny(table, binary, isRight) {
 }
 
 function parsed(table, binary, isRight) {
-  let value;
-  try {
-    value = jsonOf(binary);
-  } catch {
-    value = undefined;
-  }
+  const value = jsonIfValid(binary);
   if (value === undefined || !isRight(value)) {
     throw new Error(`${table} does not hold what it must: `);
   }
   return value;
 }
 
-const isObject = (value) => value !== null && typeof value === "object" && !Array.isArray(value);
 const isAbsentOr = (value, isRight) => value === undefined || value === null || isRight(value);
 const isMapOf = (value, isRight) => isObject(value) && Object.values(value).every(isRight);
 const isText = (value) => typeof value === "string";

@@ -4,8 +4,8 @@
 
 import { isDeepStrictEqual } from "node:util";
 
+import { check } from "./checks.mjs";
 import { MEMBERS_ONLY, recordOrigin } from "./custody.mjs";
-import { check } from "./expected-writes.mjs";
 import { countApprovals, recoveryCount, storeApproval } from "./key-approvals.mjs";
 import { currentOrigin, isBound, isHandover, parseOrigin } from "./origins.mjs";
 import { hasOption } from "./records.mjs";

@@ -16,6 +16,7 @@ import { firstMissedEvents } from "./absences.mjs";
 import { hasContinuityLevel } from "./continuity.mjs";
 import { noteCompletedRecovery, recordEvent } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
+import { transactionIdOf } from "./ledger.mjs";
 import { currentOrigin, isHandover, recordedOrigin } from "./origins.mjs";
 import { checkNewKey, recordNewKey } from "./recovered-keys.mjs";
 import { endAbsence } from "./rollbacks.mjs";
@@ -60,7 +61,7 @@ function begin(step, last) {
   const { entry, draft, report } = step;
   const earlier = jsonOf(draft.get(SERVICE_INFO, ONLY));
   const recorded = jsonOf(step.recorded(SERVICE_INFO, ONLY));
-  const created = idOf(entry);
+  const created = transactionIdOf(entry);
   step.expect(earlier.status === "Open", "status of the earlier service", "Open", earlier.status);
   const isSigned = draft.written(SIGNATURES, ONLY) === last.seqno;
   step.expect(isSigned, "last transaction of the earlier service", "a signature", last.id);
@@ -190,10 +191,6 @@ function nextEpoch({ endorsement_epoch_begin: begin, endorsement_epoch_end: end 
   }
   const [view, seqno] = end.split(".").map(Number);
   return `${view + VIEWS}.${seqno + 1}`;
-}
-
-export function idOf({ view, seqno }) {
-  return `${view}.${seqno}`;
 }
 
 function isSameKey(one, other) {

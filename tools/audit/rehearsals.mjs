@@ -4,11 +4,12 @@
 //   cgs.recovery_share_proofs   what a proof must be the preimage of, since the shares were issued
 //   cgs.recovery_rehearsals     the last rehearsal of each member, with the request and the digest of its recovery key
 
-import { isSignedBy, parseRequest } from "./cose.mjs";
+import { check } from "./checks.mjs";
+import { isSignedBy, parseBase64Request } from "./cose.mjs";
 import { isQuorum } from "./custody-chain.mjs";
 import { issueShares } from "./effects.mjs";
-import { check, compareWrites, take } from "./expected-writes.mjs";
-import { sha256 } from "./ledger.mjs";
+import { compareWrites, take } from "./expected-writes.mjs";
+import { sha256Hex } from "./ledger.mjs";
 import { memberNamed } from "./requests.mjs";
 import { sharesOf } from "./share-holders.mjs";
 import { noteRequest } from "./signed-time.mjs";
@@ -42,7 +43,7 @@ export function hasQuorumRehearsed(view, since) {
 }
 
 function keyDigestOf(view, member) {
-  return sha256(Buffer.from(view.get(MEMBERS_KEYS, member) ?? "", "latin1")).toString("hex");
+  return sha256Hex(Buffer.from(view.get(MEMBERS_KEYS, member) ?? "", "latin1"));
 }
 
 function repeat(entry, state, draft) {
@@ -50,7 +51,7 @@ function repeat(entry, state, draft) {
   check(changed.length === 1 && changed[0][1] !== null, "other records than that of one member");
   const [member, written] = changed[0];
   const { request: message } = jsonOf(written);
-  const request = parseRequest(Buffer.from(message, "base64"));
+  const request = parseBase64Request(message);
   const certificate = state.get(MEMBERS_CERTS, member);
   check(memberNamed(state, request.memberId) === textOf(member), `a request signed as ${request.memberId}`);
   check(request.type === "recovery_rehearsal", `a request of type ${request.type}`);
@@ -60,7 +61,7 @@ function repeat(entry, state, draft) {
   check(textOf(member) in shares, "the member has no recovery share");
   const expected = expectedProofs(state);
   const proof = Buffer.from(JSON.parse(request.payload).proof, "hex");
-  const isProven = sha256(Buffer.concat([Buffer.from(EXPECTED), proof])).toString("hex") === expected?.[textOf(member)];
+  const isProven = sha256Hex(EXPECTED, proof) === expected?.[textOf(member)];
   check(isProven || expected === undefined, "a proof that does not belong to the share of the member");
   const record = { at: Number(request.createdAt), key: keyDigestOf(state, member), request: message };
   draft.put(REHEARSALS, member, binaryOf(JSON.stringify(isProven ? record : { ...record, onlyRenewed: true })));

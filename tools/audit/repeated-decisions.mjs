@@ -11,7 +11,7 @@ import { proposalInfo } from "./records.mjs";
 import { requestOf } from "./requests.mjs";
 import { settle } from "./resolution.mjs";
 import { noteRequest } from "./signed-time.mjs";
-import { Draft, jsonOf, textOf } from "./state.mjs";
+import { Draft, jsonIfValid, textOf } from "./state.mjs";
 import { clockOf } from "./waits.mjs";
 
 // Whether the transaction does only that. It is then reported as a decision.
@@ -52,8 +52,8 @@ async function decide({ entry, state, request, recorded, id }) {
     entry,
     proposal: { id, text: textOf(state.get(PROPOSALS, id)), info },
     request,
-    recorded: parsed(entry.tables.get(PROPOSALS_INFO).get(id)),
-    now: clockOf(parsed(entry.tables.get(WAITS)?.get(id))),
+    recorded: jsonIfValid(entry.tables.get(PROPOSALS_INFO).get(id)),
+    now: clockOf(jsonIfValid(entry.tables.get(WAITS)?.get(id))),
     taken: (table, key, faultOf) => {
       const value = entry.tables.get(table)?.get(key) ?? null;
       isExplained &&= value !== null && faultOf(value) === undefined;
@@ -78,14 +78,6 @@ async function decide({ entry, state, request, recorded, id }) {
   }
   const isWhole = isExplained && isSame(draft.writes, entry.tables);
   return isWhole ? { id, state: info.state, ballots, taken: [...taken], limits } : undefined;
-}
-
-function parsed(binary) {
-  try {
-    return jsonOf(binary ?? undefined);
-  } catch {
-    return undefined;
-  }
 }
 
 function isSame(expected, found) {

@@ -1,7 +1,7 @@
 // @ts-nocheck
 // The signed requests that a transaction decided on.
 
-import { isSignedBy, parseRequest, withPayload } from "./cose.mjs";
+import { isSignedBy, parseBase64Request, withPayload } from "./cose.mjs";
 import {
   COSE_HISTORY, MEMBERS_CERTS, MEMBERS_INFO, MEMBER_CERTIFICATES, PROPOSALS, PROPOSALS_INFO,
 } from "./tables.mjs";
@@ -15,7 +15,7 @@ const OF_ACTIVE_MEMBERS = ["proposal", "ballot", "withdrawal", "resume"];
 export function readRequest(binary, memberId, state, payloadsOf = () => []) {
   let request;
   try {
-    request = parseRequest(Buffer.from(jsonOf(binary), "base64"));
+    request = parseBase64Request(jsonOf(binary));
   } catch (error) {
     return { fault: `the recorded request of member ${memberId} cannot be read: ${error.message}` };
   }

@@ -7,9 +7,8 @@
 
 import { isDeepStrictEqual } from "node:util";
 
-import { isSignedBy, parseRequest } from "./cose.mjs";
-import { memberNamed } from "./requests.mjs";
-import { CONTRACT_TERMS, MEMBERS_CERTS, MEMBERS_INFO, RESULT_STEPS, RESULTS } from "./tables.mjs";
+import { isSignedPayload } from "./signed-payloads.mjs";
+import { CONTRACT_TERMS, MEMBERS_INFO, RESULT_STEPS, RESULTS } from "./tables.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
 
 const DECISIONS = { approved: "approve", rejected: "reject" };
@@ -69,7 +68,7 @@ function faultOfDecision({ contract, step, terms, before, after }, state) {
   const signed = {
     contractId: contract, resultId: step.resultId, commitment: before.commitment, decision: DECISIONS[step.step],
   };
-  if (decision?.memberId !== member || !isSigned(decision.request, member, signed, state)) {
+  if (decision?.memberId !== member || !isSignedPayload(decision.request, { member, type: "result_decision", payload: signed }, state)) {
     return `the decision of member ${member} is forged: it is not signed by this member`;
   }
   const decisions = [...before.decisions, { ...decision, decision: signed.decision }];
@@ -84,18 +83,6 @@ function stateOf(decisions, { reviewers, needs }) {
   }
   const approvals = reviewers.filter((id) => decisions.some(({ memberId }) => memberId === id));
   return approvals.length >= needs ? "Approved" : "Pending";
-}
-
-function isSigned(base64, member, document, state) {
-  const certificate = state.get(MEMBERS_CERTS, binaryOf(member));
-  try {
-    const request = parseRequest(Buffer.from(base64, "base64"));
-    const isDecision = memberNamed(state, request.memberId) === member && request.type === "result_decision";
-    const isSame = isDeepStrictEqual(JSON.parse(request.payload), document);
-    return isDecision && isSame && isSignedBy(request, textOf(certificate));
-  } catch {
-    return false;
-  }
 }
 
 // Reviewers fetch their shares, and those who may read the file get its key.

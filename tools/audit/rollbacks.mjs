@@ -1,7 +1,7 @@
 // Members that have accepted a rollback. Such a member stays unconfirmed, although it votes or gives its recovery share, until it
 // confirms its consents. Both statements are acknowledgements whose digest is in another field than stateDigest.
 
-import { parseRequest } from "./cose.mjs";
+import { parseBase64Request } from "./cose.mjs";
 import { ONLY, jsonOf, sortedJson } from "./state.mjs";
 import { ACCEPTED_ROLLBACKS, MEMBERS_INFO, SERVICE_INFO, UNCONFIRMED_RECOVERY } from "./tables.mjs";
 
@@ -64,7 +64,7 @@ function statusOf(state) {
 // An unreadable request is reported by the check of members.acks.
 function fieldOf(record) {
   try {
-    return statementOf(parseRequest(Buffer.from(jsonOf(record).cose_sign1_req, "base64")).payload).field;
+    return statementOf(parseBase64Request(jsonOf(record).cose_sign1_req).payload).field;
   } catch {
     return undefined;
   }

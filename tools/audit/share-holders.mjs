@@ -2,8 +2,7 @@
 
 import { createPublicKey } from "node:crypto";
 
-import { isEncryptionKey } from "./certificates.mjs";
-import { sha256 } from "./ledger.mjs";
+import { isEncryptionKey, keyId } from "./certificates.mjs";
 import { MEMBERS_INFO, MEMBERS_KEYS, SERVICE_CONFIG } from "./tables.mjs";
 import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
 
@@ -37,8 +36,7 @@ export function sharesOf(draft) {
 // Hex SHA-256 of a PEM public key's DER encoding, or undefined if the text is no public key.
 export function recoveryKeyDigest(pem) {
   try {
-    const der = createPublicKey(pem).export({ type: "spki", format: "der" });
-    return pem.includes("-----BEGIN PUBLIC KEY-----") ? sha256(der).toString("hex") : undefined;
+    return pem.includes("-----BEGIN PUBLIC KEY-----") ? keyId(createPublicKey(pem)) : undefined;
   } catch {
     return undefined;
   }

@@ -8,9 +8,9 @@
 import { isDeepStrictEqual } from "node:util";
 
 import { rowsOf, statusesAt } from "./consent.mjs";
-import { parseRequest } from "./cose.mjs";
+import { parseBase64Request } from "./cose.mjs";
 import { hasCustodyLevel } from "./custody-chain.mjs";
-import { sha256 } from "./ledger.mjs";
+import { sha256Hex, transactionIdOf } from "./ledger.mjs";
 import { isSignedPayload, serviceKeyOf } from "./signed-payloads.mjs";
 import { jsonOf, sortedJson, textOf } from "./state.mjs";
 import { DELETED_SECRETS, DOCUMENT_STATUS, EXECUTION_STATUS, SIGNED_CONSENT } from "./tables.mjs";
@@ -40,7 +40,7 @@ export class SignedConsent {
       const before = statusesAt(table, key, state);
       for (const row of rowsOf(record)) {
         if (row[1] === "disabled" && row[2] !== "user" && !before.some((known) => isDeepStrictEqual(known, row))) {
-          this.#withdrawals.set(JSON.stringify([table, key, row[0]]), { seqno: entry.seqno, id: `${entry.view}.${entry.seqno}` });
+          this.#withdrawals.set(JSON.stringify([table, key, row[0]]), { seqno: entry.seqno, id: transactionIdOf(entry) });
         }
       }
     }
@@ -60,7 +60,7 @@ export class SignedConsent {
     if (message.serviceKey !== serviceKeyOf(state)) {
       return "a message for another service";
     }
-    const digest = sha256(Buffer.from(sortedJson([member, message]))).toString("hex");
+    const digest = sha256Hex(sortedJson([member, message]));
     if (this.#used.has(digest)) {
       return "a message that was used before";
     }
@@ -82,7 +82,7 @@ function changesTo(table, entry) {
 
 function payloadOf(request) {
   try {
-    return JSON.parse(String(parseRequest(Buffer.from(request, "base64")).payload));
+    return JSON.parse(String(parseBase64Request(request).payload));
   } catch {
     return undefined;
   }

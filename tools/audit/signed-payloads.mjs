@@ -4,8 +4,8 @@
 import { X509Certificate } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
-import { isSignedBy, parseRequest } from "./cose.mjs";
-import { sha256 } from "./ledger.mjs";
+import { keyId } from "./certificates.mjs";
+import { isSignedBy, parseBase64Request } from "./cose.mjs";
 import { memberNamed } from "./requests.mjs";
 import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
 import { MEMBERS_CERTS, SERVICE_INFO } from "./tables.mjs";
@@ -13,7 +13,7 @@ import { MEMBERS_CERTS, SERVICE_INFO } from "./tables.mjs";
 // Whether a message, in base64, has this type and exactly this JSON payload, and is signed with the member's current key.
 export function isSignedPayload(base64, { member, type, payload }, state) {
   try {
-    const request = parseRequest(Buffer.from(base64, "base64"));
+    const request = parseBase64Request(base64);
     const isOfMember = memberNamed(state, request.memberId) === member && request.type === type;
     const isSame = isDeepStrictEqual(JSON.parse(request.payload), payload);
     return isOfMember && isSame && isSignedBy(request, textOf(state.get(MEMBERS_CERTS, binaryOf(member))));
@@ -25,5 +25,5 @@ export function isSignedPayload(base64, { member, type, payload }, state) {
 // The digest of the service's key, by which a message addresses the service. A renewed service certificate keeps it.
 export function serviceKeyOf(state) {
   const { publicKey } = new X509Certificate(jsonOf(state.get(SERVICE_INFO, ONLY)).cert);
-  return sha256(publicKey.export({ type: "spki", format: "der" })).toString("hex");
+  return keyId(publicKey);
 }

@@ -124,6 +124,15 @@ export function jsonOf(binary) {
   return binary === undefined ? undefined : JSON.parse(textOf(binary));
 }
 
+// Like jsonOf, but a removal or invalid JSON also gives undefined.
+export function jsonIfValid(binary) {
+  try {
+    return jsonOf(binary);
+  } catch {
+    return undefined;
+  }
+}
+
 // JSON as the service itself writes it: compact, members in the order of their names.
 export function sortedJson(value) {
   if (Array.isArray(value)) {

@@ -5,7 +5,7 @@ import { X509Certificate } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
 import { isSignedByKey, parseMessage } from "./cose.mjs";
-import { sha256 } from "./ledger.mjs";
+import { sha256Hex } from "./ledger.mjs";
 import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
 import { PROPOSALS, PROPOSALS_INFO, REGISTERED_STATEMENT, STATEMENTS } from "./tables.mjs";
 
@@ -30,7 +30,7 @@ function faultOf(entry, records, statement, state) {
     return "no statement, or no single record about it";
   }
   const bytes = Buffer.from(statement, "latin1");
-  const digest = sha256(bytes).toString("hex");
+  const digest = sha256Hex(bytes);
   const [[key, record]] = records;
   if (entry.claims?.toString("hex") !== digest || jsonOf(record ?? undefined)?.digest !== digest) {
     return "the digest of another statement";
@@ -58,7 +58,7 @@ function faultOfDecision(id, payload, state) {
     stated.proposalId === id &&
     stated.proposer === decided.proposer_id &&
     isDeepStrictEqual(votes, decided.final_votes ?? {}) &&
-    stated.proposalDigest === sha256(proposal).toString("hex") &&
+    stated.proposalDigest === sha256Hex(proposal) &&
     (stated.actions === undefined || isDeepStrictEqual(stated.actions, JSON.parse(proposal.toString("utf8")).actions));
   return isRight ? undefined : `other facts about proposal ${id} than the tables have`;
 }

@@ -7,6 +7,7 @@
 import { X509Certificate, createPublicKey } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 
+import { check, isObject } from "./checks.mjs";
 import { binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 
 export const TOKEN_KEYS = "public:ccf.gov.jwt.public_signing_keys_metadata_v2";
@@ -61,7 +62,7 @@ function readSet(issuer, jwks) {
   const set = new Map();
   for (const [index, key] of jwks.keys.entries()) {
     const at = `jwks.keys[${index}]`;
-    check(key !== null && typeof key === "object" && !Array.isArray(key), `${at} must be an object`);
+    check(isObject(key), `${at} must be an object`);
     if (!signsTokens(key, at)) {
       continue;
     }
@@ -152,10 +153,4 @@ function text(key, name, most, at) {
 function checkLength(name, value, most) {
   const size = Buffer.byteLength(value);
   check(size <= most, `${name} has ${size} bytes; there may be ${most}`);
-}
-
-function check(holds, otherwise) {
-  if (!holds) {
-    throw new Error(otherwise);
-  }
 }

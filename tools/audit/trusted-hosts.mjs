@@ -5,7 +5,7 @@ import { POLICIES } from "./charges.mjs";
 import { versionOfPolicy } from "./evidence.mjs";
 import { OPERATOR, operatorOf } from "./evidence-operator.mjs";
 import { listedClaims } from "./policies.mjs";
-import { jsonOf, textOf } from "./state.mjs";
+import { jsonIfValid, jsonOf, textOf } from "./state.mjs";
 import { CHARGES, NEXT_POLICIES, RELEASES } from "./tables.mjs";
 
 const RESERVED_FOR_HARDWARE = ["certificate", "signature", "text"];
@@ -19,9 +19,9 @@ export class TrustedHosts {
     const admit = (contract, values) => namesIn(values).forEach((name) => this.#host(textOf(contract), name));
     for (const [table, writes] of entry.tables) {
       if (table.startsWith(POLICIES)) {
-        admit(table.slice(POLICIES.length), parsed(writes.get(OPERATOR)));
+        admit(table.slice(POLICIES.length), jsonIfValid(writes.get(OPERATOR)));
       } else if (table === NEXT_POLICIES) {
-        writes.forEach((next, contract) => admit(contract, parsed(next)?.claims?.[OPERATOR]));
+        writes.forEach((next, contract) => admit(contract, jsonIfValid(next)?.claims?.[OPERATOR]));
       }
     }
   }
@@ -69,12 +69,3 @@ export function faultOf(record, listed) {
 }
 
 const namesIn = (values) => (Array.isArray(values) ? values : []).flatMap((value) => operatorOf(value)?.name ?? []);
-
-// A record as JSON, or undefined if it is missing, removed or malformed.
-function parsed(value) {
-  try {
-    return JSON.parse(textOf(value));
-  } catch {
-    return undefined;
-  }
-}

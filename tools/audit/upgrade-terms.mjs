@@ -4,8 +4,8 @@
 //   cgs.retirement_due    true, from a request to retire the anchors until the next handover
 //   cgs.retired_anchors   by service key ID: true if clean rooms must stop trusting that key and all earlier keys
 
+import { check } from "./checks.mjs";
 import { hasContinuityLevel } from "./continuity.mjs";
-import { check } from "./expected-writes.mjs";
 import { currentOrigin, isBound } from "./origins.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
 import { ONLY, binaryOf, isReadable } from "./state.mjs";

@@ -6,7 +6,7 @@
 // the service has run for that time, as the service adds it up (running-time.mjs). Waits of earlier releases have no such
 // record: they are over when the latest time that members have signed and the clock have both reached the end.
 
-import { parseRequest } from "./cose.mjs";
+import { parseBase64Request } from "./cose.mjs";
 import { COSE_HISTORY, MEMBERS_ACKS, OPEN_PROPOSALS, PROPOSALS, PROPOSALS_INFO, SIGNED_TIME, WAITS } from "./tables.mjs";
 import { beginToRun, ranSince } from "./running-time.mjs";
 import { ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
@@ -32,7 +32,7 @@ const isRunning = (wait) => wait !== undefined && wait.endedBy === undefined && 
 // The time of the last recorded request of a member; 0 if there is none.
 function lastSigned(view, memberId) {
   const requests = [jsonOf(view.get(COSE_HISTORY, memberId)), jsonOf(view.get(MEMBERS_ACKS, memberId))?.cose_sign1_req];
-  const times = requests.filter((text) => text).map((text) => Number(parseRequest(Buffer.from(text, "base64")).createdAt));
+  const times = requests.filter((text) => text).map((text) => Number(parseBase64Request(text).createdAt));
   return Math.max(0, ...times);
 }
 
