@@ -25,7 +25,7 @@ export function firstMissedEvents(view) {
   for (const [member, seqno] of Object.entries(jsonOf(view.get(RECOVERIES, String(latest)))?.absentSince ?? {})) {
     // A rollback that was accepted after the recovery belongs to a later absence.
     const isHeld = view.written(ACCEPTED_ROLLBACKS, binaryOf(member)) < view.written(RECOVERIES, String(latest));
-    if (isHeld || view.get(UNCONFIRMED_RECOVERY, binaryOf(member)) !== undefined) {
+    if (isHeld || view.has(UNCONFIRMED_RECOVERY, binaryOf(member))) {
       note(binaryOf(member), seqno);
     }
   }
@@ -38,5 +38,5 @@ export function firstMissedEvents(view) {
  * @returns {boolean} Whether the member has missed a recovery, or has accepted a rollback, and has not confirmed since.
  */
 export function isUnconfirmed(view, member) {
-  return [UNCONFIRMED_RECOVERY, ACCEPTED_ROLLBACKS].some((table) => view.get(table, member) !== undefined);
+  return [UNCONFIRMED_RECOVERY, ACCEPTED_ROLLBACKS].some((table) => view.has(table, member));
 }

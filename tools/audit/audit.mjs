@@ -91,7 +91,7 @@ export class Audit {
       checkKeyChange({ entry, state: this.#state, report: this.#report });
     } else if (isRehearsal(entry)) {
       checkRehearsal({ entry, state: this.#state, report: this.#report });
-    } else if (this.#state.get(SERVICE_INFO, ONLY) !== undefined) {
+    } else if (this.#state.has(SERVICE_INFO, ONLY)) {
       const given = { entry, state: this.#state, report: this.#report, last: this.#last };
       if (!isRecoveryStep(given) && !isServiceKeyStep(given)) {
         this.#checkUndecided(entry);

@@ -8,7 +8,7 @@ import { check } from "./checks.mjs";
 import { baselineAt, eventAt } from "./custody-chain.mjs";
 import { verifyBaseline, verifyNode, verifyOrigin } from "./origin-evidence.mjs";
 import { currentOrigin, currentOriginEntry, isBound, parseAttestedOrigin } from "./origins.mjs";
-import { jsonOf, textOf, viewAfter } from "./state.mjs";
+import { jsonOf, textOf, viewAfter, writesTo } from "./state.mjs";
 import { NODES_INFO, PREVIOUS_IDENTITY, SERVICE_INFO } from "./tables.mjs";
 import { parseUniqueJson } from "./unique-json.mjs";
 
@@ -24,7 +24,7 @@ const DECIDED_SERVICE_FIELDS = ["cert", "service_data"];
  * @param {Parameters<typeof verifyNode>[3]} [verify] Replaced in tests, which cannot obtain a signature from AMD.
  */
 export function checkBoundNodes(entry, state, report, verify) {
-  const records = [...(entry.tables.get(NODES_INFO) ?? [])].filter(([, record]) => record !== null);
+  const records = writesTo(entry, NODES_INFO).filter(([, record]) => record !== null);
   const key = records.length === 0 ? undefined : boundKeyOf(viewAfter(state, entry), verify);
   for (const [id, record] of key ? records : []) {
     try {

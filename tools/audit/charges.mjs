@@ -9,9 +9,10 @@ import { isDeepStrictEqual } from "node:util";
 
 import { jobOf, ownersOf } from "./jobs.mjs";
 import { sha256Hex } from "./ledger.mjs";
+import { acceptedDocument, formatLevel, termsRecord } from "./lookups.mjs";
 import { decides } from "./resumes.mjs";
-import { ACCEPTED_USER_DOCUMENTS, BUDGETS, CHARGES, CONTRACT_TERMS, FORMAT, MEMBERS_INFO, NEXT_POLICIES } from "./tables.mjs";
-import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
+import { BUDGETS, CHARGES, CONTRACT_TERMS, MEMBERS_INFO, NEXT_POLICIES } from "./tables.mjs";
+import { binaryOf, jsonOf, recordIn, recordsIn, textOf, writesTo } from "./state.mjs";
 
 // Followed by the id of the contract.
 export const POLICIES = "public:ccf.gov.policies.cleanroom-";
@@ -29,7 +30,7 @@ export class Charges {
 
   check(entry, state, report) {
     this.#checkCharges(entry, state, report);
-    for (const [key, value] of entry.tables.get(BUDGETS) ?? []) {
+    for (const [key, value] of writesTo(entry, BUDGETS)) {
       const spent = jsonOf(value ?? undefined)?.spent;
       const sum = this.#sums.get(key) ?? 0n;
       const isSum = spent !== undefined || this.#sums.has(key);
@@ -40,9 +41,8 @@ export class Charges {
   }
 
   #checkCharges(entry, state, report) {
-    for (const [key, value] of entry.tables.get(CHARGES) ?? []) {
-      const contract = textOf(key);
-      const fault = this.#faultOf(contract, jsonOf(value ?? undefined) ?? {}, entry, state);
+    for (const [contract, record] of recordsIn(entry, CHARGES)) {
+      const fault = this.#faultOf(contract, record, entry, state);
       if (fault !== undefined) {
         const expected = "a charge that the terms allow, added to those before it";
         report.difference(entry, undefined, `budgets of contract ${contract}`, expected, fault);
@@ -51,7 +51,7 @@ export class Charges {
   }
 
   #faultOf(contract, record, entry, state) {
-    const { terms, formerParties } = jsonOf(state.get(CONTRACT_TERMS, binaryOf(contract))) ?? {};
+    const { terms, formerParties } = termsRecord(state, contract) ?? {};
     const { amounts = {}, exactAmounts = {}, left = {}, exactLeft = {} } = record;
     if (Object.keys(amounts).length === 0 && record.analysis === undefined) {
       return "a record without amounts";
@@ -72,7 +72,7 @@ export class Charges {
       const sum = this.#sumBefore(contract, name, state) + exact;
       this.#sums.set(key, sum);
       this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1);
-      const stored = jsonOf(entry.tables.get(BUDGETS)?.get(key) ?? undefined)?.spent;
+      const stored = recordIn(entry, BUDGETS, key)?.spent;
       const most = billionths(budget.exactMost ?? budget.most);
       const rest = most - sum;
       const recorded = billionths(exactLeft[name] ?? left[name]);
@@ -130,7 +130,7 @@ export function lineageOf(contract, state) {
   let id = contract;
   while (id !== undefined && ids.length < MOST_RENEWALS) {
     ids.push(id);
-    id = jsonOf(state.get(CONTRACT_TERMS, binaryOf(id)))?.terms?.replaces ?? undefined;
+    id = termsRecord(state, id)?.terms?.replaces ?? undefined;
   }
   return ids;
 }
@@ -142,7 +142,7 @@ export function lineageOf(contract, state) {
  */
 export function successorsOf(contract, state) {
   const ids = [];
-  const successorOf = (/** @type {string} */ id) => jsonOf(state.get(CONTRACT_TERMS, binaryOf(id)))?.replacedBy;
+  const successorOf = (/** @type {string} */ id) => termsRecord(state, id)?.replacedBy;
   for (let id = successorOf(contract); typeof id === "string" && ids.length < MOST_RENEWALS; id = successorOf(id)) {
     ids.push(id);
   }
@@ -151,7 +151,7 @@ export function successorsOf(contract, state) {
 
 // Spending carries over by name, so a budget must have the same unit in every version of its contract.
 function hasChangedUnit(contract, { name, unit }, state) {
-  const budgetsOf = (id) => jsonOf(state.get(CONTRACT_TERMS, binaryOf(id)))?.terms?.budgets ?? [];
+  const budgetsOf = (id) => termsRecord(state, id)?.terms?.budgets ?? [];
   const versions = lineageOf(contract, state).flatMap(budgetsOf);
   return versions.some((other) => other.name === name && (other.unit ?? null) !== (unit ?? null));
 }
@@ -164,7 +164,7 @@ const RHO_SINCE_LEVEL = new Map([
 
 function suitsUnit(language, { unit }, state) {
   if (RHO_SINCE_LEVEL.has(language)) {
-    return unit === "rho" || (jsonOf(state.get(FORMAT, ONLY)) ?? 1) < RHO_SINCE_LEVEL.get(language);
+    return unit === "rho" || formatLevel(state) < RHO_SINCE_LEVEL.get(language);
   }
   return language !== "people_1" || (unit ?? null) === null;
 }
@@ -200,7 +200,7 @@ function sumKey(contract, name) {
 }
 
 function faultOfRun(contract, record, { terms, formerParties }, state) {
-  const document = jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(record.analysis)));
+  const document = acceptedDocument(state, record.analysis);
   const analysis = document?.data?.analysis;
   if (analysis === undefined || document.contractId !== contract) {
     return `${record.analysis} is no accepted analysis of the contract`;

@@ -11,6 +11,7 @@ import { hasCustodyLevel } from "./custody-chain.mjs";
 import { departedApprover, hasRemovedOwner, predatesDepartures, votelessKey, withdrawalCounts } from "./departures.mjs";
 import { compareWrites } from "./expected-writes.mjs";
 import { jobOf } from "./jobs.mjs";
+import { memberInfo } from "./lookups.mjs";
 import { awaited as unconfirmedVoters, decides, expectedVoters, hasVote } from "./resumes.mjs";
 import {
   ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, DOCUMENT_STATUS, EXECUTION_STATUS, MEMBERS_INFO,
@@ -18,7 +19,7 @@ import {
   USER_IDENTITIES, VOTELESS_WITHDRAWALS,
 } from "./tables.mjs";
 import { policyOf } from "./software.mjs";
-import { binaryOf, jsonOf, textOf } from "./state.mjs";
+import { binaryOf, jsonOf, textOf, writesTo } from "./state.mjs";
 import { leavingMembers } from "./waits.mjs";
 
 // Claims that admit software by the signature of its maker.
@@ -29,7 +30,7 @@ const TRUSTED_HOST = "urn:cgs:trusted-host:subject:";
 export function checkConsent(entry, state, report) {
   for (const table of [RELEASES, CHARGES, RESULT_STEPS]) {
     const what = table === RESULT_STEPS ? "step of a result" : "release";
-    for (const [contract, value] of entry.tables.get(table) ?? []) {
+    for (const [contract, value] of writesTo(entry, table)) {
       const record = jsonOf(value ?? undefined) ?? {};
       // A clean room that announces a result has a release record, too.
       const isAdmitted = table === RESULT_STEPS || policyOf(record, textOf(contract), state).length > 0;
@@ -68,7 +69,7 @@ function needsConsent({ kind, item }) {
  * @returns {string | undefined}
  */
 function faultOfAbsentParty(contract, state) {
-  if (!hasContinuityLevel(state) || expectedVoters(state).length === 0 || state.get(ACCEPTED_CONTRACTS, contract) === undefined) {
+  if (!hasContinuityLevel(state) || expectedVoters(state).length === 0 || !state.has(ACCEPTED_CONTRACTS, contract)) {
     return undefined;
   }
   const { parties } = recordOf(CONTRACT_TERMS, contract, state).terms ?? {};
@@ -101,7 +102,7 @@ function faultOfOpening(contract, step, state) {
 }
 
 function faultOf(contract, { analysis, item, kind, subject, time }, state, { isRetained = false } = {}) {
-  if (state.get(ACCEPTED_CONTRACTS, contract) === undefined) {
+  if (!state.has(ACCEPTED_CONTRACTS, contract)) {
     return "one of a contract that was not accepted";
   }
   const { terms, replacedBy, formerParties } = recordOf(CONTRACT_TERMS, contract, state);
@@ -110,7 +111,7 @@ function faultOf(contract, { analysis, item, kind, subject, time }, state, { isR
   if (end !== undefined) {
     return `one after the contract had ended: ${end}`;
   }
-  const missing = parties?.find((id) => !decides(infoOf(id, state)));
+  const missing = parties?.find((id) => !decides(memberInfo(state, id)));
   if (missing !== undefined) {
     return `one without the party ${missing}`;
   }
@@ -142,7 +143,6 @@ function faultOf(contract, { analysis, item, kind, subject, time }, state, { isR
 }
 
 const recordOf = (table, key, state) => jsonOf(state.get(table, key)) ?? {};
-const infoOf = (id, state) => jsonOf(state.get(MEMBERS_INFO, binaryOf(id)));
 
 // The members who were asked about an analysis, under their present ids.
 function membersWhoApprove(analysis, formerParties, state) {
@@ -174,7 +174,7 @@ function absentForToken(contract, subject, state) {
   const isOwn = (id) => [id, TRUSTED_HOST + binaryOf(id).replace(/[^\w.-]/g, percentEncoded)].includes(subject);
   const isForeign = subject !== undefined && !lineageOf(textOf(contract), state).some(isOwn);
   const voters = absentSinceRestart(state);
-  const isAbsent = (id) => voters.includes(id) || (isUnconfirmed(state, binaryOf(id)) && infoOf(id, state) !== undefined);
+  const isAbsent = (id) => voters.includes(id) || (isUnconfirmed(state, binaryOf(id)) && memberInfo(state, id) !== undefined);
   const accepted = state.written(ACCEPTED_CONTRACTS, contract);
   return [...firstMissedEvents(state)].find(([id, first]) => isAbsent(id) && (isForeign || accepted > first))?.[0];
 }
@@ -213,9 +213,9 @@ export function checkVotelessWithdrawals(entry, state, report) {
       if (before.some((row) => row[0] === member && row[1] === status) && !recorded.has(mark)) {
         continue;
       }
-      if (status === "disabled" && !hasVote(infoOf(member, state)) && !whoWithdrew(contract, state).includes(member)) {
+      if (status === "disabled" && !hasVote(memberInfo(state, member)) && !whoWithdrew(contract, state).includes(member)) {
         expected.set(mark, "{}");
-      } else if (state.get(VOTELESS_WITHDRAWALS, mark) !== undefined) {
+      } else if (state.has(VOTELESS_WITHDRAWALS, mark)) {
         expected.set(mark, null);
       }
     }
@@ -256,7 +256,7 @@ const whoDisabled = (rows) => rows.filter(([, status]) => status === "disabled")
 
 function isRegistered([id, , kind], state) {
   const tables = kind === "user" ? [USERS_CERTS, USER_IDENTITIES] : [MEMBERS_INFO];
-  return tables.some((table) => state.get(table, binaryOf(id)) !== undefined);
+  return tables.some((table) => state.has(table, binaryOf(id)));
 }
 
 // ---- After a recovery ----

@@ -1,8 +1,7 @@
 // The format level from which a service resumes without its absent members, records renewals for anchored clean rooms, and is
 // upgraded with one approval from each member.
 
-import { ONLY, jsonOf } from "./state.mjs";
-import { FORMAT } from "./tables.mjs";
+import { formatLevel } from "./lookups.mjs";
 
 const LEVEL = 7;
 
@@ -11,5 +10,5 @@ const LEVEL = 7;
  * @returns {boolean}
  */
 export function hasContinuityLevel(view) {
-  return (jsonOf(view.get(FORMAT, ONLY)) ?? 1) >= LEVEL;
+  return formatLevel(view) >= LEVEL;
 }

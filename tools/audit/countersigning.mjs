@@ -14,11 +14,20 @@ import { isDeepStrictEqual } from "node:util";
 import { lineageOf, successorsOf } from "./charges.mjs";
 import { rowsOf, statusesAt } from "./consent.mjs";
 import { hasContinuityLevel } from "./continuity.mjs";
+import { acceptedDocument, termsRecord } from "./lookups.mjs";
 import { isSignedPayload } from "./signed-payloads.mjs";
-import { binaryOf, jsonOf, textOf, viewAfter } from "./state.mjs";
+import { binaryOf, jsonOf, recordsIn, textOf, viewAfter, writesTo } from "./state.mjs";
 import {
-  ACCEPTED_USER_DOCUMENTS, CHARGES, CHECKPOINTS, CONTRACT_TERMS, COUNTERSIGNERS, DELETED_SECRETS, DISCLOSURES, DISCLOSURE_COUNTS,
-  DOCUMENT_STATUS, EXECUTION_STATUS, RELEASES, RESULT_STEPS,
+  CHARGES,
+  CHECKPOINTS,
+  COUNTERSIGNERS,
+  DELETED_SECRETS,
+  DISCLOSURES,
+  DISCLOSURE_COUNTS,
+  DOCUMENT_STATUS,
+  EXECUTION_STATUS,
+  RELEASES,
+  RESULT_STEPS,
 } from "./tables.mjs";
 
 /**
@@ -59,7 +68,7 @@ export function checkCountersigning(entry, state, report) {
     return;
   }
   for (const table of [RELEASES, CHARGES, RESULT_STEPS]) {
-    for (const [contract, record] of recordsIn(entry, table)) {
+    for (const [contract, record] of [...recordsIn(entry, table)]) {
       const change = changeOf(firstContractOf(contract, state), entry, state);
       if (change.before.countersigners.size > 0) {
         const fault = table === RESULT_STEPS ? faultOfResultStep(change, contract, record) : faultOfRelease(change, table, record);
@@ -138,7 +147,7 @@ class Chain {
   isCountersigner(member) {
     let ids = [...this.countersigners.keys()];
     for (const contract of [this.contract, ...successorsOf(this.contract, this.#view)]) {
-      const moved = new Map(Object.entries(jsonOf(this.#view.get(CONTRACT_TERMS, binaryOf(contract)))?.formerParties ?? {}));
+      const moved = new Map(Object.entries(termsRecord(this.#view, contract)?.formerParties ?? {}));
       ids = ids.map((id) => moved.get(id) ?? id);
     }
     return ids.includes(member);
@@ -186,15 +195,6 @@ function changeOf(contract, entry, state) {
  */
 function firstContractOf(contract, state) {
   return lineageOf(contract, state).at(-1);
-}
-
-/**
- * @param {Transaction} entry
- * @param {string} table
- * @returns {[string, Record<string, any>][]} The written keys and records. A removed record is empty.
- */
-function recordsIn(entry, table) {
-  return [...(entry.tables.get(table) ?? [])].map(([key, value]) => [textOf(key), jsonOf(value ?? undefined) ?? {}]);
 }
 
 // ---- The chain's own records ----
@@ -257,7 +257,7 @@ function faultOfLinks(change) {
     return `the recorded length does not match the ${links.length} new links`;
   }
   const limit = entry.tables.get(CHECKPOINTS)?.has(before.key) ? after.signedByAll() : 0;
-  const lost = [...(entry.tables.get(before.table) ?? [])].find(([count, link]) => link === null && !(Number(count) < limit));
+  const lost = writesTo(entry, before.table).find(([count, link]) => link === null && !(Number(count) < limit));
   return lost === undefined ? undefined : `link ${textOf(lost[0])} was removed without a later checkpoint of every countersigner`;
 }
 
@@ -371,10 +371,10 @@ function faultOfResultStep(change, contract, { step, resultId }) {
  * @returns {Withdrawal[]} The consents that members withdraw, and the secrets that they delete.
  */
 function withdrawalsIn(entry, state) {
-  const deletions = recordsIn(entry, DELETED_SECRETS).filter(([, { idType }]) => idType === "member");
+  const deletions = [...recordsIn(entry, DELETED_SECRETS)].filter(([, { idType }]) => idType === "member");
   const withdrawals = deletions.map(([contract, { id }]) => ({ contract, member: id }));
   for (const table of [EXECUTION_STATUS, DOCUMENT_STATUS]) {
-    for (const [key, record] of recordsIn(entry, table)) {
+    for (const [key, record] of [...recordsIn(entry, table)]) {
       const contract = table === EXECUTION_STATUS ? key : contractOfOption(key, state);
       const known = withdrawnMembers(statusesAt(table, key, state));
       const members = withdrawnMembers(rowsOf(record)).filter((member) => !known.includes(member));
@@ -399,5 +399,5 @@ function withdrawnMembers(rows) {
  */
 function contractOfOption(key, state) {
   const document = key.slice(0, key.lastIndexOf("_"));
-  return jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(document)))?.contractId ?? "";
+  return acceptedDocument(state, document)?.contractId ?? "";
 }

@@ -7,8 +7,9 @@
 // Each entry changes the hash to SHA-256("cgs custody\0" ‖ previous hash ‖ SHA-256(entry)).
 
 import { sha256 } from "./ledger.mjs";
-import { ONLY, binaryOf, jsonIfValid, jsonOf } from "./state.mjs";
-import { CUSTODY, CUSTODY_TIP, FORMAT, ORIGINS } from "./tables.mjs";
+import { formatLevel } from "./lookups.mjs";
+import { ONLY, binaryOf, jsonIfValid, jsonOf, writesTo } from "./state.mjs";
+import { CUSTODY, CUSTODY_TIP, ORIGINS } from "./tables.mjs";
 
 /** @typedef {{ date: string, quote: string }} AttestedBaseline */
 
@@ -17,7 +18,7 @@ const LINK_LABEL = Buffer.from("cgs custody\0");
 const EMPTY = `0.${"0".repeat(64)}`;
 
 export function hasCustodyLevel(view) {
-  return (jsonOf(view.get(FORMAT, ONLY)) ?? 1) >= LEVEL;
+  return formatLevel(view) >= LEVEL;
 }
 
 export function tipOf(view) {
@@ -91,7 +92,7 @@ export function isQuorum({ threshold, holders }, isIncluded) {
 
 // The events that a transaction appends, in order, with the numbers of their entries.
 export function eventsIn(entry) {
-  const records = [...(entry.tables.get(CUSTODY) ?? [])];
+  const records = writesTo(entry, CUSTODY);
   const events = records.map(([key, record]) => ({ number: Number(key), event: jsonOf(record ?? undefined)?.event ?? {} }));
   return events.sort((one, other) => one.number - other.number);
 }

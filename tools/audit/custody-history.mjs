@@ -5,8 +5,9 @@ import { readFileSync } from "node:fs";
 
 import { eventsIn, hasCustodyLevel, isQuorum, tipOf } from "./custody-chain.mjs";
 import { sha256Hex, transactionIdOf } from "./ledger.mjs";
-import { ONLY, jsonOf, textOf } from "./state.mjs";
-import { CONSTITUTION, FORMAT, SERVICE_INFO } from "./tables.mjs";
+import { serviceInfo } from "./lookups.mjs";
+import { ONLY, recordIn, textOf } from "./state.mjs";
+import { CONSTITUTION, FORMAT } from "./tables.mjs";
 
 // The SHA-256 digests of the constitutions that this and earlier cgs versions shipped.
 const RELEASED = JSON.parse(readFileSync(new URL("released-constitutions.json", import.meta.url), "utf8"));
@@ -18,7 +19,7 @@ export class CustodyHistory {
   check(entry, state, report) {
     checkLevel(entry, state, report);
     const transaction = transactionIdOf(entry);
-    const source = jsonOf(entry.tables.get(CONSTITUTION)?.get(ONLY) ?? undefined);
+    const source = recordIn(entry, CONSTITUTION, ONLY);
     const digest = source === undefined ? undefined : sha256Hex(Buffer.from(source));
     if (digest !== undefined && digest !== this.#summary.constitutions.at(-1)?.digest) {
       this.#summary.constitutions.push({ transaction, digest, released: RELEASED.includes(digest) });
@@ -60,7 +61,7 @@ function checkLevel(entry, state, report) {
 function isRekeyDue(state) {
   try {
     const { epoch, rekeyDue } = tipOf(state);
-    const isOpen = jsonOf(state.get(SERVICE_INFO, ONLY)).status === "Open";
+    const isOpen = serviceInfo(state).status === "Open";
     return isOpen && hasCustodyLevel(state) && (epoch === undefined || rekeyDue === true);
   } catch {
     return false;

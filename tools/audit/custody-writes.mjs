@@ -7,15 +7,35 @@ import { recordEvent, recordOrigin, requireRekey, settleEpoch, startNewService }
 import { parseBase64Request } from "./cose.mjs";
 import { issueShares } from "./effects.mjs";
 import { compareWrites, take } from "./expected-writes.mjs";
+import { serviceInfo } from "./lookups.mjs";
 import { recordConfirmation } from "./member-confirmations.mjs";
 import { recordedOrigin } from "./origins.mjs";
 import { isAcknowledged } from "./recovery-confirmations.mjs";
 import { sharesOf, raiseThreshold } from "./share-holders.mjs";
-import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
+import { Draft, ONLY, binaryOf, jsonOf, recordIn, sortedJson, textOf, writesTo } from "./state.mjs";
 import {
-  AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, FORMAT, HANDOVER, HANDOVER_NODES, KEY_APPROVALS, MEMBERS_ACKS, MEMBERS_INFO,
-  MEMBER_CONFIRMATIONS, NODE_SECRETS, ORIGINS, RECOVERY_SHARES, RENEWALS, RESUMES, RETIRED_ANCHORS, RETIREMENT_DUE, RUNNING_TIME,
-  SECRETS, SERVICE_CONFIG, SERVICE_INFO, THRESHOLD_FOLLOWS,
+  AWAITED_JOIN_POLICY,
+  CUSTODY,
+  CUSTODY_TIP,
+  DEPARTURES,
+  FORMAT,
+  HANDOVER,
+  HANDOVER_NODES,
+  KEY_APPROVALS,
+  MEMBERS_ACKS,
+  MEMBERS_INFO,
+  MEMBER_CONFIRMATIONS,
+  NODE_SECRETS,
+  ORIGINS,
+  RECOVERY_SHARES,
+  RENEWALS,
+  RESUMES,
+  RETIRED_ANCHORS,
+  RETIREMENT_DUE,
+  RUNNING_TIME,
+  SECRETS,
+  SERVICE_CONFIG,
+  THRESHOLD_FOLLOWS,
 } from "./tables.mjs";
 
 const CUSTODY_TABLES = [
@@ -33,7 +53,7 @@ export function checkFirstCustody(entry, state, report) {
       writes.forEach((value, key) => draft.put(table, key, value));
     }
   }
-  startNewService(draft, entry, jsonOf(entry.tables.get(CUSTODY)?.get("0") ?? undefined)?.event?.strict === true);
+  startNewService(draft, entry, recordIn(entry, CUSTODY, "0")?.event?.strict === true);
   const attested = recordedOrigin(entry);
   if (attested !== undefined && isStrict(draft)) {
     recordOrigin(draft, entry, attested);
@@ -48,7 +68,7 @@ export function checkCustody(entry, state, report) {
     return;
   }
   const taken = (...wanted) => take(entry, draft, ...wanted);
-  const acknowledgements = [...(entry.tables.get(MEMBERS_ACKS) ?? [])].filter((ack) => isAcknowledged(ack, state));
+  const acknowledgements = writesTo(entry, MEMBERS_ACKS).filter((ack) => isAcknowledged(ack, state));
   if (entry.tables.has(RESUMES)) {
     recordEvent(draft, entry, "restart");
   } else if (entry.tables.has(SECRETS) && eventsIn(entry).some(({ event }) => event.kind === "term")) {
@@ -78,7 +98,7 @@ function acknowledge(draft, member, request, taken) {
   }
   const { payload } = parseBase64Request(request);
   recordConfirmation(draft, { member, payload, request, isActivation });
-  if (!isActivation || jsonOf(draft.get(SERVICE_INFO, ONLY)).status !== "Open") {
+  if (!isActivation || serviceInfo(draft).status !== "Open") {
     return;
   }
   const { holders } = sharesOf(draft);

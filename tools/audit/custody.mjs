@@ -12,14 +12,22 @@ import { isDeepStrictEqual } from "node:util";
 import { append, hasCustodyLevel, isQuorum, isStarted, isStrict, latestEpoch, putTip, tipOf } from "./custody-chain.mjs";
 import { issueShares, rekey } from "./effects.mjs";
 import { sha256Hex } from "./ledger.mjs";
+import { serviceInfo } from "./lookups.mjs";
 import { isBound } from "./origins.mjs";
 import { hasOption } from "./records.mjs";
 import { decides, hasVote } from "./resumes.mjs";
 import { sharesOf, raiseThreshold, recoveryKeyDigest } from "./share-holders.mjs";
 import { ONLY, jsonIfValid, jsonOf, textOf } from "./state.mjs";
 import {
-  CONSTITUTION, DEPARTURES, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CONFIRMATIONS, PROPOSALS, PROPOSALS_INFO, SECRETS,
-  SERVICE_INFO, THRESHOLD_FOLLOWS,
+  CONSTITUTION,
+  DEPARTURES,
+  MEMBERS_INFO,
+  MEMBERS_KEYS,
+  MEMBER_CONFIRMATIONS,
+  PROPOSALS,
+  PROPOSALS_INFO,
+  SECRETS,
+  THRESHOLD_FOLLOWS,
 } from "./tables.mjs";
 
 export const MEMBERS_ONLY = "members-only-governance";
@@ -54,7 +62,7 @@ export function recordOrigin(draft, entry, attested) {
 
 // Rekeys and starts an epoch, if that is due.
 export function settleEpoch(draft, entry, taken) {
-  if (!startIfUpgraded(draft, entry) || statusOf(draft) !== "Open") {
+  if (!startIfUpgraded(draft, entry) || serviceInfo(draft).status !== "Open") {
     return;
   }
   const latest = latestEpoch(draft);
@@ -98,7 +106,7 @@ export function readMembership(draft, entry) {
   if (!startIfUpgraded(draft, entry)) {
     return undefined;
   }
-  const status = statusOf(draft);
+  const status = serviceInfo(draft).status;
   return {
     members: draft.entries(MEMBERS_INFO),
     keys: draft.entries(MEMBERS_KEYS),
@@ -263,8 +271,4 @@ function start(draft, entry, flags) {
 function recordConstitution(draft, entry) {
   const digest = sha256Hex(Buffer.from(jsonOf(draft.get(CONSTITUTION, ONLY))));
   append(draft, entry, { kind: "constitution", digest });
-}
-
-function statusOf(view) {
-  return jsonOf(view.get(SERVICE_INFO, ONLY)).status;
 }

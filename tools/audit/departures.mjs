@@ -7,6 +7,7 @@
 // reports the release of a secret only if the owner is no longer registered.
 
 import { hasCustodyLevel } from "./custody-chain.mjs";
+import { memberInfo } from "./lookups.mjs";
 import { hasVote } from "./resumes.mjs";
 import { binaryOf, jsonOf } from "./state.mjs";
 import {
@@ -20,7 +21,7 @@ const departureOf = (id, state) => state.written(DEPARTURES, binaryOf(id));
 // Whether the owner of a secret has departed, and is neither a member nor a user.
 export function hasRemovedOwner(secret, state) {
   const [owner] = secret.split("_");
-  const isRegistered = [MEMBERS_INFO, USERS_CERTS].some((table) => state.get(table, binaryOf(owner)) !== undefined);
+  const isRegistered = [MEMBERS_INFO, USERS_CERTS].some((table) => state.has(table, binaryOf(owner)));
   return departureOf(owner, state) !== undefined && !isRegistered;
 }
 
@@ -37,7 +38,7 @@ export function predatesDepartures(document, state) {
 
 // Whether a member's withdrawal stops `contract`. `recordedUnder` is that contract, or one that it replaced.
 export function withdrawalCounts({ member, contract, recordedUnder, parties }, state) {
-  const info = jsonOf(state.get(MEMBERS_INFO, binaryOf(member)));
+  const info = memberInfo(state, member);
   const isParty = parties?.includes(member) ?? true;
   if (!hasCustodyLevel(state)) {
     return isParty && hasVote(info);

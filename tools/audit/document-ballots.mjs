@@ -8,17 +8,17 @@ import { isDeepStrictEqual } from "node:util";
 
 import { sha256Hex } from "./ledger.mjs";
 import { isSignedPayload } from "./signed-payloads.mjs";
-import { binaryOf, jsonOf, textOf } from "./state.mjs";
+import { binaryOf, jsonOf, recordIn, recordsIn, textOf, writesTo } from "./state.mjs";
 import { ACCEPTED_USER_DOCUMENTS, USER_PROPOSALS, USER_PROPOSALS_INFO } from "./tables.mjs";
 
 export function checkDocumentBallots(entry, state, report) {
   const differ = (subject, expected, fault) => fault && report.difference(entry, undefined, subject, expected, fault);
   // A signature is verified against the proposal when the ballot is cast, so the proposal must never change.
   for (const key of entry.tables.get(USER_PROPOSALS)?.keys() ?? []) {
-    const isKnown = state.get(USER_PROPOSALS, key) !== undefined;
+    const isKnown = state.has(USER_PROPOSALS, key);
     differ(`user document proposal ${textOf(key)}`, "no change after it is made", isKnown && "a change");
   }
-  for (const [key, value] of entry.tables.get(USER_PROPOSALS_INFO) ?? []) {
+  for (const [key, value] of writesTo(entry, USER_PROPOSALS_INFO)) {
     const ballots = jsonOf(value ?? undefined)?.ballots ?? [];
     const before = jsonOf(state.get(USER_PROPOSALS_INFO, key))?.ballots ?? [];
     const subject = `ballot on user document proposal ${textOf(key)}`;
@@ -32,9 +32,9 @@ export function checkDocumentBallots(entry, state, report) {
       differ(subject, "the approver's own ballot", isSigned && faultOfSignature(textOf(key), ballot, state));
     }
   }
-  for (const [key, value] of entry.tables.get(ACCEPTED_USER_DOCUMENTS) ?? []) {
-    const fault = faultOfAcceptance(textOf(key), jsonOf(value ?? undefined) ?? {}, entry, state);
-    differ(`accepted user document ${textOf(key)}`, "the document that was signed", fault);
+  for (const [id, record] of recordsIn(entry, ACCEPTED_USER_DOCUMENTS)) {
+    const fault = faultOfAcceptance(id, record, entry, state);
+    differ(`accepted user document ${id}`, "the document that was signed", fault);
   }
 }
 
@@ -55,7 +55,7 @@ function faultOfSignature(proposalId, { approverId, approverIdType, ballot, requ
 
 function faultOfAcceptance(id, record, entry, state) {
   const proposalId = record.proposalId ?? "";
-  const ballots = jsonOf(entry.tables.get(USER_PROPOSALS_INFO)?.get(binaryOf(proposalId)) ?? undefined)?.ballots ?? [];
+  const ballots = recordIn(entry, USER_PROPOSALS_INFO, binaryOf(proposalId))?.ballots ?? [];
   const signedBy = ballots.filter(({ request }) => request !== undefined).map(({ approverId }) => approverId);
   if (signedBy.length === 0) {
     return record.signedBy === undefined ? undefined : "signedBy lists members without a signed ballot";

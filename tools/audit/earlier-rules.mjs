@@ -3,19 +3,16 @@
 
 import { unmetClaims, versionOfPolicy } from "./evidence.mjs";
 import { POLICY_KINDS, addedClaims, isUnderEarlierRules, listedClaims } from "./policies.mjs";
-import { jsonOf, textOf } from "./state.mjs";
+import { recordsIn } from "./state.mjs";
 import { CHARGES, RELEASES } from "./tables.mjs";
 
 // `evidence` can be undefined.
 export function flagEarlierRules(entry, state, report, evidence) {
-  for (const table of [RELEASES, CHARGES]) {
-    for (const [key, value] of entry.tables.get(table) ?? []) {
-      const record = jsonOf(value ?? undefined) ?? {};
-      const gap = isUnderEarlierRules(record) ? gapOf(record, textOf(key), state, evidence) : undefined;
-      if (gap !== undefined) {
-        const policy = `policy ${JSON.stringify(record.policy)} of contract ${JSON.stringify(textOf(key))}`;
-        report.remark(entry, `${policy} admitted a clean room under earlier attestation rules: ${gap}`);
-      }
+  for (const [contract, record] of recordsIn(entry, RELEASES, CHARGES)) {
+    const gap = isUnderEarlierRules(record) ? gapOf(record, contract, state, evidence) : undefined;
+    if (gap !== undefined) {
+      const policy = `policy ${JSON.stringify(record.policy)} of contract ${JSON.stringify(contract)}`;
+      report.remark(entry, `${policy} admitted a clean room under earlier attestation rules: ${gap}`);
     }
   }
 }

@@ -10,6 +10,7 @@
 //   previous_service_identity_endorsement    a signature of the service: that it is there
 
 import { isBundle, idOf } from "./certificates.mjs";
+import { serviceInfo } from "./lookups.mjs";
 import {
   ENDORSEMENT, LAST_RECOVERY_TYPE, NODE_SECRETS, NODES_INFO, PREVIOUS_IDENTITY, RECOVERY_SHARES, SECRETS, SERVICE_INFO,
   SHARE_DIGESTS, SHARE_PROOFS, SUBMITTED_SHARES,
@@ -46,7 +47,7 @@ export function carryOut(draft, effect, taken) {
 }
 
 function openService(draft, { one: previous, two: next }, taken) {
-  const info = jsonOf(draft.get(SERVICE_INFO, ONLY));
+  const info = serviceInfo(draft);
   if (info.status === "Open" || info.status === "WaitingForRecoveryShares") {
     return;
   }
@@ -59,7 +60,7 @@ function openService(draft, { one: previous, two: next }, taken) {
   }
   checkNext(next, info);
   issueShares(draft, taken);
-  if (draft.get(SECRETS, ONLY) === undefined) {
+  if (!draft.has(SECRETS, ONLY)) {
     draft.put(SECRETS, ONLY, FIRST_SECRET);
   }
   taken(ENDORSEMENT, ONLY, () => undefined);
@@ -102,7 +103,7 @@ export function isSameCertificate(one, other) {
 
 // There are no shares before the service is open; opening it issues them.
 function refreshShares(draft, taken) {
-  const { status } = jsonOf(draft.get(SERVICE_INFO, ONLY));
+  const { status } = serviceInfo(draft);
   if (status === "Open") {
     issueShares(draft, taken);
   } else if (status !== "Opening") {
@@ -112,7 +113,7 @@ function refreshShares(draft, taken) {
 
 // Another ledger secret from the next transaction on; once is enough for one transaction.
 export function rekey(draft, taken) {
-  const { status } = jsonOf(draft.get(SERVICE_INFO, ONLY));
+  const { status } = serviceInfo(draft);
   if (status !== "Open") {
     throw new Error(`the service is ${status}: the ledger can be rekeyed only while the service is open`);
   }

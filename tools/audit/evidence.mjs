@@ -16,7 +16,7 @@ import { OPERATOR, operatorOf, proveTrustedHost } from "./evidence-operator.mjs"
 import { verifyReport } from "./evidence-report.mjs";
 import { NotReadable, sha256, sha256Hex } from "./ledger.mjs";
 import { addedClaims, isUnderEarlierRules, listedClaims } from "./policies.mjs";
-import { byKey, jsonOf, textOf } from "./state.mjs";
+import { byKey, recordsIn } from "./state.mjs";
 import { CHARGES, RELEASES } from "./tables.mjs";
 
 const FILE = /^([0-9a-f]{64})\.json$/;
@@ -55,15 +55,11 @@ export class Evidence {
   }
 
   check(entry, state, report) {
-    for (const table of [RELEASES, CHARGES]) {
-      for (const [key, value] of entry.tables.get(table) ?? []) {
-        const contract = textOf(key);
-        const record = jsonOf(value ?? undefined) ?? {};
-        const difference = this.#compare(record, { table, contract, state });
-        if (difference !== undefined) {
-          const what = `evidence ${record.evidenceDigest} for contract ${contract}`;
-          report.difference(entry, undefined, what, difference.expected, difference.found);
-        }
+    for (const [contract, record, table] of recordsIn(entry, RELEASES, CHARGES)) {
+      const difference = this.#compare(record, { table, contract, state });
+      if (difference !== undefined) {
+        const what = `evidence ${record.evidenceDigest} for contract ${contract}`;
+        report.difference(entry, undefined, what, difference.expected, difference.found);
       }
     }
   }

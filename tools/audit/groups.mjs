@@ -9,8 +9,9 @@ import { faultOfRunner } from "./consent.mjs";
 import { faultOfSpark, jobOf, secondsBetween } from "./jobs.mjs";
 import { hasExecutionLeft } from "./leases.mjs";
 import { sha256Hex } from "./ledger.mjs";
-import { binaryOf, jsonOf, textOf } from "./state.mjs";
-import { ACCEPTED_USER_DOCUMENTS, BUDGETS, CONTRACT_TERMS, GROUPS, LEASES, QUESTIONS, RELEASES, SEATS } from "./tables.mjs";
+import { acceptedDocument } from "./lookups.mjs";
+import { binaryOf, jsonOf, recordIn, textOf, writesTo } from "./state.mjs";
+import { BUDGETS, CONTRACT_TERMS, GROUPS, LEASES, QUESTIONS, RELEASES, SEATS } from "./tables.mjs";
 
 const SECONDS_TO_FORM = 60;
 // How long a group outlasts the latest record of its lease, before and after the script starts.
@@ -33,7 +34,7 @@ export function checkGroups(entry, state, report) {
       state,
       before: (prefix, key) => jsonOf(state.get(prefix + contract, key)),
       // A removed record is undefined.
-      written: (prefix) => new Map([...(entry.tables.get(prefix + contract) ?? [])].map(([key, value]) => [key, jsonOf(value ?? undefined)])),
+      written: (prefix) => new Map(writesTo(entry, prefix + contract).map(([key, value]) => [key, jsonOf(value ?? undefined)])),
     };
     const fault = faultOfStart(step) ?? faultOfStep(step);
     if (fault !== undefined) {
@@ -53,7 +54,7 @@ function faultOfStart(step) {
 }
 
 function faultOfStep(step) {
-  const release = jsonOf(step.entry.tables.get(RELEASES)?.get(step.contract) ?? undefined);
+  const release = recordIn(step.entry, RELEASES, step.contract);
   if (release?.group !== undefined) {
     return faultOfRelease(step, release);
   }
@@ -156,7 +157,7 @@ function lookupsOf(id, { holder, key, endpoint }) {
 }
 
 function jobOfRun(step, id) {
-  return jobOf(jsonOf(step.state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(step.before(QUESTIONS, id)?.analysis ?? ""))));
+  return jobOf(acceptedDocument(step.state, step.before(QUESTIONS, id)?.analysis ?? ""));
 }
 
 function isFull(group) {

@@ -10,13 +10,14 @@ import { hasContinuityLevel } from "./continuity.mjs";
 import { append, isCurrentButForTerms, tipOf } from "./custody-chain.mjs";
 import { findDuplicateKey } from "./custody.mjs";
 import { approvalsOfVoters, recoveryCount, storeApproval } from "./key-approvals.mjs";
+import { formatLevel, serviceInfo } from "./lookups.mjs";
 import { verifyOrigin } from "./origin-evidence.mjs";
 import { isBound, isHandover, parseAttestedOrigin } from "./origins.mjs";
 import { hasQuorumRehearsed } from "./rehearsals.mjs";
 import { awaited } from "./resumes.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
 import { ONLY, binaryOf, jsonOf, sortedJson } from "./state.mjs";
-import { COSE_SIGNATURES, FORMAT, HANDOVER, OPEN_PROPOSALS, SERVICE_INFO, SIGNATURES, TREE } from "./tables.mjs";
+import { COSE_SIGNATURES, HANDOVER, OPEN_PROPOSALS, SIGNATURES, TREE } from "./tables.mjs";
 import { applyTerms, requestRetirement, retireAnchorsIfDue } from "./upgrade-terms.mjs";
 
 const LEVEL = 4;
@@ -63,7 +64,7 @@ export function concludeHandover(draft, entry, verify = verifyOrigin) {
 
 // Takes a transaction of any kind. After the final transaction, the previous key can only sign the ledger.
 export function checkFrozenLedger(entry, state, report) {
-  if (state.get(HANDOVER, ONLY) === undefined || entry.tables.get(HANDOVER)?.get(ONLY) === null) {
+  if (!state.has(HANDOVER, ONLY) || entry.tables.get(HANDOVER)?.get(ONLY) === null) {
     return;
   }
   if (!entry.tables.has(SIGNATURES) || ![...entry.tables.keys()].every((table) => SIGNATURE_TABLES.includes(table))) {
@@ -92,10 +93,10 @@ function checkDrills(view, at) {
 
 function checkReadiness(view, successor) {
   const { epoch, rekeyDue } = tipOf(view);
-  const isOpen = jsonOf(view.get(SERVICE_INFO, ONLY)).status === "Open";
+  const isOpen = serviceInfo(view).status === "Open";
   check(isHandover(successor) && successor.previousKey === serviceKeyOf(view), "the successor's key was not generated for this service");
   check(!isBound(view) || successor.binding !== null, "the service key is bound to its program, but the successor has no TEE");
-  check(jsonOf(view.get(FORMAT, ONLY)) >= LEVEL, `the service has not reached format level ${LEVEL}`);
+  check(formatLevel(view) >= LEVEL, `the service has not reached format level ${LEVEL}`);
   check(isOpen && epoch !== undefined && !rekeyDue, "the service is not open, or is replacing its ledger secret");
   check(awaited(view).length === 0, "a member has not confirmed the last restart");
   check(findDuplicateKey(view) === undefined, "two members have the same recovery key");

@@ -9,7 +9,8 @@ import { X509Certificate, randomUUID } from "node:crypto";
 
 import { checkCertifiedKey } from "./binding.mjs";
 import { sha256Hex } from "./ledger.mjs";
-import { SERVICE_CONFIG, SERVICE_INFO } from "./tables.mjs";
+import { serviceInfo } from "./lookups.mjs";
+import { SERVICE_CONFIG } from "./tables.mjs";
 import { ONLY, jsonOf, textOf } from "./state.mjs";
 
 const DEFAULT_MOST_DAYS = 365;
@@ -32,7 +33,7 @@ export function certificateFor(draft, entry, wanted) {
     const of = isForNode ? "a node" : "the service";
     throw new Error(`a certificate of ${of} may be valid for at most ${most} days, not for ${wanted.days}`);
   }
-  const service = new X509Certificate(jsonOf(draft.get(SERVICE_INFO, ONLY)).cert);
+  const service = new X509Certificate(serviceInfo(draft).cert);
   const asked = { from: startOf(wanted.validFrom), days: wanted.days, issuer: service.publicKey };
   asked.key = isForNode ? keyOfRequest(wanted.request) : spkiOf(service);
   const recorded = recordedCertificates(entry).find(({ certificate }) => isAsAsked(certificate, asked));

@@ -8,8 +8,9 @@
 import { isDeepStrictEqual } from "node:util";
 
 import { sha256Hex, transactionIdOf } from "./ledger.mjs";
-import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
-import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, FORMAT, LEASES, QUESTIONS, RESULTS } from "./tables.mjs";
+import { acceptedDocument, formatLevel, termsRecord } from "./lookups.mjs";
+import { binaryOf, jsonOf, recordIn, recordsIn, textOf } from "./state.mjs";
+import { ACCEPTED_USER_DOCUMENTS, CHARGES, LEASES, QUESTIONS, RESULTS } from "./tables.mjs";
 
 const LANGUAGE = "job_1";
 const PROJECT_LANGUAGE = "job_2";
@@ -29,7 +30,7 @@ export function jobOf(document) {
 
 // Whether the service supports projects, leases and cancellation.
 export function hasProjects(state) {
-  return (jsonOf(state.get(FORMAT, ONLY)) ?? 1) >= 5;
+  return formatLevel(state) >= 5;
 }
 
 export function ownersOf({ inputs }) {
@@ -45,14 +46,13 @@ export class Jobs {
   #jobs = new Map();
 
   check(entry, state, report) {
-    for (const [key, value] of entry.tables.get(ACCEPTED_USER_DOCUMENTS) ?? []) {
-      const document = jsonOf(value ?? undefined);
+    for (const [id, document] of recordsIn(entry, ACCEPTED_USER_DOCUMENTS)) {
       // Before format level 2, a document could have this form without being a job.
       if (jobOf(document) !== undefined && hasJobs(state)) {
-        this.#historyOf(textOf(key)).accepted ??= transactionIdOf(entry);
+        this.#historyOf(id).accepted ??= transactionIdOf(entry);
         const fault = faultOfApproval(document) ?? faultOfLanguage(document, state) ?? faultOfErrors(jobOf(document), state);
         if (fault !== undefined) {
-          report.difference(entry, undefined, `job ${textOf(key)}`, "a job that its owners can approve, and have signed", fault);
+          report.difference(entry, undefined, `job ${id}`, "a job that its owners can approve, and have signed", fault);
         }
       }
     }
@@ -71,7 +71,7 @@ export class Jobs {
   // Lists the jobs with their approvals and runs, as of the end of the ledger.
   summary(state) {
     return [...this.#jobs].flatMap(([id, history]) => {
-      const document = jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(id)));
+      const document = acceptedDocument(state, id);
       return isListable(document) ? [describeJob(id, document, history, state)] : [];
     });
   }
@@ -84,7 +84,7 @@ export class Jobs {
   }
 
   #faultOfStep({ contract, id, before, after }, entry, state) {
-    const document = jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(after.analysis ?? "")));
+    const document = acceptedDocument(state, after.analysis ?? "");
     const job = jobOf(document);
     if (job === undefined) {
       return after.job === undefined ? undefined : `it is marked as a run, but ${after.analysis} is not a job`;
@@ -102,7 +102,7 @@ export class Jobs {
     if (late !== undefined || !["Asked", "Begun", "Answered"].includes(after.state)) {
       return late;
     }
-    const inForce = jsonOf(state.get(CONTRACT_TERMS, binaryOf(contract))) ?? {};
+    const inForce = termsRecord(state, contract) ?? {};
     const exposed = faultOfSpark(job, inForce) ?? faultOfPrivateOutputs(job, inForce);
     if (exposed !== undefined || after.state === "Answered") {
       return exposed;
@@ -115,11 +115,11 @@ export class Jobs {
 }
 
 function hasJobs(state) {
-  return (jsonOf(state.get(FORMAT, ONLY)) ?? 1) >= 2;
+  return formatLevel(state) >= 2;
 }
 
 function chargeIn(entry, contract) {
-  return jsonOf(entry.tables.get(CHARGES)?.get(binaryOf(contract)) ?? undefined);
+  return recordIn(entry, CHARGES, binaryOf(contract));
 }
 
 // The job's own content: each owner has signed it, and the result terms that they signed require each owner's review.
@@ -145,7 +145,7 @@ function faultOfLanguage(document, state) {
   const { language, job } = document.data.analysis;
   if (language === SPARK_LANGUAGE) {
     const hasWorkers = Number.isInteger(job.workers) && job.workers >= 1 && job.workers <= MAX_WORKERS;
-    const isValid = SPARK_KINDS.includes(job.kind) && hasWorkers && job.environment && jsonOf(state.get(FORMAT, ONLY)) >= 6;
+    const isValid = SPARK_KINDS.includes(job.kind) && hasWorkers && job.environment && formatLevel(state) >= 6;
     return isValid ? undefined : `${SPARK_LANGUAGE} needs a Spark script, workers, an environment and format level 6`;
   }
   if (SPARK_KINDS.includes(job.kind) || "workers" in job) {
@@ -160,7 +160,7 @@ function faultOfLanguage(document, state) {
 
 // `errors` says whether a failed run shows the error's message.
 function faultOfErrors(job, state) {
-  const isValid = ["summary", "details"].includes(job.errors) && jsonOf(state.get(FORMAT, ONLY)) >= 7;
+  const isValid = ["summary", "details"].includes(job.errors) && formatLevel(state) >= 7;
   return (job.errors ?? undefined) === undefined || isValid ? undefined : "errors must be summary or details, and needs format level 7";
 }
 

@@ -6,11 +6,12 @@ import { isDeepStrictEqual } from "node:util";
 
 import { check } from "./checks.mjs";
 import { parseBase64Request } from "./cose.mjs";
+import { serviceInfo } from "./lookups.mjs";
 import { parseOrigin } from "./origins.mjs";
 import { readRequest } from "./requests.mjs";
 import { decides } from "./resumes.mjs";
-import { ONLY, jsonOf, textOf } from "./state.mjs";
-import { KEY_APPROVALS, MEMBERS_INFO, SERVICE_INFO } from "./tables.mjs";
+import { jsonOf, textOf } from "./state.mjs";
+import { KEY_APPROVALS, MEMBERS_INFO } from "./tables.mjs";
 import { parseUniqueJson } from "./unique-json.mjs";
 import { parseTerms, takesTerms } from "./upgrade-terms.mjs";
 
@@ -66,7 +67,7 @@ export function approvalsOfVoters(view, recovery) {
 
 // The number of the latest recovery or handover, or 0.
 export function recoveryCount(view) {
-  return jsonOf(view.get(SERVICE_INFO, ONLY)).recovery_count ?? 0;
+  return serviceInfo(view).recovery_count ?? 0;
 }
 
 // The signature was verified with the transaction that stored the approval.

@@ -21,14 +21,13 @@ import { isSignedBy, isSignedByKey, parseBase64Request, parseRequest } from "./c
 import { checkDistinctKeys, requireRekey, settleEpoch } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
 import { compareWrites, take } from "./expected-writes.mjs";
+import { serviceInfo } from "./lookups.mjs";
 import { confirmRenewedKey } from "./member-confirmations.mjs";
 import { isBound } from "./origins.mjs";
 import { memberNamed } from "./requests.mjs";
 import { noteRequest } from "./signed-time.mjs";
-import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
-import {
-  MEMBERS_CERTS, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CERTIFICATES, MEMBER_KEYS, RENEWALS, SERVICE_INFO, USERS_CERTS,
-} from "./tables.mjs";
+import { Draft, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
+import { MEMBERS_CERTS, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CERTIFICATES, MEMBER_KEYS, RENEWALS, USERS_CERTS } from "./tables.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
 import { beginToRun, ranSince } from "./running-time.mjs";
 import { signedTime } from "./waits.mjs";
@@ -137,7 +136,7 @@ function statementOf(request) {
 }
 
 function renew({ entry, state, draft, member, statement, fingerprint }) {
-  const isUsed = [MEMBERS_CERTS, USERS_CERTS, MEMBER_CERTIFICATES].some((table) => state.get(table, fingerprint) !== undefined);
+  const isUsed = [MEMBERS_CERTS, USERS_CERTS, MEMBER_CERTIFICATES].some((table) => state.has(table, fingerprint));
   check(!isUsed, "a certificate that a member or user has or had");
   for (const name of [member, fingerprint]) {
     draft.put(MEMBER_CERTIFICATES, name, JSON.stringify(textOf(member)));
@@ -146,12 +145,12 @@ function renew({ entry, state, draft, member, statement, fingerprint }) {
   if (statement.encryptionKey === undefined || statement.encryptionKey === null) {
     return;
   }
-  check(state.get(MEMBERS_KEYS, member) !== undefined, "a recovery key of a member who had none");
+  check(state.has(MEMBERS_KEYS, member), "a recovery key of a member who had none");
   draft.put(MEMBERS_KEYS, member, binaryOf(statement.encryptionKey));
   checkDistinctKeys(draft);
   confirmRenewedKey(draft, member);
   const { status, recovery_role: role } = jsonOf(state.get(MEMBERS_INFO, member));
-  const isOpen = jsonOf(state.get(SERVICE_INFO, ONLY)).status === "Open";
+  const isOpen = serviceInfo(state).status === "Open";
   if (isOpen && status === "Active" && role !== "NonParticipant") {
     issueShares(draft, (...wanted) => take(entry, draft, ...wanted));
   }

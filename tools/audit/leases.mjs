@@ -6,8 +6,9 @@ import { isDeepStrictEqual } from "node:util";
 
 import { faultOfRunner } from "./consent.mjs";
 import { hasProjects, jobOf, secondsBetween } from "./jobs.mjs";
-import { binaryOf, jsonOf, textOf } from "./state.mjs";
-import { ACCEPTED_USER_DOCUMENTS, CHARGES, LEASES, QUESTIONS } from "./tables.mjs";
+import { acceptedDocument } from "./lookups.mjs";
+import { jsonOf, recordIn, textOf } from "./state.mjs";
+import { CHARGES, LEASES, QUESTIONS } from "./tables.mjs";
 
 const PERIOD = 90;
 const MAX_EXECUTIONS = 5;
@@ -21,7 +22,7 @@ export function checkLeases(entry, state, report) {
     const prefix = [LEASES, QUESTIONS].find((known) => table.startsWith(known));
     for (const key of prefix === undefined ? [] : writes.keys()) {
       const contract = table.slice(prefix.length);
-      const written = (name, id = key) => jsonOf(entry.tables.get(name)?.get(id) ?? undefined);
+      const written = (name, id = key) => recordIn(entry, name, id);
       const change = {
         contract,
         run: jsonOf(state.get(QUESTIONS + contract, key)),
@@ -80,7 +81,7 @@ function faultOfStep(change, state) {
 function faultOfClaim(change, state) {
   const { run, before, after } = change;
   if (isBypassed(change)) {
-    const { limits } = jobOf(jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(run.analysis))));
+    const { limits } = jobOf(acceptedDocument(state, run.analysis));
     const isOver = secondsBetween({ time: run.begun }, after.room) >= limits.seconds + UNCLAIMED_MARGIN;
     return isOver ? undefined : "a runner without a lease still had the run";
   }

@@ -4,9 +4,10 @@
 import { hasContinuityLevel } from "./continuity.mjs";
 import { compareWrites } from "./expected-writes.mjs";
 import { sha256Hex } from "./ledger.mjs";
+import { serviceInfo } from "./lookups.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
-import { Draft, ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
-import { HANDOVER_NODES, NODES_CLAIMS, NODES_INFO, SERVICE_INFO } from "./tables.mjs";
+import { Draft, ONLY, binaryOf, jsonOf, recordIn, textOf, writesTo } from "./state.mjs";
+import { HANDOVER_NODES, NODES_CLAIMS, NODES_INFO } from "./tables.mjs";
 import { meetsTcb } from "./tcb.mjs";
 
 const POLICY = "public:ccf.gov.nodes.snp.";
@@ -15,7 +16,7 @@ const ALLOWED = '"AllowedToJoin"';
 
 export function checkTrustedNodes(entry, state, report) {
   const draft = new Draft(state);
-  for (const [id, record] of entry.tables.get(NODES_INFO) ?? []) {
+  for (const [id, record] of writesTo(entry, NODES_INFO)) {
     if (!isTrusted(record) || isTrusted(state.get(NODES_INFO, id))) {
       continue;
     }
@@ -35,8 +36,8 @@ function isTrusted(record) {
 }
 
 function isAdmitted(id, entry, state) {
-  const claims = jsonOf(entry.tables.get(NODES_CLAIMS)?.get(id) ?? undefined);
-  const isNew = jsonOf(state.get(SERVICE_INFO, ONLY)).status === "Opening";
+  const claims = recordIn(entry, NODES_CLAIMS, id);
+  const isNew = serviceInfo(state).status === "Opening";
   return (isNew || isApproved(id, state)) && claims?.platform === "snp" && isAllowed(claims, state);
 }
 

@@ -2,7 +2,7 @@
 // grant's owner and the contract's first version, because the owner's services accept a clean room by that subject alone.
 
 import { lineageOf } from "./charges.mjs";
-import { jsonOf, textOf } from "./state.mjs";
+import { recordsIn } from "./state.mjs";
 import { RELEASES } from "./tables.mjs";
 
 const OWNER_SUBJECT = /^\s*urn:cgs:(trusted-host:)?owner:/i;
@@ -21,9 +21,7 @@ function escape(text) {
  * @param {import("./report.mjs").Report} report
  */
 export function checkOwnerAccess(entry, state, report) {
-  for (const [key, value] of entry.tables.get(RELEASES) ?? []) {
-    const contract = textOf(key);
-    const { kind, item, access, subject, trustedHost } = jsonOf(value ?? undefined) ?? {};
+  for (const [contract, { kind, item, access, subject, trustedHost }] of recordsIn(entry, RELEASES)) {
     const what = `subject of a token under contract ${JSON.stringify(contract)}`;
     if (access === undefined) {
       if (kind === "token" && OWNER_SUBJECT.test(subject)) {

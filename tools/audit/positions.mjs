@@ -4,9 +4,10 @@ import { isUnconfirmed } from "./absences.mjs";
 import { lineageOf, membersWhoDecide } from "./charges.mjs";
 import { awaitedSinceRecovery, whoWithdrew } from "./consent.mjs";
 import { parseBase64Request } from "./cose.mjs";
+import { termsRecord } from "./lookups.mjs";
 import { awaited as awaitedSinceRestart } from "./resumes.mjs";
 import { binaryOf, jsonOf, textOf } from "./state.mjs";
-import { ACCEPTED_CONTRACTS, CONTRACT_TERMS, COSE_HISTORY, MEMBERS_ACKS, MEMBERS_INFO } from "./tables.mjs";
+import { ACCEPTED_CONTRACTS, COSE_HISTORY, MEMBERS_ACKS, MEMBERS_INFO } from "./tables.mjs";
 
 /**
  * @param {import("./state.mjs").View} state
@@ -26,7 +27,7 @@ export function positionsOf(state, now, withdrawalOf) {
 }
 
 function positionOf(contract, state, now, withdrawalOf) {
-  const record = jsonOf(state.get(CONTRACT_TERMS, binaryOf(contract))) ?? {};
+  const record = termsRecord(state, contract) ?? {};
   const { replacedBy } = record;
   const terms = record.terms ?? {};
   const validUntil = terms.validUntil ?? null;

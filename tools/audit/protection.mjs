@@ -8,7 +8,7 @@ import { verifyEndorsement } from "./evidence-endorsement.mjs";
 import { verifyReport } from "./evidence-report.mjs";
 import { transactionIdOf } from "./ledger.mjs";
 import { AZURE_FEED, AZURE_ISSUER } from "./policies.mjs";
-import { ONLY, jsonIfValid, textOf } from "./state.mjs";
+import { ONLY, jsonIfValid, textOf, writesTo } from "./state.mjs";
 import { COSE_SIGNATURES, NODES_CERTIFICATES, NODES_INFO, SIGNATURES } from "./tables.mjs";
 
 const [NONE, ENCRYPTED, ATTESTED] = ["none", "memory-encrypted", "program-attested"];
@@ -53,7 +53,7 @@ export class Protection {
     if (entry.tables.has(COSE_SIGNATURES) && !entry.tables.has(SIGNATURES)) {
       this.#signedWithoutNode ??= transactionIdOf(entry);
     }
-    for (const [id, value] of entry.tables.get(NODES_INFO) ?? []) {
+    for (const [id, value] of writesTo(entry, NODES_INFO)) {
       const record = jsonIfValid(value);
       // Every node except a pending one can sign the ledger, even if its record was never `Trusted`.
       if (value !== null && record?.status !== "Pending") {
@@ -64,7 +64,7 @@ export class Protection {
         this.#checkCertificate(textOf(id), record.cert);
       }
     }
-    for (const [id, value] of entry.tables.get(NODES_CERTIFICATES) ?? []) {
+    for (const [id, value] of writesTo(entry, NODES_CERTIFICATES)) {
       if (value !== null) {
         this.#checkCertificate(textOf(id), textOf(value));
       }
@@ -180,7 +180,7 @@ export class Protection {
         const fault = this.#containerPolicyFault(hostData);
         unattested.push(...(fault === undefined ? [] : [`the container policy ${JSON.stringify(hostData)}, which ${fault}`]));
       }
-      if (state.get(`${JOIN_POLICY}node_join_policy`, ONLY) !== undefined) {
+      if (state.has(`${JOIN_POLICY}node_join_policy`, ONLY)) {
         unattested.push("any container policy that the members' join program accepts");
       }
     }

@@ -9,9 +9,10 @@ import { isDeepStrictEqual } from "node:util";
 import { faultOfValues, membersWhoDecide } from "./charges.mjs";
 import { hasProjects, jobOf, ownersOf } from "./jobs.mjs";
 import { sha256Hex } from "./ledger.mjs";
+import { acceptedDocument, memberInfo, termsRecord } from "./lookups.mjs";
 import { isSignedPayload } from "./signed-payloads.mjs";
-import { binaryOf, jsonOf, textOf } from "./state.mjs";
-import { ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, MEMBERS_INFO, QUESTIONS, RESULTS } from "./tables.mjs";
+import { binaryOf, jsonOf, recordIn, recordsIn, textOf } from "./state.mjs";
+import { CHARGES, QUESTIONS, RESULTS } from "./tables.mjs";
 
 // What the program names as the cause of a question that was not begun, and so not charged.
 const CAUSES = [
@@ -80,7 +81,7 @@ function faultOfStep({ contract, id }, value, entry, state) {
 // The asker has signed the analysis, as the parties have accepted it, with values that it allows.
 function faultOfAsking({ contract, id }, question, state) {
   const { by, analysis, digest, parameters, request } = question;
-  const document = jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(analysis ?? "")));
+  const document = acceptedDocument(state, analysis ?? "");
   const agreed = document?.contractId === contract ? document.data?.analysis : undefined;
   if (agreed === undefined) {
     return `${analysis} is no accepted analysis of the contract`;
@@ -92,10 +93,10 @@ function faultOfAsking({ contract, id }, question, state) {
   if (fault !== undefined) {
     return fault;
   }
-  const { terms, formerParties } = jsonOf(state.get(CONTRACT_TERMS, binaryOf(contract))) ?? {};
+  const { terms, formerParties } = termsRecord(state, contract) ?? {};
   const now = (member) => formerParties?.[member] ?? member;
   const askers = (agreed.askers ?? terms?.parties ?? membersWhoDecide(state)).map(now);
-  if (!askers.includes(by) || jsonOf(state.get(MEMBERS_INFO, binaryOf(by)))?.status !== "Active") {
+  if (!askers.includes(by) || memberInfo(state, by)?.status !== "Active") {
     return `member ${by} may not ask`;
   }
   const asked = { contractId: contract, questionId: id, analysis, digest, parameters };
@@ -104,12 +105,12 @@ function faultOfAsking({ contract, id }, question, state) {
 }
 
 function faultOfCancellation({ contract, id }, run, state) {
-  const job = jobOf(jsonOf(state.get(ACCEPTED_USER_DOCUMENTS, binaryOf(run.analysis))));
+  const job = jobOf(acceptedDocument(state, run.analysis));
   if (job === undefined || !hasProjects(state)) {
     return "it was cancelled, but is not a run, or the service did not support cancellation yet";
   }
   const { by, request } = run.cancelled ?? {};
-  const { formerParties } = jsonOf(state.get(CONTRACT_TERMS, binaryOf(contract))) ?? {};
+  const { formerParties } = termsRecord(state, contract) ?? {};
   if (![run.by, ...ownersOf(job)].some((member) => (formerParties?.[member] ?? member) === by)) {
     return `member ${by} may not cancel it`;
   }
@@ -124,22 +125,20 @@ function faultOfCharge(charge, question) {
 }
 
 function chargeOf(entry, contract, id) {
-  const charge = jsonOf(entry.tables.get(CHARGES)?.get(binaryOf(contract)) ?? undefined);
+  const charge = recordIn(entry, CHARGES, binaryOf(contract));
   return charge?.question === id ? charge : undefined;
 }
 
 function resultOf(entry, contract, id) {
-  return jsonOf(entry.tables.get(RESULTS + binaryOf(contract))?.get(binaryOf(id)) ?? undefined);
+  return recordIn(entry, RESULTS + binaryOf(contract), binaryOf(id));
 }
 
 function questionIn(entry, contract, id) {
-  return jsonOf(entry.tables.get(QUESTIONS + binaryOf(contract))?.get(binaryOf(id)) ?? undefined);
+  return recordIn(entry, QUESTIONS + binaryOf(contract), binaryOf(id));
 }
 
 function* chargesWithoutQuestion(entry) {
-  for (const [key, value] of entry.tables.get(CHARGES) ?? []) {
-    const contract = textOf(key);
-    const id = jsonOf(value ?? undefined)?.question;
+  for (const [contract, { question: id }] of recordsIn(entry, CHARGES)) {
     if (id !== undefined && questionIn(entry, contract, id)?.state !== "Begun") {
       yield [`charge for question ${id} of contract ${contract}`, "the question was not begun with it"];
     }
@@ -151,7 +150,7 @@ function* answersWithoutQuestion(entry, state) {
   for (const [table, writes] of entry.tables) {
     const contract = table.startsWith(RESULTS) ? table.slice(RESULTS.length) : undefined;
     for (const key of contract === undefined ? [] : writes.keys()) {
-      const isNew = state.get(table, key) === undefined;
+      const isNew = !state.has(table, key);
       const asked = jsonOf(state.get(QUESTIONS + contract, key));
       if (isNew && asked !== undefined && questionIn(entry, textOf(contract), textOf(key))?.state !== "Answered") {
         yield [`answer ${textOf(key)} of contract ${textOf(contract)}`, `the question was ${asked.state}`];

@@ -17,6 +17,7 @@ import { hasContinuityLevel } from "./continuity.mjs";
 import { noteCompletedRecovery, recordEvent } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
 import { transactionIdOf } from "./ledger.mjs";
+import { serviceInfo } from "./lookups.mjs";
 import { currentOrigin, isHandover, recordedOrigin } from "./origins.mjs";
 import { checkNewKey, recordNewKey } from "./recovered-keys.mjs";
 import { endAbsence } from "./rollbacks.mjs";
@@ -59,7 +60,7 @@ function stepOf(tables) {
 
 function begin(step, last) {
   const { entry, draft, report } = step;
-  const earlier = jsonOf(draft.get(SERVICE_INFO, ONLY));
+  const earlier = serviceInfo(draft);
   const recorded = jsonOf(step.recorded(SERVICE_INFO, ONLY));
   const created = transactionIdOf(entry);
   step.expect(earlier.status === "Open", "status of the earlier service", "Open", earlier.status);
@@ -119,7 +120,7 @@ function replaceNodes(step) {
 
 function skipVote(step) {
   const { draft } = step;
-  const info = jsonOf(draft.get(SERVICE_INFO, ONLY));
+  const info = serviceInfo(draft);
   if (info.status !== "Recovering" || !isHandover(currentOrigin(draft))) {
     throw new Error("only a successor continues without a vote");
   }
@@ -225,7 +226,7 @@ class Step {
 
   // The record of the service, which must wait for recovery shares.
   expectWaiting() {
-    const info = jsonOf(this.draft.get(SERVICE_INFO, ONLY));
+    const info = serviceInfo(this.draft);
     const waiting = "WaitingForRecoveryShares";
     this.expect(info.status === waiting, "status of the service", waiting, info.status);
     return info;

@@ -3,19 +3,25 @@
 
 import { isDeepStrictEqual } from "node:util";
 
+import { serviceInfo } from "./lookups.mjs";
 import {
-  ACCEPTED_ROLLBACKS, CONTRACT_TERMS, MEMBERS_ACKS, PROPOSALS, RECOVERY_CONFIRMATIONS, SERVICE_INFO, TRANSPARENCY_LEDGERS,
+  ACCEPTED_ROLLBACKS,
+  CONTRACT_TERMS,
+  MEMBERS_ACKS,
+  PROPOSALS,
+  RECOVERY_CONFIRMATIONS,
+  TRANSPARENCY_LEDGERS,
   UNCONFIRMED_RECOVERY,
 } from "./tables.mjs";
 import { endAbsence, hasRollbackAfter, presenceConfirms, rollbackWrites } from "./rollbacks.mjs";
-import { ONLY, jsonOf } from "./state.mjs";
+import { jsonOf, writesTo } from "./state.mjs";
 
 // Members without whom the recovered service was opened are noted by the constitution. The note ends with an acknowledgement.
 
 // The id of a proposal depends on all transactions before it, so a ballot on one that was made after the recovery shows that
 // the member takes part.
 export function noteBallot(draft, member, proposal) {
-  const { current_service_create_txid: created } = jsonOf(draft.get(SERVICE_INFO, ONLY));
+  const { current_service_create_txid: created } = serviceInfo(draft);
   const isLater = draft.written(PROPOSALS, proposal) > Number(created?.split(".")[1]);
   if (isLater) {
     endAbsence(draft, member);
@@ -24,7 +30,7 @@ export function noteBallot(draft, member, proposal) {
 
 // Compares the records in a transaction with those that its acknowledgements make.
 export function checkConfirmations(entry, state, report) {
-  const found = [...(entry.tables.get(RECOVERY_CONFIRMATIONS) ?? [])].map(([key, value]) => [key, value && jsonOf(value)]);
+  const found = writesTo(entry, RECOVERY_CONFIRMATIONS).map(([key, value]) => [key, value && jsonOf(value)]);
   const acks = entry.tables.get(MEMBERS_ACKS) ?? new Map();
   const signed = [...acks].filter((ack) => isAcknowledged(ack, state));
   checkRollbacks(signed, entry, state, report);
@@ -35,9 +41,9 @@ export function checkConfirmations(entry, state, report) {
     report.difference(entry, undefined, RECOVERY_CONFIRMATIONS, wanted, given);
   }
   const ended = confirmed
-    .filter((ack) => state.get(UNCONFIRMED_RECOVERY, ack[0]) !== undefined && presenceConfirms(hasRollbackAfter(ack, state), state))
+    .filter((ack) => state.has(UNCONFIRMED_RECOVERY, ack[0]) && presenceConfirms(hasRollbackAfter(ack, state), state))
     .map(([key]) => [key, null]);
-  const written = [...(entry.tables.get(UNCONFIRMED_RECOVERY) ?? [])];
+  const written = writesTo(entry, UNCONFIRMED_RECOVERY);
   if (!isDeepStrictEqual(written, ended)) {
     const [wanted, given] = [ended, written].map((records) => `${records.length} members who confirm it`);
     report.difference(entry, undefined, UNCONFIRMED_RECOVERY, wanted, given);
@@ -46,7 +52,7 @@ export function checkConfirmations(entry, state, report) {
 
 function checkRollbacks(signed, entry, state, report) {
   const expected = signed.flatMap((ack) => rollbackWrites(ack, state));
-  const written = [...(entry.tables.get(ACCEPTED_ROLLBACKS) ?? [])];
+  const written = writesTo(entry, ACCEPTED_ROLLBACKS);
   if (!isDeepStrictEqual(written, expected)) {
     report.difference(entry, undefined, ACCEPTED_ROLLBACKS, JSON.stringify(expected), JSON.stringify(written));
   }
@@ -60,7 +66,7 @@ export function isAcknowledged([key, value], state) {
 
 // The digest must have been requested from the recovered service: an earlier one does not tell where the ledger was cut.
 function isOfRecovery(key, state) {
-  const { recovery_count: count, current_service_create_txid: created } = jsonOf(state.get(SERVICE_INFO, ONLY));
+  const { recovery_count: count, current_service_create_txid: created } = serviceInfo(state);
   return count > 0 && state.written(MEMBERS_ACKS, key) > Number(created.split(".")[1]);
 }
 
@@ -68,7 +74,7 @@ function confirmationOf(key, state) {
   if (![CONTRACT_TERMS, TRANSPARENCY_LEDGERS].some((table) => state.entries(table).length > 0)) {
     return [];
   }
-  const { current_service_create_txid: created } = jsonOf(state.get(SERVICE_INFO, ONLY));
+  const { current_service_create_txid: created } = serviceInfo(state);
   const record = { createTransactionId: created };
   return isDeepStrictEqual(jsonOf(state.get(RECOVERY_CONFIRMATIONS, key)), record) ? [] : [[key, record]];
 }

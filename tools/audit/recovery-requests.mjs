@@ -1,15 +1,16 @@
 // Requests that open a recovered service are kept for clients that knew its earlier identity.
 
 import { isSameCertificate } from "./effects.mjs";
+import { serviceInfo } from "./lookups.mjs";
 import { ONLY, binaryOf, jsonOf } from "./state.mjs";
-import { PREVIOUS_IDENTITY, RECOVERY_REQUESTS, SERVICE_INFO } from "./tables.mjs";
+import { PREVIOUS_IDENTITY, RECOVERY_REQUESTS } from "./tables.mjs";
 
 const LARGEST = 65536;
 
 // `text` is the proposal that the request makes or votes on. The Merkle root from which the id of a proposal was made is
 // taken from the ledger where it is not computed.
 export function keepRequest({ draft, entry, request, recorded, id, text, root }) {
-  const info = jsonOf(draft.get(SERVICE_INFO, ONLY));
+  const info = serviceInfo(draft);
   const message = jsonOf(recorded);
   if (info.status !== "Recovering" || Buffer.from(message, "base64").length > LARGEST) {
     return;

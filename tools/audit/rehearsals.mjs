@@ -10,11 +10,12 @@ import { isQuorum } from "./custody-chain.mjs";
 import { issueShares } from "./effects.mjs";
 import { compareWrites, take } from "./expected-writes.mjs";
 import { sha256Hex } from "./ledger.mjs";
+import { serviceInfo } from "./lookups.mjs";
 import { memberNamed } from "./requests.mjs";
 import { sharesOf } from "./share-holders.mjs";
 import { noteRequest } from "./signed-time.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
-import { MEMBERS_CERTS, MEMBERS_KEYS, RECOVERY_SHARES, REHEARSALS, SERVICE_INFO, SHARE_PROOFS } from "./tables.mjs";
+import { MEMBERS_CERTS, MEMBERS_KEYS, RECOVERY_SHARES, REHEARSALS, SHARE_PROOFS } from "./tables.mjs";
 
 const EXPECTED = "cgs recovery rehearsal, expected\0";
 
@@ -56,7 +57,7 @@ function repeat(entry, state, draft) {
   check(memberNamed(state, request.memberId) === textOf(member), `a request signed as ${request.memberId}`);
   check(request.type === "recovery_rehearsal", `a request of type ${request.type}`);
   check(certificate !== undefined && isSignedBy(request, textOf(certificate)), "a wrong signature of the member");
-  check(jsonOf(state.get(SERVICE_INFO, ONLY))?.status === "Open", "the service was not open");
+  check(serviceInfo(state)?.status === "Open", "the service was not open");
   const shares = jsonOf(state.get(RECOVERY_SHARES, ONLY))?.encrypted_shares ?? {};
   check(textOf(member) in shares, "the member has no recovery share");
   const expected = expectedProofs(state);

@@ -4,11 +4,21 @@
 // A draft is removed together with a record of who did it, in the same table that names the author of each draft. A deleted
 // secret is named in public, since its table is private.
 
+import { memberInfo } from "./lookups.mjs";
 import {
-  ACCEPTED_CONTRACTS, ACCEPTED_DOCUMENTS, ACCEPTED_USER_DOCUMENTS, AUTHORS, CONTRACTS, DELETED_SECRETS, DOCUMENTS,
-  MEMBERS_INFO, OPEN_PROPOSALS, PROPOSALS, PROPOSALS_INFO, USER_DOCUMENTS,
+  ACCEPTED_CONTRACTS,
+  ACCEPTED_DOCUMENTS,
+  ACCEPTED_USER_DOCUMENTS,
+  AUTHORS,
+  CONTRACTS,
+  DELETED_SECRETS,
+  DOCUMENTS,
+  OPEN_PROPOSALS,
+  PROPOSALS,
+  PROPOSALS_INFO,
+  USER_DOCUMENTS,
 } from "./tables.mjs";
-import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
+import { ONLY, jsonOf, recordIn, recordsIn, textOf, writesTo } from "./state.mjs";
 
 // The drafts of each kind: the accepted texts, the table of authors, whether only members write them, and the action that
 // proposes them, with the name of its id.
@@ -22,24 +32,23 @@ const DRAFTS = {
 
 export function checkRemovals(entry, state, report) {
   for (const [table, kind] of Object.entries(DRAFTS)) {
-    for (const [key, value] of entry.tables.get(table) ?? []) {
+    for (const [key, value] of writesTo(entry, table)) {
       const fault = value === null ? faultOfRemoval(key, kind, { table, entry, state }) : undefined;
       if (fault !== undefined) {
         report.difference(entry, undefined, `${table}[${textOf(key)}]`, "a draft that stays, or one that its author removes", fault);
       }
     }
   }
-  for (const [key, value] of entry.tables.get(DELETED_SECRETS) ?? []) {
-    const { secretId, id, idType } = jsonOf(value ?? undefined) ?? {};
+  for (const [contract, { secretId, id, idType }] of recordsIn(entry, DELETED_SECRETS)) {
     const isOwner = typeof secretId === "string" && typeof id === "string" && secretId.startsWith(`${id}_`);
     if (!isOwner || !mayWrite({ id, idType }, state)) {
-      report.difference(entry, undefined, `secret ${secretId} of contract ${textOf(key)}`, "a deletion by its owner", `one by ${id}`);
+      report.difference(entry, undefined, `secret ${secretId} of contract ${contract}`, "a deletion by its owner", `one by ${id}`);
     }
   }
 }
 
 function faultOfRemoval(key, { accepted, authors, ofMembers, proposed }, { table, entry, state }) {
-  const author = jsonOf(entry.tables.get(AUTHORS + authors)?.get(ONLY) ?? undefined);
+  const author = recordIn(entry, AUTHORS + authors, ONLY);
   if (author?.draftId !== textOf(key) || !mayWrite(author, state) || (ofMembers && author.idType !== "member")) {
     return "a removal by nobody who could";
   }
@@ -47,7 +56,7 @@ function faultOfRemoval(key, { accepted, authors, ofMembers, proposed }, { table
   if (Array.isArray(parties) && !parties.includes(author.id)) {
     return `a removal by ${author.id}, who is no party`;
   }
-  if (state.get(accepted, key) !== undefined) {
+  if (state.has(accepted, key)) {
     return "the removal of an accepted text";
   }
   return proposed !== undefined && isProposed(proposed, textOf(key), state) ? "a removal during the vote" : undefined;
@@ -55,7 +64,7 @@ function faultOfRemoval(key, { accepted, authors, ofMembers, proposed }, { table
 
 // Members must be active; whether a user could write is decided with its certificate or token, which is not in the ledger.
 function mayWrite({ id, idType }, state) {
-  return idType === "user" || jsonOf(state.get(MEMBERS_INFO, binaryOf(id ?? "")))?.status === "Active";
+  return idType === "user" || memberInfo(state, id ?? "")?.status === "Active";
 }
 
 function isProposed([name, argument], id, state) {

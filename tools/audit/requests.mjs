@@ -5,7 +5,7 @@ import { isSignedBy, parseBase64Request, withPayload } from "./cose.mjs";
 import {
   COSE_HISTORY, MEMBERS_CERTS, MEMBERS_INFO, MEMBER_CERTIFICATES, PROPOSALS, PROPOSALS_INFO,
 } from "./tables.mjs";
-import { binaryOf, jsonOf, textOf } from "./state.mjs";
+import { binaryOf, jsonOf, textOf, writesTo } from "./state.mjs";
 
 // Requests reserved for active members.
 const OF_ACTIVE_MEMBERS = ["proposal", "ballot", "withdrawal", "resume"];
@@ -29,7 +29,7 @@ export function readRequest(binary, memberId, state, payloadsOf = () => []) {
 
 // The member that a request names by its id, or by the fingerprint of a renewed certificate.
 export function memberNamed(state, name) {
-  const isMember = state.get(MEMBERS_CERTS, binaryOf(name)) !== undefined;
+  const isMember = state.has(MEMBERS_CERTS, binaryOf(name));
   return isMember ? name : (jsonOf(state.get(MEMBER_CERTIFICATES, binaryOf(name))) ?? name);
 }
 
@@ -54,7 +54,7 @@ function faultOf(request, memberId, state) {
 // The request that a transaction records, or its fault. A repeated record equals the previous one of its member and was
 // verified there: the member may have left by that request.
 export function requestOf(entry, state) {
-  const recorded = [...(entry.tables.get(COSE_HISTORY) ?? [])].filter(([, value]) => value !== null);
+  const recorded = writesTo(entry, COSE_HISTORY).filter(([, value]) => value !== null);
   if (recorded.length !== 1) {
     return { fault: `${recorded.length} signed requests are recorded, where one must be` };
   }

@@ -7,26 +7,25 @@
 
 import { isDeepStrictEqual } from "node:util";
 
+import { memberInfo, termsRecord } from "./lookups.mjs";
 import { isSignedPayload } from "./signed-payloads.mjs";
-import { CONTRACT_TERMS, MEMBERS_INFO, RESULT_STEPS, RESULTS } from "./tables.mjs";
-import { binaryOf, jsonOf, textOf } from "./state.mjs";
+import { RESULT_STEPS, RESULTS } from "./tables.mjs";
+import { binaryOf, jsonOf, recordIn, recordsIn, textOf } from "./state.mjs";
 
 const DECISIONS = { approved: "approve", rejected: "reject" };
 
 // Checks the steps in a transaction, and that no result was changed without one.
 export function checkResults(entry, state, report) {
-  const steps = entry.tables.get(RESULT_STEPS) ?? new Map();
   for (const [table, writes] of entry.tables) {
     if (table.startsWith(RESULTS)) {
-      const step = jsonOf(steps.get(table.slice(RESULTS.length)) ?? undefined);
+      const step = recordIn(entry, RESULT_STEPS, table.slice(RESULTS.length));
       const other = [...writes.keys()].map(textOf).find((id) => id !== step?.resultId);
       if (other !== undefined) {
         report.difference(entry, undefined, `${table}[${other}]`, "a step that changes it", "none");
       }
     }
   }
-  for (const [key, value] of steps) {
-    const [contract, step] = [textOf(key), jsonOf(value ?? undefined) ?? {}];
+  for (const [contract, step] of recordsIn(entry, RESULT_STEPS)) {
     const fault = faultOf(contract, step, entry, state);
     if (fault !== undefined) {
       const result = `result ${step.resultId} of contract ${contract}`;
@@ -36,13 +35,13 @@ export function checkResults(entry, state, report) {
 }
 
 function faultOf(contract, step, entry, state) {
-  const terms = jsonOf(state.get(CONTRACT_TERMS, binaryOf(contract)))?.terms?.results;
+  const terms = termsRecord(state, contract)?.terms?.results;
   if (terms === undefined) {
     return "the contract has no terms about results";
   }
   const [table, id] = [RESULTS + binaryOf(contract), binaryOf(step.resultId ?? "")];
   const before = jsonOf(state.get(table, id));
-  const after = jsonOf(entry.tables.get(table)?.get(id) ?? undefined);
+  const after = recordIn(entry, table, id);
   const now = after ?? before;
   if (now === undefined || now.state !== step.state || now.commitment !== step.commitment) {
     return "the step names another state or commitment than the result";
@@ -60,7 +59,7 @@ function faultOf(contract, step, entry, state) {
 
 function faultOfDecision({ contract, step, terms, before, after }, state) {
   const member = step.by?.idType === "member" ? step.by.id : undefined;
-  const status = jsonOf(state.get(MEMBERS_INFO, binaryOf(member ?? "")))?.status;
+  const status = memberInfo(state, member ?? "")?.status;
   if (!terms.reviewers.includes(member) || status !== "Active" || before?.state !== "Pending" || after === undefined) {
     return `${step.by?.id} could not decide about the result`;
   }

@@ -10,7 +10,7 @@ import { isDeepStrictEqual } from "node:util";
 import { hasContinuityLevel } from "./continuity.mjs";
 import { isQuorum, latestEpoch } from "./custody-chain.mjs";
 import { readRequest } from "./requests.mjs";
-import { ONLY, binaryOf, byKey, jsonOf, textOf } from "./state.mjs";
+import { ONLY, binaryOf, byKey, jsonOf, textOf, writesTo } from "./state.mjs";
 import {
   ACCEPTED_ROLLBACKS, CHARGES, MEMBERS_ACKS, MEMBERS_INFO, PROPOSALS, RELEASES, RESUMES, RESUME_MODE, RESUME_WITNESSES,
 } from "./tables.mjs";
@@ -23,7 +23,7 @@ export class Resumes {
   // Compares the confirmations in a transaction without a decision with those that follow from the rest of it.
   check(entry, state, report) {
     const differ = (...difference) => report.difference(entry, undefined, ...difference);
-    const found = [...(entry.tables.get(RESUME_WITNESSES) ?? [])].sort(byKey);
+    const found = writesTo(entry, RESUME_WITNESSES).sort(byKey);
     const expected = this.#expected(entry, state, found, differ).sort(byKey);
     if (!isDeepStrictEqual(found, expected)) {
       const [wanted, given] = [expected, found].map((rows) => rows.map(([id, row]) => `${textOf(id)}: ${row}`).join());
@@ -35,13 +35,13 @@ export class Resumes {
   }
 
   #expected(entry, state, found, differ) {
-    const restarts = [...(entry.tables.get(RESUMES) ?? [])];
+    const restarts = writesTo(entry, RESUMES);
     if (restarts.length > 0) {
       const [[counter, record]] = restarts;
       return this.#restarted(entry, state, textOf(counter), jsonOf(record));
     }
-    const known = (id) => state.get(RESUME_WITNESSES, id) !== undefined;
-    const activated = entry.tables.has(MEMBERS_ACKS) ? [...(entry.tables.get(MEMBERS_INFO) ?? [])] : [];
+    const known = (id) => state.has(RESUME_WITNESSES, id);
+    const activated = entry.tables.has(MEMBERS_ACKS) ? writesTo(entry, MEMBERS_INFO) : [];
     if (activated.length > 0) {
       return activated.filter(([id]) => known(id)).map(([id]) => [id, null]);
     }
@@ -112,7 +112,7 @@ export function expectedVoters(view) {
  */
 export function firstMissedRestart(view, member) {
   const { counter, request, since } = jsonOf(view.get(RESUME_WITNESSES, member)) ?? {};
-  return request === undefined || view.get(ACCEPTED_ROLLBACKS, member) !== undefined ? (since ?? counter) : undefined;
+  return request === undefined || view.has(ACCEPTED_ROLLBACKS, member) ? (since ?? counter) : undefined;
 }
 
 /**

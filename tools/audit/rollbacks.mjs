@@ -2,8 +2,9 @@
 // confirms its consents. Both statements are acknowledgements whose digest is in another field than stateDigest.
 
 import { parseBase64Request } from "./cose.mjs";
-import { ONLY, jsonOf, sortedJson } from "./state.mjs";
-import { ACCEPTED_ROLLBACKS, MEMBERS_INFO, SERVICE_INFO, UNCONFIRMED_RECOVERY } from "./tables.mjs";
+import { serviceInfo } from "./lookups.mjs";
+import { jsonOf, sortedJson } from "./state.mjs";
+import { ACCEPTED_ROLLBACKS, MEMBERS_INFO, UNCONFIRMED_RECOVERY } from "./tables.mjs";
 
 const ACCEPTED = "rollbackAccepted";
 const CONFIRMED = "consentsConfirmed";
@@ -19,13 +20,13 @@ export function statementOf(payload) {
 // Whether a member has an unconfirmed rollback after a new record in members.acks. The signature is checked with that record.
 export function hasRollbackAfter([member, record], state) {
   const field = fieldOf(record);
-  return field === ACCEPTED || (field !== CONFIRMED && state.get(ACCEPTED_ROLLBACKS, member) !== undefined);
+  return field === ACCEPTED || (field !== CONFIRMED && state.has(ACCEPTED_ROLLBACKS, member));
 }
 
 // The writes to members.accepted_rollbacks that follow from a new record in members.acks.
 export function rollbackWrites(ack, state) {
   const [member] = ack;
-  const [before, after] = [state.get(ACCEPTED_ROLLBACKS, member) !== undefined, hasRollbackAfter(ack, state)];
+  const [before, after] = [state.has(ACCEPTED_ROLLBACKS, member), hasRollbackAfter(ack, state)];
   return before === after ? [] : [[member, after ? "{}" : null]];
 }
 
@@ -35,12 +36,12 @@ export function faultOfStatement(record, hasVote, state) {
   if (field === ACCEPTED && !hasVote) {
     return "a rollback accepted by a member without a vote";
   }
-  return field === CONFIRMED && statusOf(state) !== "Open" ? "consents confirmed before the service is open" : undefined;
+  return field === CONFIRMED && serviceInfo(state).status !== "Open" ? "consents confirmed before the service is open" : undefined;
 }
 
 // Whether a sign of presence confirms the recovery. Before the vote to open has passed it does, since that vote marks the member again.
 export function presenceConfirms(hasRollback, state) {
-  return !hasRollback || statusOf(state) === "Recovering";
+  return !hasRollback || serviceInfo(state).status === "Recovering";
 }
 
 // Notes that a member takes part in the recovered service.
@@ -55,10 +56,6 @@ export function keepUnconfirmed(draft, recovery) {
   for (const [member] of draft.entries(ACCEPTED_ROLLBACKS).filter(([id]) => draft.has(MEMBERS_INFO, id))) {
     draft.put(UNCONFIRMED_RECOVERY, member, sortedJson({ recovery }));
   }
-}
-
-function statusOf(state) {
-  return jsonOf(state.get(SERVICE_INFO, ONLY)).status;
 }
 
 // An unreadable request is reported by the check of members.acks.

@@ -4,7 +4,7 @@
 // counted before.
 
 import { RUNNING_TIME } from "./tables.mjs";
-import { jsonOf, textOf } from "./state.mjs";
+import { jsonOf, textOf, writesTo } from "./state.mjs";
 
 // The seconds; undefined if they are not counted, as in earlier releases.
 export function ranSince(view, id) {
@@ -20,7 +20,7 @@ export function beginToRun(taken, id) {
 
 // Checks what a transaction without a decision adds.
 export function checkRunningTime(entry, state, report) {
-  for (const [id, value] of entry.tables.get(RUNNING_TIME) ?? []) {
+  for (const [id, value] of writesTo(entry, RUNNING_TIME)) {
     const before = ranSince(state, id);
     const step = value === null ? 0 : jsonOf(value) - before;
     if (before === undefined || !(step >= 0)) {

@@ -54,7 +54,7 @@ function holdersOf(draft) {
   const holders = { participants: [], owners: [] };
   for (const [id, value] of draft.entries(MEMBERS_INFO)) {
     const info = jsonOf(value);
-    const isHolder = info.status === "Active" && draft.get(MEMBERS_KEYS, id) !== undefined;
+    const isHolder = info.status === "Active" && draft.has(MEMBERS_KEYS, id);
     const role = isHolder ? (info.recovery_role ?? "Participant") : "NonParticipant";
     if (role === "Participant") {
       holders.participants.push(id);

@@ -12,7 +12,7 @@ import { parseBase64Request } from "./cose.mjs";
 import { hasCustodyLevel } from "./custody-chain.mjs";
 import { sha256Hex, transactionIdOf } from "./ledger.mjs";
 import { isSignedPayload, serviceKeyOf } from "./signed-payloads.mjs";
-import { jsonOf, sortedJson, textOf } from "./state.mjs";
+import { jsonOf, recordsIn, sortedJson, textOf, writesTo } from "./state.mjs";
 import { DELETED_SECRETS, DOCUMENT_STATUS, EXECUTION_STATUS, SIGNED_CONSENT } from "./tables.mjs";
 
 const STATUS_TABLES = [EXECUTION_STATUS, DOCUMENT_STATUS];
@@ -25,8 +25,8 @@ export class SignedConsent {
   #withdrawals = new Map();
 
   check(entry, state, report) {
-    const changes = [...STATUS_TABLES, DELETED_SECRETS].flatMap((table) => changesTo(table, entry));
-    const messages = [...(entry.tables.get(SIGNED_CONSENT) ?? [])];
+    const changes = [...recordsIn(entry, ...STATUS_TABLES, DELETED_SECRETS)].map(([key, record, table]) => ({ table, key, record }));
+    const messages = writesTo(entry, SIGNED_CONSENT);
     let isSigned = messages.length > 0;
     for (const [member, record] of messages) {
       const fault = this.#faultOf(textOf(member), record, changes, state);
@@ -73,11 +73,6 @@ export class SignedConsent {
     const isOutdated = message.action.kind === "enable" && withdrawal > Number(message.readAt.split(".")[1]);
     return isOutdated ? `a consent that was signed before the member's withdrawal at ${withdrawal}` : undefined;
   }
-}
-
-function changesTo(table, entry) {
-  const writes = [...(entry.tables.get(table) ?? [])];
-  return writes.map(([key, value]) => ({ table, key: textOf(key), record: jsonOf(value ?? undefined) ?? {} }));
 }
 
 function payloadOf(request) {

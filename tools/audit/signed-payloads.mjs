@@ -6,9 +6,10 @@ import { isDeepStrictEqual } from "node:util";
 
 import { keyId } from "./certificates.mjs";
 import { isSignedBy, parseBase64Request } from "./cose.mjs";
+import { serviceInfo } from "./lookups.mjs";
 import { memberNamed } from "./requests.mjs";
-import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
-import { MEMBERS_CERTS, SERVICE_INFO } from "./tables.mjs";
+import { binaryOf, textOf } from "./state.mjs";
+import { MEMBERS_CERTS } from "./tables.mjs";
 
 // Whether a message, in base64, has this type and exactly this JSON payload, and is signed with the member's current key.
 export function isSignedPayload(base64, { member, type, payload }, state) {
@@ -24,6 +25,6 @@ export function isSignedPayload(base64, { member, type, payload }, state) {
 
 // The digest of the service's key, by which a message addresses the service. A renewed service certificate keeps it.
 export function serviceKeyOf(state) {
-  const { publicKey } = new X509Certificate(jsonOf(state.get(SERVICE_INFO, ONLY)).cert);
+  const { publicKey } = new X509Certificate(serviceInfo(state).cert);
   return keyId(publicKey);
 }

@@ -3,7 +3,7 @@
 
 import { lineageOf, policyAt } from "./charges.mjs";
 import { CHARGES, CURRENT_SOFTWARE, RELEASES, SOFTWARE_RULES } from "./tables.mjs";
-import { binaryOf, jsonOf, textOf } from "./state.mjs";
+import { binaryOf, jsonOf, textOf, writesTo } from "./state.mjs";
 
 const DELEGATES = "public:policies.cleanroom-delegates-";
 // Claims of evidence that never says which software runs: of tokens, dstack, trusted hosts, and pods for trials.
@@ -12,7 +12,7 @@ const WITHOUT_SOFTWARE = /^(?:dstack-.*|sample-.*|trusted-host-.*|oid|appid|tid|
 export function checkSoftware(entry, state, report) {
   const rulesOf = (contract) => jsonOf(state.get(SOFTWARE_RULES, contract));
   for (const table of [RELEASES, CHARGES]) {
-    for (const [contract, value] of entry.tables.get(table) ?? []) {
+    for (const [contract, value] of writesTo(entry, table)) {
       const fault = faultOf(rulesOf(contract), jsonOf(value ?? undefined) ?? {}, textOf(contract), state);
       if (fault !== undefined) {
         const what = `software of a clean room of ${textOf(contract)}`;
@@ -20,7 +20,7 @@ export function checkSoftware(entry, state, report) {
       }
     }
   }
-  for (const [contract] of entry.tables.get(CURRENT_SOFTWARE) ?? []) {
+  for (const [contract] of writesTo(entry, CURRENT_SOFTWARE)) {
     if (rulesOf(contract)?.heldBy !== undefined) {
       report.difference(entry, undefined, CURRENT_SOFTWARE, "no new release, since these waited for a vote", textOf(contract));
     }

@@ -20,6 +20,10 @@ export class State {
     return this.#tables.get(table)?.get(key)?.value;
   }
 
+  has(table, key) {
+    return this.get(table, key) !== undefined;
+  }
+
   // The seqno of the transaction that last wrote a key, or undefined.
   written(table, key) {
     return this.#tables.get(table)?.get(key)?.seqno;
@@ -104,6 +108,25 @@ export class Draft {
 // The state after a transaction, for reading only.
 export function viewAfter(state, entry) {
   return Object.assign(new Draft(state), { writes: entry.tables });
+}
+
+// A transaction's writes to a table, as pairs of key and value. The value of a removal is null.
+export function writesTo(entry, table) {
+  return [...(entry.tables.get(table) ?? [])];
+}
+
+// The parsed record that a transaction writes to a key, or undefined if it writes none or removes the key.
+export function recordIn(entry, table, key) {
+  return jsonOf(entry.tables.get(table)?.get(key) ?? undefined);
+}
+
+// Yields the key as text, the parsed record and the table of each write to `tables`. A removal has an empty record.
+export function* recordsIn(entry, ...tables) {
+  for (const table of tables) {
+    for (const [key, value] of writesTo(entry, table)) {
+      yield [textOf(key), jsonOf(value ?? undefined) ?? {}, table];
+    }
+  }
 }
 
 export function byKey([one], [other]) {

@@ -5,7 +5,7 @@ import { POLICIES } from "./charges.mjs";
 import { versionOfPolicy } from "./evidence.mjs";
 import { OPERATOR, operatorOf } from "./evidence-operator.mjs";
 import { listedClaims } from "./policies.mjs";
-import { jsonIfValid, jsonOf, textOf } from "./state.mjs";
+import { jsonIfValid, recordsIn, textOf } from "./state.mjs";
 import { CHARGES, NEXT_POLICIES, RELEASES } from "./tables.mjs";
 
 const RESERVED_FOR_HARDWARE = ["certificate", "signature", "text"];
@@ -27,15 +27,12 @@ export class TrustedHosts {
   }
 
   check(entry, state, report) {
-    for (const table of [RELEASES, CHARGES]) {
-      for (const [key, value] of entry.tables.get(table) ?? []) {
-        const [contract, record] = [textOf(key), jsonOf(value ?? undefined) ?? {}];
-        const fault = faultOf(record, listedClaims("trusted-host", record, contract, state));
-        if (fault !== undefined) {
-          report.difference(entry, undefined, `trusted host of ${contract}`, fault.expected, fault.found);
-        } else if (record.trustedHost !== undefined) {
-          this.#host(contract, record.trustedHost).records += 1;
-        }
+    for (const [contract, record] of recordsIn(entry, RELEASES, CHARGES)) {
+      const fault = faultOf(record, listedClaims("trusted-host", record, contract, state));
+      if (fault !== undefined) {
+        report.difference(entry, undefined, `trusted host of ${contract}`, fault.expected, fault.found);
+      } else if (record.trustedHost !== undefined) {
+        this.#host(contract, record.trustedHost).records += 1;
       }
     }
   }

@@ -31,7 +31,7 @@ import { readRequest } from "./requests.mjs";
 import { Resumes, decides } from "./resumes.mjs";
 import { faultOfStatement, statementOf } from "./rollbacks.mjs";
 import { checkRunningTime } from "./running-time.mjs";
-import { ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
+import { ONLY, binaryOf, jsonOf, sortedJson, textOf, writesTo } from "./state.mjs";
 import { ISSUERS, TOKEN_KEYS } from "./tokens.mjs";
 import { faultOfWait } from "./waits.mjs";
 
@@ -55,7 +55,7 @@ export class Outside {
       report.difference(entry, undefined, SIGNED_TIME, "a signed request that raises it", "none");
     }
     const signers = signersOf(entry, state);
-    for (const [id, value] of entry.tables.get(WAITS) ?? []) {
+    for (const [id, value] of writesTo(entry, WAITS)) {
       const fault = faultOfWait(id, value, signers, state);
       if (fault !== undefined) {
         report.difference(entry, undefined, `${WAITS}[${textOf(id)}]`, "a decision that waits, or its end", fault);
@@ -100,7 +100,7 @@ export class Outside {
   #faultOfAck(key, value, state, report) {
     const before = jsonOf(state.get(MEMBERS_ACKS, key)) ?? { state_digest: "" };
     const after = value === null ? undefined : jsonOf(value);
-    if (after === undefined || state.get(MEMBERS_INFO, key) === undefined) {
+    if (after === undefined || !state.has(MEMBERS_INFO, key)) {
       return "a record that is removed, or of nobody";
     }
     if (after.cose_sign1_req === before.cose_sign1_req) {
@@ -128,8 +128,8 @@ function signersOf(entry, state) {
   const requestIn = (binary, name) => jsonOf(binary ?? undefined)?.[name];
   const isSigned = (table, name) => ([id, value]) =>
     requestIn(value, name) !== undefined && requestIn(value, name) !== requestIn(state.get(table, id), name);
-  const acknowledged = [...(entry.tables.get(MEMBERS_ACKS) ?? [])].filter(isSigned(MEMBERS_ACKS, "cose_sign1_req"));
-  const confirmed = [...(entry.tables.get(RESUME_WITNESSES) ?? [])].filter(isSigned(RESUME_WITNESSES, "request"));
+  const acknowledged = writesTo(entry, MEMBERS_ACKS).filter(isSigned(MEMBERS_ACKS, "cose_sign1_req"));
+  const confirmed = writesTo(entry, RESUME_WITNESSES).filter(isSigned(RESUME_WITNESSES, "request"));
   return [...acknowledged, ...confirmed].map(([id]) => textOf(id));
 }
 
@@ -145,11 +145,11 @@ function faultOfThreshold(value, entry, state) {
   const activated = entry.tables.get(MEMBERS_INFO) ?? new Map();
   const holders = state.entries(MEMBERS_INFO).filter(([id, before]) => {
     const { status, recovery_role: role } = jsonOf(activated.get(id) ?? before);
-    return status === "Active" && (role ?? "Participant") === "Participant" && state.get(MEMBERS_KEYS, id) !== undefined;
+    return status === "Active" && (role ?? "Participant") === "Participant" && state.has(MEMBERS_KEYS, id);
   });
   const before = jsonOf(state.get(SERVICE_CONFIG, ONLY)) ?? {};
   const majority = Math.floor(holders.length / 2) + 1;
-  const follows = activated.size > 0 && state.get(THRESHOLD_FOLLOWS, ONLY) !== undefined;
+  const follows = activated.size > 0 && state.has(THRESHOLD_FOLLOWS, ONLY);
   const isRaised = majority > before.recovery_threshold && value !== null;
   const isRight = follows && isRaised && isDeepStrictEqual(jsonOf(value), { ...before, recovery_threshold: majority });
   return isRight ? undefined : "another recovery threshold than the number of holders asks for";
