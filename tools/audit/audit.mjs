@@ -97,43 +97,37 @@ export class Audit {
         this.#checkUndecided(entry);
       }
     } else {
-      this.#runCheck(checkFirstCustody, entry);
+      this.#runChecks(entry, [checkFirstCustody]);
     }
     // These checks apply to every kind of transaction, so that a forged approval or run cannot hide in another step.
-    this.#runCheck(checkDocumentBallots, entry);
-    this.#runCheck((...given) => this.#jobs.check(...given), entry);
-    this.#runCheck(checkLeases, entry);
-    this.#runCheck(checkGroups, entry);
-    this.#runCheck(checkCountersigning, entry);
-    this.#runCheck((...given) => this.#custody.check(...given), entry);
-    this.#runCheck((...given) => this.#keys.check(...given), entry);
-    this.#runCheck(checkBoundNodes, entry);
-    this.#runCheck(checkFrozenLedger, entry);
+    this.#runChecks(entry, [checkDocumentBallots, this.#jobs, checkLeases, checkGroups, checkCountersigning]);
+    this.#runChecks(entry, [this.#custody, this.#keys, checkBoundNodes, checkFrozenLedger]);
     this.#last = { seqno: entry.seqno, id: transactionIdOf(entry) };
     this.#state.apply(entry.seqno, entry.tables);
     this.#tree?.append(entry.leaf());
   }
 
   #checkUndecided(entry) {
-    const outside = (...given) => this.#outside.check(...given);
-    const charges = (...given) => this.#charges.check(...given);
-    const signedConsent = (...given) => this.#signedConsent.check(...given);
-    const evidence = (...given) => this.#evidence?.check(...given);
-    const trustedHosts = (...given) => this.#trustedHosts.check(...given);
     const earlierRules = (...given) => flagEarlierRules(...given, this.#evidence);
-    const ofContracts = [charges, checkConsent, checkResults, checkQuestions, checkRemovals, checkSoftware, checkStatements];
-    const ofCustody = [checkCustody, checkVotelessWithdrawals, signedConsent];
-    for (const check of [outside, ...ofContracts, ...ofCustody, checkOwnerAccess, evidence, trustedHosts, earlierRules]) {
-      this.#runCheck(check, entry);
-    }
+    const ofContracts = [this.#charges, checkConsent, checkResults, checkQuestions, checkRemovals, checkSoftware, checkStatements];
+    const ofCustody = [checkCustody, checkVotelessWithdrawals, this.#signedConsent];
+    const ofCleanRooms = [checkOwnerAccess, this.#evidence, this.#trustedHosts, earlierRules];
+    this.#runChecks(entry, [this.#outside, ...ofContracts, ...ofCustody, ...ofCleanRooms]);
   }
 
+  // Each check is a function, an object with a `check` method that remembers earlier transactions, or undefined.
   // A record that no service writes can stop a check: the transaction is reported, and the next ones are checked.
-  #runCheck(check, entry) {
-    try {
-      check(entry, this.#state, this.#report);
-    } catch (error) {
-      this.#report.difference(entry, undefined, "records of the transaction", "such as the service writes", error.message);
+  #runChecks(entry, checks) {
+    for (const checker of checks) {
+      try {
+        if (typeof checker === "function") {
+          checker(entry, this.#state, this.#report);
+        } else {
+          checker?.check(entry, this.#state, this.#report);
+        }
+      } catch (error) {
+        this.#report.difference(entry, undefined, "records of the transaction", "such as the service writes", error.message);
+      }
     }
   }
 

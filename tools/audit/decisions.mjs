@@ -27,6 +27,7 @@
 import { isDeepStrictEqual } from "node:util";
 
 import { noteAbandonedProposals } from "./custody.mjs";
+import { describeWrite, differingWrites, shown } from "./expected-writes.mjs";
 import { certificateFor } from "./issued-certificates.mjs";
 import { sha256, sha256Hex } from "./ledger.mjs";
 import {
@@ -274,21 +275,13 @@ class Attempt {
 
   // Compares all writes of the transaction.
   compare() {
-    const { tables } = this.#given.entry;
-    for (const table of new Set([...tables.keys(), ...this.draft.writes.keys()])) {
-      const recorded = tables.get(table) ?? new Map();
-      const expected = this.draft.writes.get(table) ?? new Map();
-      for (const key of new Set([...recorded.keys(), ...expected.keys()])) {
-        if (recorded.get(key) !== expected.get(key)) {
-          this.#differ(table, key, expected.get(key), recorded.get(key));
-        }
-      }
-    }
+    differingWrites(this.#given.entry, this.draft).forEach((write) => this.#differ(write));
   }
 
-  #differ(table, key, expected, recorded) {
+  #differ(write) {
+    const { table, key, expected, recorded } = write;
     if (table !== PROPOSALS_INFO || !expected || !recorded) {
-      this.found.push({ what: `${table}[${shownKey(key)}]`, expected: shown(expected), found: shown(recorded) });
+      this.found.push(describeWrite(write));
       return;
     }
     const [should, is] = [jsonOf(expected), jsonIfValid(recorded) ?? {}];
@@ -318,12 +311,4 @@ class Attempt {
     const info = jsonIfValid(entry.tables.get(PROPOSALS_INFO)?.get(this.id));
     return { id: this.id, state: info?.state, ballots: this.#notes.ballots, taken: [...this.#taken.keys()] };
   }
-}
-
-function shownKey(key) {
-  return key === ONLY ? "the only key" : textOf(key);
-}
-
-function shown(binary) {
-  return binary === undefined ? "nothing" : binary === null ? "a removal" : textOf(binary);
 }

@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 
 import { check } from "./checks.mjs";
-import { textOf } from "./state.mjs";
+import { Draft, ONLY, textOf } from "./state.mjs";
 
 // Compares the writes to `tables`, which are by default all that the transaction or the draft writes.
 export function compareWrites(entry, draft, report, tables = [...entry.tables.keys(), ...draft.writes.keys()]) {
@@ -14,6 +14,33 @@ export function compareWrites(entry, draft, report, tables = [...entry.tables.ke
       report.difference(entry, undefined, table, wanted || "nothing", found || "nothing");
     }
   }
+}
+
+// Repeats a request with `repeat` and compares all writes. If `repeat` throws, reports that `table` lacks what is `expected`.
+export function checkRepeated({ entry, state, report }, table, expected, repeat) {
+  const draft = new Draft(state);
+  try {
+    repeat(draft, entry, state);
+  } catch (error) {
+    report.difference(entry, undefined, table, expected, error.message);
+    return;
+  }
+  compareWrites(entry, draft, report);
+}
+
+// Returns every key to which the transaction and the draft write different values.
+export function differingWrites({ tables }, { writes }) {
+  return [...new Set([...tables.keys(), ...writes.keys()])].flatMap((table) => {
+    const [recorded, expected] = [tables.get(table) ?? new Map(), writes.get(table) ?? new Map()];
+    const keys = [...new Set([...recorded.keys(), ...expected.keys()])];
+    const pairs = keys.map((key) => ({ table, key, expected: expected.get(key), recorded: recorded.get(key) }));
+    return pairs.filter((pair) => pair.expected !== pair.recorded);
+  });
+}
+
+// Words one result of differingWrites for the report.
+export function describeWrite({ table, key, expected, recorded }) {
+  return { what: `${table}[${key === ONLY ? "the only key" : textOf(key)}]`, expected: shown(expected), found: shown(recorded) };
 }
 
 // Adds a value of the ledger to the expected writes, if it passes its checks.
@@ -27,6 +54,6 @@ export function take(entry, draft, table, key, faultOf, { isOptional = false } =
   draft.put(table, key, value);
 }
 
-function shown(binary) {
-  return binary === null ? "a removal" : textOf(binary);
+export function shown(binary) {
+  return binary === undefined ? "nothing" : binary === null ? "a removal" : textOf(binary);
 }

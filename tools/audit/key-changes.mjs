@@ -20,13 +20,13 @@ import { hasContinuityLevel } from "./continuity.mjs";
 import { isSignedBy, isSignedByKey, parseBase64Request, parseRequest } from "./cose.mjs";
 import { checkDistinctKeys, requireRekey, settleEpoch } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
-import { compareWrites, take } from "./expected-writes.mjs";
+import { checkRepeated, take } from "./expected-writes.mjs";
 import { serviceInfo } from "./lookups.mjs";
 import { confirmRenewedKey } from "./member-confirmations.mjs";
 import { isBound } from "./origins.mjs";
 import { memberNamed } from "./requests.mjs";
 import { noteRequest } from "./signed-time.mjs";
-import { Draft, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
+import { binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import { MEMBERS_CERTS, MEMBERS_INFO, MEMBERS_KEYS, MEMBER_CERTIFICATES, MEMBER_KEYS, RENEWALS, USERS_CERTS } from "./tables.mjs";
 import { serviceKeyOf } from "./signed-payloads.mjs";
 import { beginToRun, ranSince } from "./running-time.mjs";
@@ -40,18 +40,11 @@ export function isKeyChange(entry) {
 }
 
 // Repeats the change, and compares all writes of the transaction.
-export function checkKeyChange({ entry, state, report }) {
-  const draft = new Draft(state);
-  try {
-    repeat(entry, state, draft);
-  } catch (error) {
-    report.difference(entry, undefined, MEMBER_KEYS, "a change that the member has signed", error.message);
-    return;
-  }
-  compareWrites(entry, draft, report);
+export function checkKeyChange(given) {
+  checkRepeated(given, MEMBER_KEYS, "a change that the member has signed", repeat);
 }
 
-function repeat(entry, state, draft) {
+function repeat(draft, entry, state) {
   const changed = [...entry.tables.get(MEMBER_KEYS)];
   check(changed.length === 1 && changed[0][1] !== null, "other records than that of one member");
   const [member, written] = changed[0];

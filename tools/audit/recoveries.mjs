@@ -16,6 +16,7 @@ import { firstMissedEvents } from "./absences.mjs";
 import { hasContinuityLevel } from "./continuity.mjs";
 import { noteCompletedRecovery, recordEvent } from "./custody.mjs";
 import { issueShares } from "./effects.mjs";
+import { describeWrite, differingWrites } from "./expected-writes.mjs";
 import { transactionIdOf } from "./ledger.mjs";
 import { serviceInfo } from "./lookups.mjs";
 import { currentOrigin, isHandover, recordedOrigin } from "./origins.mjs";
@@ -246,17 +247,8 @@ class Step {
   }
 
   compare() {
-    const { tables } = this.entry;
-    for (const table of new Set([...tables.keys(), ...this.draft.writes.keys()])) {
-      const recorded = tables.get(table) ?? new Map();
-      const expected = this.draft.writes.get(table) ?? new Map();
-      for (const key of new Set([...recorded.keys(), ...expected.keys()])) {
-        if (recorded.get(key) !== expected.get(key)) {
-          const shown = (value) => (value === undefined ? "nothing" : value === null ? "a removal" : textOf(value));
-          const name = key === ONLY ? "the only key" : textOf(key);
-          this.differ(`${table}[${name}]`, shown(expected.get(key)), shown(recorded.get(key)));
-        }
-      }
+    for (const { what, expected, found } of differingWrites(this.entry, this.draft).map(describeWrite)) {
+      this.differ(what, expected, found);
     }
   }
 }

@@ -8,13 +8,13 @@ import { check } from "./checks.mjs";
 import { isSignedBy, parseBase64Request } from "./cose.mjs";
 import { isQuorum } from "./custody-chain.mjs";
 import { issueShares } from "./effects.mjs";
-import { compareWrites, take } from "./expected-writes.mjs";
+import { checkRepeated, take } from "./expected-writes.mjs";
 import { sha256Hex } from "./ledger.mjs";
 import { serviceInfo } from "./lookups.mjs";
 import { memberNamed } from "./requests.mjs";
 import { sharesOf } from "./share-holders.mjs";
 import { noteRequest } from "./signed-time.mjs";
-import { Draft, ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
+import { ONLY, binaryOf, jsonOf, textOf } from "./state.mjs";
 import { MEMBERS_CERTS, MEMBERS_KEYS, RECOVERY_SHARES, REHEARSALS, SHARE_PROOFS } from "./tables.mjs";
 
 const EXPECTED = "cgs recovery rehearsal, expected\0";
@@ -24,15 +24,8 @@ export function isRehearsal(entry) {
 }
 
 // Repeats the rehearsal, and compares all writes of the transaction.
-export function checkRehearsal({ entry, state, report }) {
-  const draft = new Draft(state);
-  try {
-    repeat(entry, state, draft);
-  } catch (error) {
-    report.difference(entry, undefined, REHEARSALS, "a rehearsal that the member has signed", error.message);
-    return;
-  }
-  compareWrites(entry, draft, report);
+export function checkRehearsal(given) {
+  checkRepeated(given, REHEARSALS, "a rehearsal that the member has signed", repeat);
 }
 
 // Whether enough holders to recover the service have run a drill with their current keys since a time, in Unix seconds.
@@ -47,7 +40,7 @@ function keyDigestOf(view, member) {
   return sha256Hex(Buffer.from(view.get(MEMBERS_KEYS, member) ?? "", "latin1"));
 }
 
-function repeat(entry, state, draft) {
+function repeat(draft, entry, state) {
   const changed = [...entry.tables.get(REHEARSALS)];
   check(changed.length === 1 && changed[0][1] !== null, "other records than that of one member");
   const [member, written] = changed[0];

@@ -5,6 +5,7 @@
 // any member.
 
 import { hasContinuityLevel } from "./continuity.mjs";
+import { differingWrites } from "./expected-writes.mjs";
 import { certificateFor } from "./issued-certificates.mjs";
 import { COSE_HISTORY, PROPOSALS, PROPOSALS_INFO, WAITS } from "./tables.mjs";
 import { proposalInfo } from "./records.mjs";
@@ -72,17 +73,10 @@ async function decide({ entry, state, request, recorded, id }) {
   });
   draft.put(COSE_HISTORY, request.memberId, recorded);
   // The latest request can be a ballot on this very proposal. The service notes it again only if the member has repeated it.
-  const isReevaluation = hasContinuityLevel(state) && isSame(draft.writes, entry.tables);
+  const isReevaluation = hasContinuityLevel(state) && differingWrites(entry, draft).length === 0;
   if (kindOf(request, id) === "repeated ballot" && !isReevaluation) {
     noteRequest(draft, request);
   }
-  const isWhole = isExplained && isSame(draft.writes, entry.tables);
+  const isWhole = isExplained && differingWrites(entry, draft).length === 0;
   return isWhole ? { id, state: info.state, ballots, taken: [...taken], limits } : undefined;
-}
-
-function isSame(expected, found) {
-  const rowsOf = (tables) =>
-    [...tables].flatMap(([table, writes]) => [...writes].map(([key, value]) => JSON.stringify([table, key, value])));
-  const [should, is] = [new Set(rowsOf(expected)), new Set(rowsOf(found))];
-  return should.size === is.size && [...should].every((row) => is.has(row));
 }

@@ -1,11 +1,10 @@
 // Transactions in which a member approves a new service key, or in which the service hands over.
 
-import { compareWrites } from "./expected-writes.mjs";
+import { checkRepeated } from "./expected-writes.mjs";
 import { approveSuccessor, concludeHandover } from "./handovers.mjs";
 import { verifyApproval } from "./key-approvals.mjs";
 import { isHandover } from "./origins.mjs";
 import { approveRecoveredKey } from "./recovered-keys.mjs";
-import { Draft } from "./state.mjs";
 import { HANDOVER, KEY_APPROVALS } from "./tables.mjs";
 
 // If a transaction is such a step, repeats it and compares all its writes. Returns whether it is.
@@ -14,14 +13,8 @@ export function isServiceKeyStep({ entry, state, report }) {
   if (table === undefined) {
     return false;
   }
-  const draft = new Draft(state);
-  try {
-    (table === HANDOVER ? concludeHandover : approveKey)(draft, entry);
-    compareWrites(entry, draft, report);
-  } catch (error) {
-    const expected = table === HANDOVER ? "a handover to an approved successor with a valid origin" : "a valid approval of a new key";
-    report.difference(entry, undefined, table, expected, error.message);
-  }
+  const expected = table === HANDOVER ? "a handover to an approved successor with a valid origin" : "a valid approval of a new key";
+  checkRepeated({ entry, state, report }, table, expected, (draft) => (table === HANDOVER ? concludeHandover : approveKey)(draft, entry));
   return true;
 }
 
