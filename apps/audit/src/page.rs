@@ -84,6 +84,17 @@ impl Fact {
     }
 }
 
+impl ChecklistAnswer {
+    /// Returns the CSS class for this answer.
+    fn style(self) -> &'static str {
+        match self {
+            Self::Shown => "shown",
+            Self::NotShown => "lacking",
+            Self::PartlyShown | Self::NoCase | Self::ByHand => "open",
+        }
+    }
+}
+
 impl Position {
     fn is_in_force(&self) -> bool {
         self.state == ContractState::InForce
@@ -164,16 +175,6 @@ impl Page<'_> {
     #[expect(clippy::unused_self, reason = "templates call methods")]
     fn answers(&self) -> [ChecklistAnswer; ChecklistAnswer::ALL.len()] {
         ChecklistAnswer::ALL
-    }
-
-    /// Returns the CSS class for a checklist answer.
-    #[expect(clippy::unused_self, reason = "templates call methods")]
-    fn style(&self, answer: &ChecklistAnswer) -> &'static str {
-        match answer {
-            ChecklistAnswer::Shown => "shown",
-            ChecklistAnswer::NotShown => "lacking",
-            ChecklistAnswer::PartlyShown | ChecklistAnswer::NoCase | ChecklistAnswer::ByHand => "open",
-        }
     }
 
     /// Groups a checklist row's findings by fact, abbreviating any that a previous row already lists.
