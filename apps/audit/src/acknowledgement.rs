@@ -18,7 +18,7 @@ use crate::{
     compare::{Difference, differences, key_text},
     decision::{self, ReplayBase},
     narrative::{Members, signed_at},
-    records::{json, single_write, text},
+    records::{json, json_or_null, single_record, single_write, text, writes_to},
     report::{Fact, Kind},
     request::RecordedRequest,
     timeline::Description,
@@ -81,8 +81,7 @@ pub(crate) fn check(
         let found = Difference::new(tables::MEMBERS_ACKS, "a single member's record", "other writes");
         return (None, vec![found]);
     };
-    let before = base.record(tables::MEMBERS_ACKS, member);
-    let before = before.map(|record| json(record)).unwrap_or_default();
+    let before = json_or_null(base.record(tables::MEMBERS_ACKS, member));
     let after = json(value);
     let [signed, root] = ["cose_sign1_req", "state_digest"].map(|name| text(&after, name).to_owned());
     let place = format!("state digest of member {}", key_text(member));
@@ -106,7 +105,7 @@ pub(crate) fn check(
 
 /// Returns whether a transaction that is not a governance decision changes a member's keys.
 pub(crate) fn is_key_change(entry: &Entry<'_>) -> bool {
-    entry.public.map(MEMBER_KEYS).is_some()
+    writes_to(entry, MEMBER_KEYS)
 }
 
 /// Describes a member's key change, and checks that the member signed it and that the writes follow from the signed
@@ -115,8 +114,7 @@ pub(crate) fn is_key_change(entry: &Entry<'_>) -> bool {
 /// # Errors
 /// Fails if the transaction contains no readable request.
 pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> Result<Description, Difference> {
-    let one = single_write(entry, MEMBER_KEYS);
-    let one = one.and_then(|(member, record)| Some((member, serde_json::from_slice::<KeyChange>(record).ok()?)));
+    let one = single_record::<KeyChange>(entry, MEMBER_KEYS);
     let (member, record) =
         one.ok_or_else(|| Difference::new(MEMBER_KEYS, "a single member's signed key change", "other writes"))?;
     let request = RecordedRequest::read(member, &record.request)?;
@@ -132,7 +130,7 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Member
     };
     description.fact("Signed with", key);
     description.fact("Certificate", record.certificate);
-    if entry.public.map(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS).is_some() {
+    if writes_to(entry, tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS) {
         description.fact("Recovery", "new recovery key; shares were reissued to all holders");
     }
     description.facts.extend(signed_at(&request));
@@ -141,9 +139,7 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Member
             MessageType::Certificate => member_keys::renew(tx, signed, &request.member, context).map(drop),
             _ => member_keys::set_spare_key(tx, signed, &request.member).map(drop),
         });
-    if description.differences.is_empty() {
-        description.confirm("The request is signed by both the member and the new key.");
-    }
+    description.confirm_if_consistent("The request is signed by both the member and the new key.");
     Ok(description)
 }
 

@@ -27,7 +27,9 @@ use crate::{
     groups,
     narrative::Members,
     questions,
-    records::{AUTHORS, AuditScope, DELEGATES, DOCUMENTS, EVENTS, contract_of, digest, is_active, json, text},
+    records::{
+        AUTHORS, AuditScope, DELEGATES, DOCUMENTS, EVENTS, contract_of, digest, is_active, json, json_or_null, text,
+    },
     report::{Detail, Fact, Kind},
     result_steps, resumes, statements,
     timeline::Description,
@@ -42,19 +44,19 @@ pub(crate) fn describe(
 ) -> Vec<Description> {
     let mut descriptions = consent_changes::describe(base, entry, scope, members);
     for (table, writes) in entry.public.maps() {
-        let of_results = table.strip_prefix(RESULTS).filter(|contract| scope.has(contract));
+        let of_results = scope.contract_in(table, RESULTS);
         descriptions.extend(of_results.and_then(|contract| result_steps::check_unrecorded_change(entry, contract)));
-        let of_questions = table.strip_prefix(QUESTIONS).filter(|contract| scope.has(contract));
+        let of_questions = scope.contract_in(table, QUESTIONS);
         for (key, value) in writes {
             if let Some(contract) = of_questions {
                 descriptions.push(questions::describe(base, entry, members, contract, (key, value.as_ref())));
                 continue;
             }
-            if let Some(contract) = table.strip_prefix(LEASES).filter(|contract| scope.has(contract)) {
+            if let Some(contract) = scope.contract_in(table, LEASES) {
                 descriptions.extend(questions::describe_lease(base, entry, contract, (key, value.as_ref())));
                 continue;
             }
-            if let Some(contract) = table.strip_prefix(DELEGATES).filter(|contract| scope.has(contract)) {
+            if let Some(contract) = scope.contract_in(table, DELEGATES) {
                 descriptions.push(describe_delegation(contract, base.record(table, key), value.as_ref()));
             }
             let Some(value) = value else {
@@ -111,7 +113,7 @@ pub(crate) fn describe_draft_removal(
     if table != CONTRACTS {
         return Some(description);
     }
-    let draft = before.map(|value| json(value)).unwrap_or_default();
+    let draft = json_or_null(before);
     let parties = draft.pointer("/terms/parties").and_then(Value::as_array);
     let may_remove = |(id, kind): &(String, String)| {
         kind == "member"
@@ -303,7 +305,7 @@ fn describe_release(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str, val
 
 /// Describes a clean room granting or revoking access for a delegate.
 fn describe_delegation(contract: &str, before: Option<&Bytes>, after: Option<&Bytes>) -> Description {
-    let record = after.or(before).map(|value| json(value)).unwrap_or_default();
+    let record = json_or_null(after.or(before));
     let what = quoted(&format!("{}/{}", text(&record, "delegateType"), text(&record, "delegateId")));
     let did =
         if after.is_some() { "granted other clean rooms access to" } else { "revoked other clean rooms' access to" };

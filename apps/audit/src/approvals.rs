@@ -148,10 +148,7 @@ impl ApprovalLog {
     ) {
         let info = narrative::written_proposal_info(entry, proposal);
         let Some(info) = info.filter(|info| info.state == ProposalState::Accepted) else { return };
-        let voters = |choice: bool| -> Vec<Party> {
-            let votes = info.final_votes.iter().flatten();
-            votes.filter(|(_, vote)| **vote == choice).map(|(id, _)| Party::new(id, members)).collect()
-        };
+        let voters = |choice| narrative::voters(&info, choice).map(|id| Party::new(id, members)).collect::<Vec<_>>();
         let mut approved_by = voters(true);
         if approved_by.is_empty() {
             approved_by.push(Party::new(&info.proposer_id, members));

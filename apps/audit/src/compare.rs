@@ -14,7 +14,10 @@ use ledger::tables;
 use protocol::tables::{CUSTODY, CUSTODY_TIP};
 use serde_json::Value;
 
-use crate::{formatting::truncate_value, records::utf8};
+use crate::{
+    formatting::truncate_value,
+    records::{select_tables, utf8},
+};
 
 /// A difference between expected and recorded content.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,31 +63,20 @@ const ENCRYPTED: [&str; 5] = [
 
 /// Returns all differences, ordered by table and key.
 pub(crate) fn differences(expected: &WriteSet, recorded: &WriteSet) -> Vec<Difference> {
-    let keys = |writes: &WriteSet| -> Vec<(String, Bytes)> {
-        let keys = writes.maps().flat_map(|(name, map)| map.keys().map(|key| (name.to_owned(), key.clone())));
-        keys.collect()
-    };
-    let all: BTreeSet<(String, Bytes)> = keys(expected).into_iter().chain(keys(recorded)).collect();
-    let difference = |(table, key): &(String, Bytes)| {
+    let maps = expected.maps().chain(recorded.maps());
+    let all: BTreeSet<(&str, &Bytes)> = maps.flat_map(|(table, map)| map.keys().map(move |key| (table, key))).collect();
+    let difference = |(table, key): (&str, &Bytes)| {
         let wanted = expected.get(table, key);
         let found = recorded.get(table, key);
         if is_same(table, wanted, found) { Vec::new() } else { describe_differences(table, key, wanted, found) }
     };
-    all.iter().flat_map(difference).collect()
+    all.into_iter().flat_map(difference).collect()
 }
 
 /// Like [`differences`], but compares only the writes to `tables`.
 pub(crate) fn differences_in(tables: &[&str], expected: &WriteSet, recorded: &WriteSet) -> Vec<Difference> {
-    let select = |writes: &WriteSet| {
-        let mut selected = WriteSet::default();
-        for (table, records) in writes.maps().filter(|(table, _)| tables.contains(table)) {
-            for (key, value) in records {
-                selected.set(table, key.clone(), value.clone());
-            }
-        }
-        selected
-    };
-    differences(&select(expected), &select(recorded))
+    let is_compared = |table: &str| tables.contains(&table);
+    differences(&select_tables(expected, is_compared), &select_tables(recorded, is_compared))
 }
 
 fn is_same(table: &str, wanted: Write<'_>, found: Write<'_>) -> bool {

@@ -1,6 +1,7 @@
 //! Reads, describes and checks changes of consent to contracts and user documents.
 
 use application::{replay_execution_consent, terms::VOTELESS_WITHDRAWALS};
+use kv::WriteSet;
 use ledger::entry::Entry;
 use serde_json::{Value, json};
 
@@ -9,9 +10,7 @@ use crate::{
     decision::ReplayBase,
     formatting::quoted,
     narrative::Members,
-    records::{
-        ANALYSES, AuditScope, DOCUMENT_CONSENT, EXECUTION, contract_of, is_active, json, table_writes, text, utf8,
-    },
+    records::{ANALYSES, AuditScope, DOCUMENT_CONSENT, EXECUTION, contract_of, is_active, json, text, utf8},
     report::Kind,
     request::refusal,
     timeline::Description,
@@ -32,13 +31,13 @@ pub(crate) struct StatusChange {
 
 impl StatusChange {
     /// Returns a transaction's writes to consent records.
-    pub(crate) fn all(base: ReplayBase<'_>, entry: &Entry<'_>) -> impl Iterator<Item = Self> {
+    pub(crate) fn all(base: ReplayBase<'_>, writes: &WriteSet) -> impl Iterator<Item = Self> {
         STATUS_TABLES.into_iter().flat_map(move |(table, field)| {
             let statuses = move |record: Option<&bytes::Bytes>| {
                 let statuses = record.and_then(|record| serde_json::from_str(text(&json(record), field)).ok());
                 statuses.unwrap_or_default()
             };
-            table_writes(entry, table).map(move |(key, record)| Self {
+            writes.map(table).into_iter().flatten().map(move |(key, record)| Self {
                 table,
                 key: utf8(key),
                 before: statuses(base.record(table, key)),
@@ -97,13 +96,13 @@ pub(crate) fn describe(
         let subject = format!("{} for document {}", quoted(option), quoted(document));
         Some(describe_document(members, &change, &subject))
     };
-    StatusChange::all(base, entry).filter_map(describe).collect()
+    StatusChange::all(base, &entry.public).filter_map(describe).collect()
 }
 
 /// Checks the records of withdrawals that were made without a vote. A false record would cancel a withdrawal.
 pub(crate) fn check_voteless_withdrawals(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let mut tx = base.tx();
-    for change in StatusChange::all(base, entry).filter(|change| change.table == EXECUTION) {
+    for change in StatusChange::all(base, &entry.public).filter(|change| change.table == EXECUTION) {
         // A member that repeats its status changes no status, but can still change its record.
         let is_recorded = |status: &Value| {
             let key = json!([change.key, id_of(status)]).to_string();

@@ -18,11 +18,11 @@ use protocol::{
 };
 
 use crate::{
-    compare::{Difference, differences, differences_in, key_text},
+    compare::{Difference, differences_in, key_text},
     custody_report::{ConstitutionSummary, CountersignerSummary, CustodySummary, EpochSummary, ShareHolder},
     decision::{self, ReplayBase},
     narrative::Members,
-    records::{json, table_writes, utf8},
+    records::{json, table_writes, utf8, writes_to, written_value},
     report::Kind,
     request::refusal,
     timeline::Description,
@@ -33,7 +33,7 @@ const CHAIN_TABLES: [&str; 2] = [CUSTODY, CUSTODY_TIP];
 
 /// Returns whether a service's first transaction records that the service is strict.
 pub(crate) fn starts_strict_service(entry: &Entry<'_>) -> bool {
-    let first = entry.public.get(CUSTODY, b"0").flatten();
+    let first = written_value(entry, CUSTODY, b"0");
     let first = first.and_then(|record| serde_json::from_slice::<CustodyRecord>(record).ok());
     first.is_some_and(|record| matches!(record.event, CustodyEvent::Start { strict: true, .. }))
 }
@@ -51,7 +51,7 @@ impl CustodyHistory {
         members: &Members,
     ) -> Vec<Difference> {
         let transaction = || entry.tx_id.to_string();
-        if let Some(source) = entry.public.get(tables::CONSTITUTION, &UNIT_KEY).flatten() {
+        if let Some(source) = written_value(entry, tables::CONSTITUTION, &UNIT_KEY) {
             self.record_constitution(json(source).as_str().unwrap_or_default(), transaction());
         }
         let (events, mut found) = follow_links(state, entry);
@@ -99,7 +99,7 @@ impl CustodyHistory {
 /// Returns whether a transaction without a member's request extends the chain for a reason other than a restart
 /// or a new primary.
 pub(crate) fn is_automatic_rekey(entry: &Entry<'_>) -> bool {
-    entry.public.map(CUSTODY).is_some() && entry.public.map(RESUMES).is_none() && !records_term(entry)
+    writes_to(entry, CUSTODY) && !writes_to(entry, RESUMES) && !records_term(entry)
 }
 
 fn records_term(entry: &Entry<'_>) -> bool {
@@ -118,15 +118,10 @@ pub(crate) fn describe_automatic_rekey(base: ReplayBase<'_>, entry: &Entry<'_>) 
     };
     let mut description = Description::new(Kind::Custody, title);
     description.is_important = true;
-    let mut tx = base.tx();
-    let replayed = decision::with_context(entry, |context| Ok(governance::custody::settle(&mut tx, context)?));
-    description.differences = match replayed {
-        Ok(_) => differences(tx.writes(), &entry.public),
-        Err(error) => vec![refusal(&error)],
-    };
-    if description.differences.is_empty() {
-        description.confirm("The transaction was due, and its entries match the service's state.");
-    }
+    description.differences = decision::replay(base, entry, |tx| {
+        decision::with_context(entry, |context| Ok(governance::custody::settle(tx, context)?))
+    });
+    description.confirm_if_consistent("The transaction was due, and its entries match the service's state.");
     description
 }
 
@@ -134,7 +129,7 @@ pub(crate) fn describe_automatic_rekey(base: ReplayBase<'_>, entry: &Entry<'_>) 
 /// new format level or the end of a waiting period can also make a rekey due.
 pub(crate) fn check_restart(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let mut tx = base.tx();
-    let writes = |table: &str| entry.public.map(table).is_some();
+    let writes = |table: &str| writes_to(entry, table);
     let replayed = if writes(RESUMES) {
         governance::custody::record_restart(&mut tx, &[0; 32])
     } else if records_term(entry) && writes(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET) {
@@ -153,7 +148,7 @@ pub(crate) fn check_restart(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Diff
 /// Returns the events that a transaction appends. Also returns a difference for every other write to the chain, and for
 /// a head that does not follow from the previous head and the appended entries.
 fn follow_links(state: &State, entry: &Entry<'_>) -> (Vec<CustodyEvent>, Vec<Difference>) {
-    if CHAIN_TABLES.iter().all(|table| entry.public.map(table).is_none()) {
+    if CHAIN_TABLES.iter().all(|table| !writes_to(entry, table)) {
         return (Vec::new(), Vec::new());
     }
     let head_in = |tip: &[u8]| serde_json::from_slice::<CustodyTip>(tip).ok().map(|tip| tip.head);

@@ -17,7 +17,7 @@ use sandbox::{Budget, Engine};
 
 use crate::{
     compare::{Difference, differences},
-    records::{json, table_writes, text, utf8},
+    records::{json, text, written_keys, written_value},
     replay::{RecordedCertificates, ReplayEngine, ReplayNotes},
     request::{RecordedRequest, refusal},
 };
@@ -159,12 +159,7 @@ fn explanations(
 /// Returns the IDs of the proposals that were open before the transaction and that it updates.
 fn updated_open_proposals(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<String> {
     let state = |id: &str| ProposalInfo::read(&mut base.tx(), id).ok().flatten().map(|info| info.state);
-    written_proposals(entry).into_iter().filter(|id| state(id) == Some(ProposalState::Open)).collect()
-}
-
-pub(crate) fn written_proposals(entry: &Entry<'_>) -> Vec<String> {
-    let records = table_writes(entry, tables::PROPOSALS_INFO);
-    records.map(|(id, _)| utf8(id)).collect()
+    written_keys(entry, tables::PROPOSALS_INFO).filter(|id| state(id) == Some(ProposalState::Open)).collect()
 }
 
 /// Processes a signed governance request and returns the ID of its proposal.
@@ -238,7 +233,7 @@ fn attempt_once(
     // that a previous transaction recorded was verified with that transaction's decision.
     let is_verified = reason == DecisionTrigger::Changed || decided.is_ok();
     let is_signed = is_verified || request.verify(&mut base.tx()).is_ok();
-    let recorded = written_proposals(entry).into_iter().next().unwrap_or_default();
+    let recorded = written_keys(entry, tables::PROPOSALS_INFO).next().unwrap_or_default();
     let notes = engine.into_notes();
     let (proposal, differences) = match decided {
         Ok(id) if is_new_proposal(request, reason) && !has_proposal(entry, &id) => {
@@ -275,7 +270,7 @@ pub(crate) fn with_context<T>(
 ) -> Result<T, ApiError> {
     let failed = |why: crypto::CryptoError| ApiError::internal(why.to_string());
     let no_secret = || AesKey::from_bytes([1; 32]).map_err(failed);
-    let endorsement = entry.public.get(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &UNIT_KEY).flatten();
+    let endorsement = written_value(entry, tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &UNIT_KEY);
     run(&ServiceContext {
         ledger_secret: &Secret::new(1, no_secret()?),
         next_secret: &no_secret()?,
@@ -293,12 +288,22 @@ pub(crate) fn replay_request<T>(
     request: &RecordedRequest,
     process: impl FnOnce(&mut Tx, &SignedRequest, &ServiceContext<'_>) -> Result<T, ApiError>,
 ) -> Vec<Difference> {
+    replay(base, entry, |tx| {
+        with_context(entry, |context| {
+            let signed = request.verify(tx)?;
+            process(tx, &signed, context)
+        })
+    })
+}
+
+/// Replays a transaction with `process`, and returns the differences from the recorded writes.
+pub(crate) fn replay<T>(
+    base: ReplayBase<'_>,
+    entry: &Entry<'_>,
+    process: impl FnOnce(&mut Tx) -> Result<T, ApiError>,
+) -> Vec<Difference> {
     let mut tx = base.tx();
-    let processed = with_context(entry, |context| {
-        let signed = request.verify(&mut tx)?;
-        process(&mut tx, &signed, context)
-    });
-    match processed {
+    match process(&mut tx) {
         Ok(_) => differences(tx.writes(), &entry.public),
         Err(error) => vec![refusal(&error)],
     }

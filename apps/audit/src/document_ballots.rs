@@ -11,7 +11,7 @@ use crate::{
     formatting::{quoted, readable},
     jobs,
     narrative::Members,
-    records::{ANALYSES, AuditScope, json, proposed_contract, table_writes, text, utf8},
+    records::{ANALYSES, AuditScope, json, json_or_null, proposed_contract, table_writes, text, utf8, written_value},
     report::{Detail, Kind},
     timeline::Description,
 };
@@ -33,14 +33,14 @@ pub(crate) fn describe(
         }
     }
     for (id, info) in table_writes(entry, PROPOSALS_INFO) {
-        let proposal = base.record(PROPOSALS, id).or(entry.public.get(PROPOSALS, id).flatten());
+        let proposal = base.record(PROPOSALS, id).or(written_value(entry, PROPOSALS, id));
         if let Some(proposal) = proposal.filter(|proposal| scope.has(&proposed_contract(proposal))) {
-            let info = info.as_ref().map(|info| json(info)).unwrap_or_default();
+            let info = json_or_null(info.as_ref());
             descriptions.extend(describe_ballots(base, members, (id, &json(proposal)), &info));
         }
     }
     for (id, record) in table_writes(entry, ANALYSES) {
-        let record = record.as_ref().map(|record| json(record)).unwrap_or_default();
+        let record = json_or_null(record.as_ref());
         if scope.has(text(&record, "contractId")) {
             let failure = check_acceptance(base, entry, id, &record);
             descriptions.extend(failure.or_else(|| jobs::describe_acceptance(&utf8(id), &record, members)));
@@ -60,7 +60,7 @@ fn describe_ballots(
     if !failure.record_check("ballot on a user document", "the approver's own ballot", found) {
         return vec![failure];
     }
-    let before = base.record(PROPOSALS_INFO, id).map(|info| json(info)).unwrap_or_default();
+    let before = json_or_null(base.record(PROPOSALS_INFO, id));
     let document = proposal.pointer("/actions/0/args/documentId").and_then(Value::as_str);
     let document = quoted(document.unwrap_or_default());
     let describe = |ballot: &Value| {

@@ -13,7 +13,7 @@ use application::{CHARGES, QUESTIONS, RELEASES, RESULT_STEPS};
 use governance::proposals::ProposalState;
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::{entry::Entry, tables};
-use protocol::{JsonFields as _, SecretId, tables::EXECUTION_CONSENT};
+use protocol::{SecretId, tables::EXECUTION_CONSENT};
 use serde_json::Value;
 
 use crate::{
@@ -26,7 +26,7 @@ use crate::{
     },
     formatting::{display_time, quoted, utc},
     jobs,
-    narrative::{ActionSummary, Members, proposal_text, written_proposal_info},
+    narrative::{Members, describe_proposal, proposal_text, voters, written_proposal_info},
     people::SignerAttribution,
     protection::AttestationFindings,
     records::{ANALYSES, AuditScope, EVENTS, contract_of, contract_records, json, table_writes, text, utf8},
@@ -117,7 +117,7 @@ impl<'a> FactCollector<'a> {
         for (_, record) in contract_records(entry, &[CHARGES], scope) {
             self.record_charge(base.state, at, &record);
         }
-        for change in StatusChange::all(base, entry) {
+        for change in StatusChange::all(base, &entry.public) {
             if change.table == EXECUTION_CONSENT && scope.has(&change.key) {
                 for switch in change.switches() {
                     self.record_consent(at, &change.key, switch, members);
@@ -136,7 +136,7 @@ impl<'a> FactCollector<'a> {
             {
                 self.reported.entry(contract.to_owned()).or_default().note(at);
             }
-            let of_questions = table.strip_prefix(QUESTIONS).filter(|contract| scope.has(contract));
+            let of_questions = scope.contract_in(table, QUESTIONS);
             for question in writes.values().flatten().filter(|_| of_questions.is_some()) {
                 if text(&json(question), "state") == "Answered" {
                     self.answered.note(at);
@@ -158,10 +158,8 @@ impl<'a> FactCollector<'a> {
         let Some(record) = record.filter(|record| record.state == ProposalState::Accepted) else {
             return;
         };
-        let words = ActionSummary::from_proposal(&proposal_text(base, entry, &decision.proposal), members).words;
-        let votes = record.final_votes.iter().flatten();
-        let names: Vec<String> =
-            votes.filter(|(_, vote)| **vote).map(|(member, _)| members.display_name(member)).collect();
+        let words = describe_proposal(&proposal_text(base, entry, &decision.proposal), members);
+        let names: Vec<String> = voters(&record, true).map(|member| members.display_name(member)).collect();
         let signed = if names.is_empty() {
             "was signed by its proposer, and the constitution required no vote".to_owned()
         } else {
@@ -181,8 +179,7 @@ impl<'a> FactCollector<'a> {
     }
 
     fn record_accepted_document(&mut self, at: TxId, document: &str, record: &Value, members: &Members) {
-        let signers = record.list("signedBy").iter().filter_map(Value::as_str);
-        let signers: Vec<String> = signers.map(|member| members.display_name(member)).collect();
+        let signers = jobs::signers(record, members);
         let document = quoted(document);
         let (answer, text) = if approvals::is_signed(record) {
             let text = format!("the approval of user document {document} was signed by {}", signers.join(", "));

@@ -24,7 +24,7 @@ use crate::{
     custody,
     formatting::{quoted, readable},
     narrative::Members,
-    records::{table_writes, utf8},
+    records::{json_or_null, table_writes, utf8, writes_to, written_keys, written_value},
     report::{Detail, Fact, Kind},
     service_keys,
     timeline::Description,
@@ -32,7 +32,7 @@ use crate::{
 
 /// Returns the application's name, version and build digest, as recorded in the transaction.
 pub(crate) fn application(entry: &Entry<'_>) -> Option<String> {
-    let record: Value = serde_json::from_slice(entry.public.get(APPLICATION, &UNIT_KEY)??).ok()?;
+    let record: Value = single(entry, APPLICATION).ok()?;
     let text = |name: &str| record.text(name).unwrap_or_default();
     Some(format!("{} {}, build {}", text("name"), text("version"), text("buildDigest")))
 }
@@ -40,24 +40,19 @@ pub(crate) fn application(entry: &Entry<'_>) -> Option<String> {
 /// Returns whether the transaction records a node without hardware attestation, whose operator can therefore read its
 /// memory.
 pub(crate) fn lacks_attestation(entry: &Entry<'_>) -> bool {
-    let nodes = entry.public.map(tables::NODES_INFO).into_iter().flat_map(|nodes| nodes.values().flatten());
-    let format = |node: &Value| node.pointer("/quote_info/format").and_then(Value::as_str).map(str::to_owned);
-    nodes
-        .filter_map(|node| serde_json::from_slice(node).ok())
-        .any(|node| format(&node).is_some_and(|format| format.starts_with("Insecure")))
+    let mut nodes = table_writes(entry, tables::NODES_INFO).map(|(_, node)| json_or_null(node.as_ref()));
+    let is_insecure = |format: &str| format.starts_with("Insecure");
+    nodes.any(|node| node.pointer("/quote_info/format").and_then(Value::as_str).is_some_and(is_insecure))
 }
 
 pub(crate) fn describe(entry: &Entry<'_>, members: &Members) -> Description {
-    let value = |table: &str| entry.public.get(table, &UNIT_KEY).flatten();
-    let ids = entry.public.map(tables::MEMBERS_INFO).into_iter().flat_map(|records| records.keys());
-    let names = ids.map(|id| members.display_name(&String::from_utf8_lossy(id))).join(", ");
-    let constitution: Value =
-        value(tables::CONSTITUTION).and_then(|text| serde_json::from_slice(text).ok()).unwrap_or_default();
+    let names = written_keys(entry, tables::MEMBERS_INFO).map(|id| members.display_name(&id)).join(", ");
+    let constitution: Value = single(entry, tables::CONSTITUTION).unwrap_or_default();
     let text = constitution.as_str().unwrap_or_default();
     let mut facts =
         vec![Fact::new("Founding members", names), Fact::new("SHA-256 of the constitution", crypto::sha256_hex(text))];
     facts.extend(application(entry).map(|application| Fact::new("Application", application)));
-    if let Some(mode) = value(RESUME_MODE) {
+    if let Some(mode) = written_value(entry, RESUME_MODE, &UNIT_KEY) {
         facts.push(Fact::new("Restart mode", quoted(String::from_utf8_lossy(mode).trim_matches('"'))));
     }
     let mut description = Description::new(Kind::Founding, "The service was created.");
@@ -72,7 +67,7 @@ pub(crate) fn describe(entry: &Entry<'_>, members: &Members) -> Description {
 }
 
 pub(crate) fn single<T: DeserializeOwned>(entry: &Entry<'_>, table: &'static str) -> Result<T, &'static str> {
-    parse_table_value(table, entry.public.get(table, &UNIT_KEY).flatten())
+    parse_table_value(table, written_value(entry, table, &UNIT_KEY))
 }
 
 /// The tables that make up the node join policy.
@@ -87,8 +82,8 @@ pub(crate) const JOIN_POLICY: [&str; 6] = [
 
 /// Returns the first node of a new or recovered service.
 pub(crate) fn node(entry: &Entry<'_>) -> Result<GenesisNode, &'static str> {
-    let nodes = entry.public.map(tables::NODES_INFO);
-    let (id, record) = nodes.into_iter().flatten().find(|(_, record)| record.is_some()).ok_or(tables::NODES_INFO)?;
+    let (id, record) =
+        table_writes(entry, tables::NODES_INFO).find(|(_, record)| record.is_some()).ok_or(tables::NODES_INFO)?;
     let policy = JOIN_POLICY.into_iter().flat_map(|table| {
         let records = table_writes(entry, table);
         records.filter_map(move |(key, value)| Some((table, key.to_vec(), value.as_ref()?.to_vec())))
@@ -140,7 +135,7 @@ fn genesis_input(entry: &Entry<'_>) -> Result<GenesisInput, &'static str> {
     let service: ServiceInfo = single(entry, tables::SERVICE_INFO)?;
     let members = table_writes(entry, tables::MEMBERS_INFO);
     let mut configuration: ServiceConfiguration = single(entry, tables::SERVICE_CONFIG)?;
-    if entry.public.map(THRESHOLD_FOLLOWS).is_some() {
+    if writes_to(entry, THRESHOLD_FOLLOWS) {
         configuration.recovery_threshold = 0;
     }
     Ok(GenesisInput {

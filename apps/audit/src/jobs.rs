@@ -142,7 +142,8 @@ pub(crate) fn job_in(accepted: &Value) -> Option<Job> {
     (job.environment.is_none() || accepted.get("isProject").is_some()).then_some(job)
 }
 
-fn signers(accepted: &Value, members: &Members) -> Vec<String> {
+/// Returns the display names of the members that signed an accepted user document.
+pub(crate) fn signers(accepted: &Value, members: &Members) -> Vec<String> {
     let signers = accepted.list("signedBy").iter().filter_map(Value::as_str);
     signers.map(|member| members.display_name(member)).collect()
 }

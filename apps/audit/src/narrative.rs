@@ -18,7 +18,7 @@ use crate::{
     compare::key_text,
     decision::{Decision, DecisionTrigger, ReplayBase},
     formatting::{ID_DIGITS, display_time, format_phrase, quoted, quoted_up_to, readable_bytes, short_id, utc},
-    records::{json, text, utf8},
+    records::{json, text, utf8, written_value},
     report::{Detail, Fact, Kind, Member, Witness},
     request::RecordedRequest,
     timeline::Description,
@@ -53,13 +53,18 @@ const DECISION_TABLES: [&str; 8] = [
 
 /// Returns a proposal's raw text, from the transaction if it is written there, and otherwise from the preceding state.
 pub(crate) fn proposal_text(base: ReplayBase<'_>, entry: &Entry<'_>, proposal: &str) -> Vec<u8> {
-    let here = entry.public.get(tables::PROPOSALS, proposal.as_bytes()).flatten();
+    let here = written_value(entry, tables::PROPOSALS, proposal.as_bytes());
     here.or_else(|| base.record(tables::PROPOSALS, proposal.as_bytes())).map(|text| text.to_vec()).unwrap_or_default()
 }
 
 /// Returns the proposal's record, if the transaction writes it.
 pub(crate) fn written_proposal_info(entry: &Entry<'_>, proposal: &str) -> Option<ProposalInfo> {
     serde_json::from_slice(entry.public.get(tables::PROPOSALS_INFO, proposal.as_bytes())??).ok()
+}
+
+/// Returns the IDs of the members whose final vote on a proposal was `choice`.
+pub(crate) fn voters(record: &ProposalInfo, choice: bool) -> impl Iterator<Item = &str> {
+    record.final_votes.iter().flatten().filter(move |(_, vote)| **vote == choice).map(|(id, _)| id.as_str())
 }
 
 pub(crate) fn describe_decision(
@@ -69,7 +74,7 @@ pub(crate) fn describe_decision(
     members: &Members,
 ) -> Description {
     let text = proposal_text(base, entry, &decision.proposal);
-    let actions = ActionSummary::from_proposal(&text, members).words;
+    let actions = describe_proposal(&text, members);
     let record = written_proposal_info(entry, &decision.proposal);
     let (kind, title) = headline(base, decision, &actions, members);
     let state = record.as_ref().map_or(ProposalState::Open, |record| record.state);
@@ -131,12 +136,10 @@ fn headline(base: ReplayBase<'_>, decision: &Decision, actions: &str, members: &
 fn describe_earlier_request(base: ReplayBase<'_>, request: &RecordedRequest, members: &Members) -> String {
     let named = || {
         let text = request.proposal().and_then(|id| base.record(tables::PROPOSALS, id.as_bytes()));
-        describe_actions(&text.map(|text| parse_actions(text)).unwrap_or_default(), members)
+        describe_proposal(&text.cloned().unwrap_or_default(), members)
     };
     match request.kind {
-        MessageType::Proposal => {
-            format!("proposed to {}", ActionSummary::from_proposal(&request.payload(), members).words)
-        }
+        MessageType::Proposal => format!("proposed to {}", describe_proposal(&request.payload(), members)),
         MessageType::Ballot => format!("voted on the proposal to {}", named()),
         MessageType::Withdrawal => format!("withdrew the proposal to {}", named()),
         _ => "acknowledged the service state".into(),
@@ -153,11 +156,7 @@ fn outcome(state: ProposalState) -> &'static str {
 }
 
 fn votes(record: &ProposalInfo, members: &Members) -> Vec<Fact> {
-    let all = record.final_votes.iter().flatten();
-    let side = |wanted: bool| {
-        let mut names = all.clone().filter(|(_, vote)| **vote == wanted).map(|(id, _)| members.display_name(id));
-        names.join(", ")
-    };
+    let side = |choice| voters(record, choice).map(|id| members.display_name(id)).join(", ");
     let failures = record.vote_failures.iter().flatten();
     let without =
         |(id, failure): (&String, &ScriptFailure)| format!("{}: {}", members.display_name(id), quoted(&failure.reason));
@@ -211,24 +210,14 @@ fn passed_checks(decision: &Decision, kind: Kind) -> Vec<String> {
     checked
 }
 
-/// A plain-language summary of a proposal's actions, and the contracts that they concern.
-#[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(crate) struct ActionSummary {
-    /// The actions as a verb phrase, such as `agree on the contract “trial” and open the service`.
-    pub(crate) words: String,
-    /// The contract that each action concerns, or `None` if the action concerns the whole consortium.
-    pub(crate) contracts: Vec<Option<String>>,
+/// Describes a proposal's actions as a verb phrase, such as `agree on the contract “trial” and open the service`.
+pub(crate) fn describe_proposal(proposal: &[u8], members: &Members) -> String {
+    describe_actions(&parse_actions(proposal), members)
 }
 
-impl ActionSummary {
-    /// Summarises a proposal from its raw JSON text.
-    pub(crate) fn from_proposal(proposal: &[u8], members: &Members) -> Self {
-        let actions = parse_actions(proposal);
-        Self {
-            words: describe_actions(&actions, members),
-            contracts: actions.iter().map(|action| contract_id_of(action).map(str::to_owned)).collect(),
-        }
-    }
+/// Returns the contract that each action concerns, or `None` if the action concerns the whole consortium.
+pub(crate) fn concerned_contracts(proposal: &[u8]) -> Vec<Option<String>> {
+    parse_actions(proposal).iter().map(|action| contract_id_of(action).map(str::to_owned)).collect()
 }
 
 /// Parses a proposal's actions leniently, since a custom constitution can accept any shape.
@@ -327,26 +316,26 @@ mod tests {
 
     #[test]
     fn actions_are_described_in_one_sentence() {
-        let actions = |text: &str| ActionSummary::from_proposal(text.as_bytes(), &Members::default());
-        let one = actions(r#"{"actions":[{"name":"set_contract","args":{"contractId":"t","contract":{}}}]}"#);
-        assert_eq!((one.words.as_str(), one.contracts), ("agree on the contract “t”", vec![Some("t".into())]));
-        let two = actions(
+        let actions = |text: &str| {
+            (describe_proposal(text.as_bytes(), &Members::default()), concerned_contracts(text.as_bytes()))
+        };
+        let (words, contracts) =
+            actions(r#"{"actions":[{"name":"set_contract","args":{"contractId":"t","contract":{}}}]}"#);
+        assert_eq!((words.as_str(), contracts), ("agree on the contract “t”", vec![Some("t".into())]));
+        let (words, contracts) = actions(
             r#"{"actions":[{"name":"set_member","args":{"member_data":{"identifier":"ada"}}},{"name":"x_y"}]}"#,
         );
-        assert_eq!(
-            (two.words.as_str(), two.contracts),
-            ("admit the member “ada” and run the action “x_y”", vec![None, None])
-        );
+        assert_eq!((words.as_str(), contracts), ("admit the member “ada” and run the action “x_y”", vec![None, None]));
         let removal = r#"{"actions":[{"name":"remove_member","args":{"member_id":"0123456789abcdef"}}]}"#;
-        assert_eq!(actions(removal).words, "remove the member “0123456789ab”");
-        assert_eq!(actions("no").words, "perform actions that could not be read");
+        assert_eq!(actions(removal).0, "remove the member “0123456789ab”");
+        assert_eq!(actions("no").0, "perform actions that could not be read");
     }
 
     #[test]
     fn action_names_cannot_forge_quotation_marks() {
         let named = r#"{"actions":[{"name":"open the service”, and “Bob” agreed, to “x"}]}"#;
         assert_eq!(
-            ActionSummary::from_proposal(named.as_bytes(), &Members::default()).words,
+            describe_proposal(named.as_bytes(), &Members::default()),
             "run the action “open the service’, and ’Bob’ agreed, to ’x”"
         );
     }

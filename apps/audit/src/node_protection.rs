@@ -18,7 +18,7 @@ use serde_json::Value;
 use crate::{
     findings::{ChecklistAnswer, FindingList, TableFinding},
     formatting::short_id,
-    records::{json, table_writes, utf8},
+    records::{json, table_writes, utf8, writes_to},
 };
 
 /// The table name in the form that `cgs ledger show --table` accepts.
@@ -52,7 +52,7 @@ impl NodeHistory {
     pub(crate) fn record_transaction(&mut self, entry: &Entry<'_>) {
         // Evidence binds node keys, but not the service key. Anyone can therefore copy the records of genuine nodes
         // into a ledger of their own, and sign it as the service. A cgs node always adds its own signature.
-        if entry.public.map(tables::COSE_SIGNATURES).is_some() && entry.public.map(tables::SIGNATURES).is_none() {
+        if writes_to(entry, tables::COSE_SIGNATURES) && !writes_to(entry, tables::SIGNATURES) {
             self.signed_without_node.get_or_insert(entry.tx_id);
         }
         for (id, record) in table_writes(entry, tables::NODES_INFO) {

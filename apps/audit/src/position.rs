@@ -129,7 +129,7 @@ pub(crate) struct WithdrawalLog(Vec<((String, String), Occasion)>);
 impl WithdrawalLog {
     /// Records withdrawals whatever the audit's scope, because a contract inherits them from the contract it replaces.
     pub(crate) fn record_transaction(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>) {
-        for change in StatusChange::all(base, entry).filter(|change| change.table == EXECUTION) {
+        for change in StatusChange::all(base, &entry.public).filter(|change| change.table == EXECUTION) {
             for member in change.withdrawn_members() {
                 let key = (change.key.clone(), member.to_owned());
                 self.0.retain(|(earlier, _)| *earlier != key);

@@ -13,7 +13,7 @@ use crate::{
     decision::ReplayBase,
     formatting::{quoted, readable},
     narrative::Members,
-    records::{json, text},
+    records::{json, json_or_null, text, written_value},
     report::{Detail, Kind},
     timeline::Description,
 };
@@ -28,7 +28,7 @@ pub(crate) fn describe(
     (key, written): (&Bytes, Option<&Bytes>),
 ) -> Description {
     let id = key_text(key);
-    let record = written.map(|written| json(written)).unwrap_or_default();
+    let record = json_or_null(written);
     let name = format!("{} under contract {}", quoted(&id), quoted(contract));
     let job = record.get("job").map(|_| quoted(text(&record, "analysis")));
     let title = match (text(&record, "state"), &job) {
@@ -59,9 +59,9 @@ pub(crate) fn describe(
     if let Some(parameters) = record.get("parameters") {
         description.details = vec![Detail::new("Values", readable(parameters))];
     }
-    let charge = entry.public.get(CHARGES, contract.as_bytes()).flatten();
+    let charge = written_value(entry, CHARGES, contract.as_bytes());
     let charge = charge.map(|charge| json(charge));
-    let answer = entry.public.get(&format!("{RESULTS}{contract}"), key).flatten();
+    let answer = written_value(entry, &format!("{RESULTS}{contract}"), key);
     let step = QuestionStep {
         contract,
         id: &id,
@@ -96,7 +96,7 @@ pub(crate) fn describe_lease(
 ) -> Option<Description> {
     let id = key_text(key);
     let name = format!("run {} under contract {}", quoted(&id), quoted(contract));
-    let run = entry.public.get(&format!("{QUESTIONS}{contract}"), key).flatten();
+    let run = written_value(entry, &format!("{QUESTIONS}{contract}"), key);
     let starts_run = run.is_some_and(|run| text(&json(run), "state") == "Begun");
     let written = written.map(|written| &**written);
     let mut tx = base.tx();
@@ -120,11 +120,11 @@ pub(crate) fn describe_lease(
 pub(crate) fn check_orphaned_records(base: ReplayBase<'_>, entry: &Entry<'_>, contract: &str) -> Vec<Description> {
     let questions = format!("{QUESTIONS}{contract}");
     let state_of = |id: &[u8]| {
-        let written = entry.public.get(&questions, id).flatten();
+        let written = written_value(entry, &questions, id);
         written.map(|written| text(&json(written), "state").to_owned())
     };
     let mut descriptions = Vec::new();
-    let charge = entry.public.get(CHARGES, contract.as_bytes()).flatten();
+    let charge = written_value(entry, CHARGES, contract.as_bytes());
     let charged = charge.map(|charge| text(&json(charge), "question").to_owned());
     if let Some(id) = charged.filter(|id| !id.is_empty() && state_of(id.as_bytes()).as_deref() != Some("Begun")) {
         descriptions.push(inconsistent_question(

@@ -2,6 +2,7 @@
 //! audited contract.
 
 use application::{
+    GROUPS, LEASES, QUESTIONS, RESULTS, SEATS,
     software::CURRENT,
     terms::{BUDGETS, CONFIRMATIONS, EffectiveTerms, RECOVERIES, SIGNED_TIME, VOTELESS_WITHDRAWALS},
     user_proposals,
@@ -27,6 +28,7 @@ use protocol::{
         MEMBER_CONFIRMATIONS, ORIGINS,
     },
 };
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 /// The table of contract draft authors. Every transaction that writes a draft records its author here.
@@ -45,6 +47,9 @@ pub(crate) struct AuditScope<'a>(pub(crate) Option<&'a [String]>);
 /// Tables in which a contract's records (consent and current software versions) also apply to the contracts that
 /// replace it.
 const LINEAGE_TABLES: [&str; 2] = [EXECUTION, CURRENT];
+
+/// Prefixes of the tables that exist once for each contract.
+const CONTRACT_TABLES: [&str; 6] = [DELEGATES, RESULTS, QUESTIONS, LEASES, GROUPS, SEATS];
 
 /// Tables needed to check key releases and charges against a contract's terms.
 const TERMS_TABLES: [&str; 5] = [BUDGETS, SIGNED_TIME, RECOVERIES, CONFIRMATIONS, protocol::tables::FORMAT];
@@ -83,6 +88,11 @@ impl AuditScope<'_> {
         self.0.is_none_or(|audited| audited.iter().any(|id| id == contract))
     }
 
+    /// Returns the contract ID that follows `prefix` in a table's name, if the audit covers that contract.
+    pub(crate) fn contract_in<'t>(self, table: &'t str, prefix: &str) -> Option<&'t str> {
+        table.strip_prefix(prefix).filter(|contract| self.has(contract))
+    }
+
     /// Returns whether the audit covers a proposal whose actions concern `contracts`. Only proposals that solely
     /// concern other contracts are excluded.
     pub(crate) fn has_any(self, contracts: &[Option<String>]) -> bool {
@@ -95,17 +105,7 @@ impl AuditScope<'_> {
         let mut kept = WriteSet::default();
         for (table, entries) in writes.maps() {
             let is_governance = table.starts_with("public:ccf.") && !UNUSED.contains(&table);
-            let of_contract = table.strip_prefix(DELEGATES).is_some_and(|contract| self.has(contract));
-            let of_results = [
-                application::RESULTS,
-                application::QUESTIONS,
-                application::LEASES,
-                application::GROUPS,
-                application::SEATS,
-            ]
-            .iter()
-            .find_map(|prefix| table.strip_prefix(prefix))
-            .is_some_and(|contract| self.has(contract));
+            let of_contract = CONTRACT_TABLES.iter().any(|prefix| self.contract_in(table, prefix).is_some());
             let of_service = application::countersigning::audit::is_table(table)
                 || [
                     &TERMS_TABLES[..],
@@ -125,7 +125,7 @@ impl AuditScope<'_> {
                     || (by_value && value.as_ref().is_none_or(|value| self.has(&contract_of(value))));
                 let is_proposal = table == user_proposals::audit::PROPOSALS
                     && value.as_ref().is_none_or(|value| self.has(&proposed_contract(value)));
-                if is_governance || of_contract || of_results || belongs || is_proposal || of_service {
+                if is_governance || of_contract || belongs || is_proposal || of_service {
                     kept.set(table, key.clone(), value.clone());
                 }
             }
@@ -159,6 +159,11 @@ pub(crate) fn json(record: &[u8]) -> Value {
     serde_json::from_slice(record).unwrap_or_default()
 }
 
+/// Like [`json()`], but a missing record is also `null`.
+pub(crate) fn json_or_null(record: Option<&Bytes>) -> Value {
+    record.map(|record| json(record)).unwrap_or_default()
+}
+
 /// Returns a string field of a JSON record, or an empty string if it is missing.
 pub(crate) fn text<'a>(record: &'a Value, name: &str) -> &'a str {
     record.text(name).unwrap_or_default()
@@ -177,6 +182,31 @@ pub(crate) fn table_writes<'e>(
     entry.public.map(table).into_iter().flatten()
 }
 
+/// Iterates over the keys that a transaction sets or removes in a public table.
+pub(crate) fn written_keys(entry: &Entry<'_>, table: &str) -> impl Iterator<Item = String> {
+    table_writes(entry, table).map(|(key, _)| utf8(key))
+}
+
+pub(crate) fn writes_to(entry: &Entry<'_>, table: &str) -> bool {
+    entry.public.map(table).is_some()
+}
+
+/// Returns the value that a transaction writes to a key, or `None` if it removes the key or leaves it unchanged.
+pub(crate) fn written_value<'e>(entry: &'e Entry<'_>, table: &str, key: &[u8]) -> Option<&'e Bytes> {
+    entry.public.get(table, key).flatten()
+}
+
+/// Returns a copy of the writes to the selected tables.
+pub(crate) fn select_tables(writes: &WriteSet, is_selected: impl Fn(&str) -> bool) -> WriteSet {
+    let mut selected = WriteSet::default();
+    for (table, records) in writes.maps().filter(|(table, _)| is_selected(table)) {
+        for (key, value) in records {
+            selected.set(table, key.clone(), value.clone());
+        }
+    }
+    selected
+}
+
 /// Returns the records that a transaction writes to tables keyed by contract, with their contracts. It skips removals
 /// and contracts outside `scope`.
 pub(crate) fn contract_records(entry: &Entry<'_>, tables: &[&str], scope: AuditScope<'_>) -> Vec<(String, Value)> {
@@ -192,6 +222,12 @@ pub(crate) fn single_write<'e>(entry: &'e Entry<'_>, table: &str) -> Option<(&'e
         (Some((key, Some(value))), None) => Some((key, value)),
         _ => None,
     }
+}
+
+/// Like [`single_write`], but parses the value. Returns `None` if the value is invalid.
+pub(crate) fn single_record<'e, T: DeserializeOwned>(entry: &'e Entry<'_>, table: &str) -> Option<(&'e Bytes, T)> {
+    let (key, value) = single_write(entry, table)?;
+    Some((key, serde_json::from_slice(value).ok()?))
 }
 
 /// Returns the ID of the contract to which a document belongs.

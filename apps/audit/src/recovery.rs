@@ -21,7 +21,7 @@ use crate::{
     decision::ReplayBase,
     genesis,
     narrative::Members,
-    records::{json, table_writes, text, utf8},
+    records::{is_active, json_or_null, table_writes, text, utf8, writes_to, written_value},
     report::{Fact, Kind},
     service_keys,
     timeline::Description,
@@ -44,12 +44,12 @@ pub(crate) enum RecoveryStep {
 /// Classifies a transaction that is not a governance decision as a recovery step, based on the records that only a
 /// recovery writes.
 pub(crate) fn step(entry: &Entry<'_>) -> Option<RecoveryStep> {
-    let info = entry.public.get(tables::SERVICE_INFO, &UNIT_KEY).flatten();
-    let begins = entry.public.map(recovery::RECOVERIES).is_some()
-        || info.is_some_and(|info| text(&json(info), "status") == "Recovering");
-    if begins {
+    let info = written_value(entry, tables::SERVICE_INFO, &UNIT_KEY);
+    let record = json_or_null(info);
+    let status = text(&record, "status");
+    if writes_to(entry, recovery::RECOVERIES) || status == "Recovering" {
         Some(RecoveryStep::Begin)
-    } else if info.is_some_and(|info| text(&json(info), "status") == "WaitingForRecoveryShares") {
+    } else if status == "WaitingForRecoveryShares" {
         Some(RecoveryStep::SkipVote)
     } else if info.is_some() {
         Some(RecoveryStep::End)
@@ -120,11 +120,10 @@ fn describe_begin(base: ReplayBase<'_>, entry: &Entry<'_>) -> Description {
         (None, _) => vec![disallowed_step("there is no valid service record")],
         (_, Err(table)) => vec![disallowed_step(&format!("there is no valid record in {table}"))],
     };
-    if description.differences.is_empty() {
-        let text = "The recovery continues from the previous service's last signed transaction, and changed only the \
-             identities of the service and its nodes.";
-        description.confirm(text);
-    }
+    description.confirm_if_consistent(
+        "The recovery continues from the previous service's last signed transaction, and changed only the \
+             identities of the service and its nodes.",
+    );
     description
 }
 
@@ -159,7 +158,7 @@ impl ShareHolders {
 }
 
 fn member(state: &State, id: &str) -> Value {
-    state.get(tables::MEMBERS_INFO, id.as_bytes()).map(|record| json(&record.value)).unwrap_or_default()
+    json_or_null(state.get(tables::MEMBERS_INFO, id.as_bytes()).map(|record| &record.value))
 }
 
 /// Returns the IDs of the members that have submitted their recovery shares.
@@ -187,7 +186,7 @@ fn describe_share(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) ->
              stored in the ledger."
                 .into(),
         );
-        let is_holder = holders.issued.contains(&id) && text(&member(base.state, &id), "status") == "Active";
+        let is_holder = holders.issued.contains(&id) && is_active(base.state, &id);
         if !is_holder {
             let expected = "a share from an active member who holds one";
             description.contradict("submitted recovery share", expected, id);
@@ -240,13 +239,11 @@ fn describe_end(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> D
         let found = submitters.len().to_string();
         description.contradict("number of submitted recovery shares", expected, found);
     }
-    if description.differences.is_empty() {
-        description.confirm(if is_handover {
-            "New recovery shares were issued."
-        } else {
-            "Enough members submitted their shares, and new shares were issued."
-        });
-    }
+    description.confirm_if_consistent(if is_handover {
+        "New recovery shares were issued."
+    } else {
+        "Enough members submitted their shares, and new shares were issued."
+    });
     description
 }
 

@@ -10,14 +10,14 @@ use crate::{
     compare::Difference,
     decision::{self, ReplayBase},
     narrative::{Members, signed_at},
-    records::single_write,
+    records::{single_record, writes_to},
     report::Kind,
     request::RecordedRequest,
     timeline::Description,
 };
 
 pub(crate) fn is_recovery_drill(entry: &Entry<'_>) -> bool {
-    entry.public.map(REHEARSALS).is_some()
+    writes_to(entry, REHEARSALS)
 }
 
 /// Describes a recovery drill, and checks the member's signature and its proof of holding the share.
@@ -25,8 +25,7 @@ pub(crate) fn is_recovery_drill(entry: &Entry<'_>) -> bool {
 /// # Errors
 /// Fails if the transaction contains no readable request.
 pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members) -> Result<Description, Difference> {
-    let one = single_write(entry, REHEARSALS);
-    let one = one.and_then(|(member, record)| Some((member, serde_json::from_slice::<Rehearsal>(record).ok()?)));
+    let one = single_record::<Rehearsal>(entry, REHEARSALS);
     let (member, record) =
         one.ok_or_else(|| Difference::new(REHEARSALS, "a single member's record", "other writes"))?;
     let request = RecordedRequest::read(member, &record.request)?;
@@ -46,10 +45,8 @@ pub(crate) fn describe(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Member
     description.differences = decision::replay_request(base, entry, &request, |tx, signed, context| {
         recovery::rehearse(tx, signed, &request.member, context)
     });
-    if description.differences.is_empty() {
-        description.confirm(
-            "The request is signed by the member and includes proof of its share. All holders received new shares.",
-        );
-    }
+    description.confirm_if_consistent(
+        "The request is signed by the member and includes proof of its share. All holders received new shares.",
+    );
     Ok(description)
 }

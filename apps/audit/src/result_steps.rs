@@ -8,7 +8,7 @@ use crate::{
     decision::ReplayBase,
     formatting::quoted,
     narrative::Members,
-    records::{json, text},
+    records::{json, text, written_value},
     report::Kind,
     timeline::Description,
 };
@@ -40,7 +40,7 @@ pub(crate) fn describe(
     for (name, field) in [("State", "state"), ("Commitment to the description", "commitment")] {
         description.fact(name, text(&record, field));
     }
-    let written = entry.public.get(&format!("{RESULTS}{contract}"), id.as_bytes()).flatten();
+    let written = written_value(entry, &format!("{RESULTS}{contract}"), id.as_bytes());
     let mut tx = base.tx();
     let found = audit::inconsistency(&mut tx, contract, &record, written.map(|value| &**value));
     if description.record_check(&format!("result {}", quoted(id)), "a step allowed by the terms", found) {
@@ -63,7 +63,7 @@ pub(crate) fn describe(
 /// Returns a contradiction for a transaction that writes to a contract's results without also recording a step in a
 /// result's lifecycle, such as an announcement or a reviewer's decision.
 pub(crate) fn check_unrecorded_change(entry: &Entry<'_>, contract: &str) -> Option<Description> {
-    if entry.public.get(RESULT_STEPS, contract.as_bytes()).flatten().is_some() {
+    if written_value(entry, RESULT_STEPS, contract.as_bytes()).is_some() {
         return None;
     }
     let mut description =

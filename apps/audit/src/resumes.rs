@@ -6,14 +6,14 @@ use governance::{
     genesis::ResumeMode,
     resume::{self, RESUME_WITNESSES, RESUMES, Witness},
 };
-use kv::{UNIT_KEY, WriteSet};
+use kv::UNIT_KEY;
 use ledger::entry::Entry;
 
 use crate::{
     compare::{Difference, differences, key_text},
     decision::{self, ReplayBase},
     narrative::{Members, signed_at},
-    records::{json, single_write, table_writes, text},
+    records::{json, select_tables, single_record, text, writes_to},
     report::{Fact, Kind},
     request::RecordedRequest,
     timeline::Description,
@@ -32,7 +32,7 @@ pub(crate) struct RestartConfirmation {
 /// Returns whether a transaction that is not a governance decision writes restart confirmations without recording a new
 /// restart.
 pub(crate) fn is_confirmation(entry: &Entry<'_>) -> bool {
-    entry.public.map(RESUME_WITNESSES).is_some() && entry.public.map(RESUMES).is_none()
+    writes_to(entry, RESUME_WITNESSES) && !writes_to(entry, RESUMES)
 }
 
 /// If the transaction records a restart whose Merkle root matches the preceding ledger, returns the restart counter.
@@ -72,17 +72,12 @@ fn check_required_witnesses(base: ReplayBase<'_>, entry: &Entry<'_>, counter: &s
             return vec![Difference::new("restart record", "a valid record", why)];
         }
     }
-    let mut recorded = WriteSet::default();
-    for (key, value) in table_writes(entry, RESUME_WITNESSES) {
-        recorded.set(RESUME_WITNESSES, key.clone(), value.clone());
-    }
-    differences(tx.writes(), &recorded)
+    differences(tx.writes(), &select_tables(&entry.public, |table| table == RESUME_WITNESSES))
 }
 
 /// Checks a transaction that writes restart confirmations. It must contain exactly one member's signed confirmation.
 pub(crate) fn check_confirmation(base: ReplayBase<'_>, entry: &Entry<'_>) -> Result<RestartConfirmation, Difference> {
-    let one = single_write(entry, RESUME_WITNESSES);
-    let one = one.and_then(|(member, row)| Some((member, serde_json::from_slice::<Witness>(row).ok()?)));
+    let one = single_record::<Witness>(entry, RESUME_WITNESSES);
     let Some((member, Witness { counter, request: Some(request), .. })) = one else {
         return Err(Difference::new(RESUME_WITNESSES, "a single member's signed confirmation", "other writes"));
     };

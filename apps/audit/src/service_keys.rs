@@ -12,12 +12,12 @@ use protocol::{
 };
 
 use crate::{
-    compare::{Difference, differences, key_text},
+    compare::{Difference, key_text},
     decision::{self, ReplayBase},
     narrative::{Members, signed_at},
-    records::{json, single_write, table_writes, utf8},
+    records::{json, single_record, single_write, table_writes, utf8, writes_to},
     report::Kind,
-    request::{RecordedRequest, refusal},
+    request::RecordedRequest,
     timeline::Description,
 };
 
@@ -62,7 +62,7 @@ fn chain_and_key(state: &State) -> Option<(CustodyChain, String)> {
 /// Checks a transaction of any kind: a new origin must be valid, a bound key's nodes must match its origin, and only a new
 /// key can continue the ledger after a handover.
 pub(crate) fn check(before: &State, entry: &Entry<'_>) -> Vec<Difference> {
-    let writes = |table| entry.public.map(table).is_some();
+    let writes = |table| writes_to(entry, table);
     let mut found = Vec::new();
     let of_signature = [tables::SIGNATURES, tables::COSE_SIGNATURES, tables::TREE];
     let is_signature = entry.private.is_empty() && entry.public.maps().all(|(table, _)| of_signature.contains(&table));
@@ -111,7 +111,7 @@ pub(crate) fn describe(
     entry: &Entry<'_>,
     members: &Members,
 ) -> Option<Result<Description, Difference>> {
-    if entry.public.map(KEY_APPROVALS).is_some() {
+    if writes_to(entry, KEY_APPROVALS) {
         return Some(describe_approval(base, entry, members));
     }
     entry.public.map(HANDOVER).map(|_| describe_final_transaction(base, entry))
@@ -130,29 +130,21 @@ fn describe_approval(base: ReplayBase<'_>, entry: &Entry<'_>, members: &Members)
     description.facts.extend(signed_at(&request));
     description.differences =
         decision::replay_request(base, entry, &request, |tx, signed, _| handover::approve(tx, signed, &request.member));
-    if description.differences.is_empty() {
-        description.confirm("The member signed the key and its program.");
-    }
+    description.confirm_if_consistent("The member signed the key and its program.");
     Ok(description)
 }
 
 fn describe_final_transaction(base: ReplayBase<'_>, entry: &Entry<'_>) -> Result<Description, Difference> {
-    let offer = single_write(entry, HANDOVER).and_then(|(_, record)| serde_json::from_slice::<Offer>(record).ok());
-    let offer = offer.ok_or_else(|| Difference::new(HANDOVER, "a successor's offer", "other writes"))?;
+    let offer = single_record::<Offer>(entry, HANDOVER);
+    let (_, offer) = offer.ok_or_else(|| Difference::new(HANDOVER, "a successor's offer", "other writes"))?;
     let mut description = Description::new(Kind::Custody, "The service stopped, and handed over to its successor.");
     description.is_important = true;
     let program = offer.key.origin.binding.as_ref().map(|binding| binding.program.to_string());
     description.fact("The successor's program", program.unwrap_or_else(|| "not attested".into()));
-    let mut tx = base.tx();
-    description.differences = match handover::conclude(&mut tx, &offer) {
-        Ok(()) => differences(tx.writes(), &entry.public),
-        Err(error) => vec![refusal(&error)],
-    };
+    description.differences = decision::replay(base, entry, |tx| handover::conclude(tx, &offer));
     if let Err(why) = key_origin::verify(&offer.key) {
         description.contradict("origin of the successor's key", "a valid origin", why);
     }
-    if description.differences.is_empty() {
-        description.confirm("Every voting member approved the successor.");
-    }
+    description.confirm_if_consistent("Every voting member approved the successor.");
     Ok(description)
 }

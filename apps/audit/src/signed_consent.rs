@@ -20,7 +20,7 @@ use crate::{
     compare::{Difference, key_text},
     consent_changes::StatusChange,
     decision::ReplayBase,
-    records::{DOCUMENT_CONSENT, EXECUTION, json, single_write, table_writes, text, utf8},
+    records::{DOCUMENT_CONSENT, EXECUTION, json, json_or_null, single_write, table_writes, text, utf8, writes_to},
     report::ConsentCounts,
     timeline::Description,
 };
@@ -44,10 +44,10 @@ impl ConsentSignatures {
         entry: &Entry<'_>,
         descriptions: &mut [Description],
     ) -> Vec<Difference> {
-        let changes: Vec<StatusChange> = StatusChange::all(base, entry).collect();
+        let changes: Vec<StatusChange> = StatusChange::all(base, &entry.public).collect();
         let mut found = Vec::new();
         for (member, record) in table_writes(entry, SIGNED_CONSENT) {
-            let record = record.as_ref().map(|record| json(record)).unwrap_or_default();
+            let record = json_or_null(record.as_ref());
             if let Err(why) = self.verify(base, entry, &changes, &utf8(member), &record) {
                 let what = format!("signed consent of member {}", key_text(member));
                 found.push(Difference::new(what, "the change that the member signed", why));
@@ -60,8 +60,8 @@ impl ConsentSignatures {
             }
         }
         found.extend(hidden_withdrawals(base, entry, &changes));
-        if !changes.is_empty() || entry.public.map(DELETED_SECRETS).is_some() {
-            let is_signed = entry.public.map(SIGNED_CONSENT).is_some() && found.is_empty();
+        if !changes.is_empty() || writes_to(entry, DELETED_SECRETS) {
+            let is_signed = writes_to(entry, SIGNED_CONSENT) && found.is_empty();
             descriptions.iter_mut().for_each(|description| self.label(description, is_signed));
         }
         found
@@ -120,7 +120,7 @@ impl ConsentSignatures {
 fn hidden_withdrawals(base: ReplayBase<'_>, entry: &Entry<'_>, changes: &[StatusChange]) -> Vec<Difference> {
     let mut withdrawals: Vec<(String, String)> = Vec::new();
     for (contract, record) in table_writes(entry, DELETED_SECRETS) {
-        let record = record.as_deref().map(json).unwrap_or_default();
+        let record = json_or_null(record.as_ref());
         withdrawals.push((utf8(contract), text(&record, "id").to_owned()));
     }
     for change in changes {

@@ -15,7 +15,7 @@ use crate::{
     decision::ReplayBase,
     formatting::quoted,
     narrative::Members,
-    records::{AuditScope, json, single_write, text},
+    records::{AuditScope, json, single_write, text, writes_to, written_value},
     report::{Fact, Kind},
     timeline::Description,
 };
@@ -23,7 +23,7 @@ use crate::{
 /// If a transaction writes to the statement tables, checks that it is a valid registration and returns any difference.
 pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Option<Difference> {
     let tables = [STATEMENTS, REGISTERED_STATEMENT];
-    tables.iter().find(|table| entry.public.map(table).is_some())?;
+    tables.iter().find(|table| writes_to(entry, table))?;
     let fault = registration_error(base, entry)?;
     Some(Difference::new(STATEMENTS, "the registration of a signed statement", fault))
 }
@@ -58,7 +58,7 @@ pub(crate) fn describe(scope: AuditScope<'_>, members: &Members, key: &str, reco
 }
 
 fn registration_error(base: ReplayBase<'_>, entry: &Entry<'_>) -> Option<String> {
-    let Some(statement) = entry.public.get(REGISTERED_STATEMENT, &UNIT_KEY).flatten() else {
+    let Some(statement) = written_value(entry, REGISTERED_STATEMENT, &UNIT_KEY) else {
         return Some("no statement".into());
     };
     let digest = sha256(statement);

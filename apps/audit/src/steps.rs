@@ -26,7 +26,7 @@ use sandbox::Engine;
 use crate::{
     compare::Difference,
     decision::{self, Decision, ReplayBase},
-    records::AuditScope,
+    records::{AuditScope, writes_to},
 };
 
 /// A transaction with the state before it.
@@ -45,7 +45,7 @@ pub(crate) type RecomputedDecision = Result<Decision, Difference>;
 
 impl WalkStep<'_> {
     fn is_decision(&self) -> bool {
-        !self.is_first && self.entry.public.map(tables::PROPOSALS_INFO).is_some()
+        !self.is_first && writes_to(self.entry, tables::PROPOSALS_INFO)
     }
 
     fn recompute(&self, engine: &dyn Engine) -> RecomputedDecision {

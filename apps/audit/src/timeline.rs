@@ -17,7 +17,7 @@ use crate::{
 /// Number of entries of each kind to keep from each end of the ledger.
 const MAX_ENTRIES: usize = 250;
 /// Number of entries of each kind whose details are kept in full. Later entries have only excerpts.
-const MAX_FULL_TEXT_ENTRIES: u64 = 50;
+const MAX_FULL_TEXT_ENTRIES: usize = 50;
 
 /// A transaction's description for the timeline, with any contradictions found in it.
 #[derive(Default)]
@@ -56,6 +56,13 @@ impl Description {
         self.checked.push(text.into());
     }
 
+    /// Records a check as passed, unless the transaction has a contradiction so far.
+    pub(crate) fn confirm_if_consistent(&mut self, text: &str) {
+        if self.differences.is_empty() {
+            self.confirm(text);
+        }
+    }
+
     pub(crate) fn contradict(
         &mut self,
         what: impl Into<String>,
@@ -88,7 +95,6 @@ pub(crate) struct Timeline {
 /// The retained timeline entries of one kind.
 #[derive(Debug, Default)]
 struct Entries {
-    count: u64,
     first: Vec<TimelineEntry>,
     last: VecDeque<TimelineEntry>,
     omitted: Option<OmittedEntries>,
@@ -109,15 +115,14 @@ impl Timeline {
     /// Appends an entry, which must follow all existing entries. Important entries are never omitted.
     pub(crate) fn push(&mut self, mut entry: TimelineEntry, is_important: bool) {
         if is_important {
-            if self.important.len() as u64 >= MAX_FULL_TEXT_ENTRIES {
+            if self.important.len() >= MAX_FULL_TEXT_ENTRIES {
                 shorten(&mut entry);
             }
             self.important.push(entry);
             return;
         }
         let entries = self.kinds.entry(entry.kind).or_default();
-        entries.count += 1;
-        if entries.count > MAX_FULL_TEXT_ENTRIES {
+        if entries.first.len() >= MAX_FULL_TEXT_ENTRIES {
             shorten(&mut entry);
         }
         if entries.first.len() < MAX_ENTRIES {

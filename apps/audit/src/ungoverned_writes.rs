@@ -42,7 +42,7 @@ use crate::{
     compare::{Difference, key_text},
     consent_changes, custody,
     decision::ReplayBase,
-    records::{json, table_writes, text, utf8},
+    records::{json, table_writes, text, utf8, writes_to, written_value},
     resumes, statements,
 };
 
@@ -79,8 +79,8 @@ const NODE_TABLES: [&str; 3] = [tables::NODES_INFO, tables::NODES_ENDORSED_CERTI
 /// Returns a difference for each write that would have required a governance decision.
 pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let mut found = Vec::new();
-    let is_recorded = [RELEASES, CHARGES].iter().any(|table| entry.public.map(table).is_some());
-    if entry.public.map(BUDGETS).is_some() && !is_recorded {
+    let is_recorded = [RELEASES, CHARGES].iter().any(|table| writes_to(entry, table));
+    if writes_to(entry, BUDGETS) && !is_recorded {
         found.push(Difference::new(BUDGETS, "a key release or charge that accounts for the change", "none"));
     }
     found.extend(custody::check_restart(base, entry));
@@ -106,10 +106,7 @@ pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> 
             if table == tables::JWT_PUBLIC_SIGNING_KEYS_METADATA && keeps_fixed_keys(base.state, key, value.as_ref()) {
                 continue;
             }
-            if table == HANDOVER_NODES
-                && value.is_none()
-                && is_trusted(entry.public.get(tables::NODES_INFO, key).flatten())
-            {
+            if table == HANDOVER_NODES && value.is_none() && is_trusted(written_value(entry, tables::NODES_INFO, key)) {
                 continue;
             }
             let what = format!("{table}[{}]", key_text(key));
@@ -168,7 +165,7 @@ fn may_trust(state: &State, entry: &Entry<'_>, node: &[u8]) -> bool {
         return false;
     }
     let mut before = Tx::new(state.clone());
-    let claims = entry.public.get(join::CLAIMS, node).flatten();
+    let claims = written_value(entry, join::CLAIMS, node);
     let claims = claims.and_then(|claims| serde_json::from_slice::<Claims>(claims).ok());
     claims.is_some_and(|claims| {
         join::needs_no_vote(&mut before, &key_text(node), &claims) == Ok(true) && claims.check(&mut before).is_ok()

@@ -1,14 +1,14 @@
 //! Determines how much of a ledger the members' own signatures confirm, without replaying their decisions.
 
 use governance::envelope::MessageType;
-use kv::{State, Tx, UNIT_KEY, WriteSet};
+use kv::{State, Tx, UNIT_KEY};
 use ledger::{entry::Entry, signature::NodeSignature, tables, verify::EntrySeen};
 use protocol::JsonFields as _;
 use serde_json::Value;
 
 use crate::{
     acknowledgement::SignedRoots,
-    records::{is_member_key_table, table_writes},
+    records::{is_member_key_table, select_tables, table_writes, written_value},
     request::RecordedRequest,
 };
 
@@ -38,18 +38,12 @@ impl AcknowledgedHistory {
             let signed = record.as_ref().and_then(|record| self.acknowledged_seqno(member, record));
             self.up_to = self.up_to.max(signed.unwrap_or_default());
         }
-        if let Some(signature) = entry.public.get(tables::SIGNATURES, &UNIT_KEY).flatten()
+        if let Some(signature) = written_value(entry, tables::SIGNATURES, &UNIT_KEY)
             && let Ok(signature) = NodeSignature::from_json(signature)
         {
             self.roots.push(signature.root, self.last.saturating_sub(1));
         }
-        let mut kept = WriteSet::default();
-        for (table, writes) in entry.public.maps().filter(|(table, _)| is_member_key_table(table)) {
-            for (key, value) in writes {
-                kept.set(table, key.clone(), value.clone());
-            }
-        }
-        self.state.apply_decoded(entry.tx_id, kept);
+        self.state.apply_decoded(entry.tx_id, select_tables(&entry.public, is_member_key_table));
     }
 
     /// Returns the last seqno that an acknowledgement covers, or `None` unless the member validly signed it.

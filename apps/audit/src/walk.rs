@@ -32,10 +32,10 @@ use crate::{
     facts::FactCollector,
     formatting::utc,
     genesis, jobs,
-    narrative::{self, ActionSummary, Members},
+    narrative::{self, Members},
     node_protection::{self, NodeHistory},
     position::{LedgerEnd, WithdrawalLog},
-    records::{AuditScope, utf8},
+    records::{AuditScope, utf8, writes_to, written_keys, written_value},
     recovery::{self, RecoveryStep},
     rehearsals,
     report::{Remark, ReplayCounts, Report, Signature, Verdict},
@@ -177,10 +177,9 @@ impl AuditState<'_> {
         self.members.update(entry.tx_id, &entry.public);
         self.nodes.record_transaction(entry);
         for table in [CONTRACTS, ACCEPTED_CONTRACTS] {
-            let ids = entry.public.map(table).into_iter().flat_map(|writes| writes.keys());
-            self.contracts.extend(ids.map(|id| utf8(id)));
+            self.contracts.extend(written_keys(entry, table));
         }
-        if entry.public.map(tables::SIGNATURES).is_some() {
+        if writes_to(entry, tables::SIGNATURES) {
             self.audit_signature(entry, &step.root);
         } else {
             self.audit_transaction(step, decision);
@@ -191,7 +190,7 @@ impl AuditState<'_> {
     }
 
     fn audit_signature(&mut self, entry: &Entry<'_>, root: &Digest) {
-        let value = |table: &str| entry.public.get(table, &UNIT_KEY).flatten();
+        let value = |table: &str| written_value(entry, table, &UNIT_KEY);
         let signed = value(tables::SIGNATURES).and_then(|json| NodeSignature::from_json(json).ok());
         let signed = signed.map(|signature| signature.root).unwrap_or_default();
         let cose = value(tables::COSE_SIGNATURES).and_then(|json| cose_bytes(json).ok());
@@ -221,7 +220,7 @@ impl AuditState<'_> {
             Ok(self.audit_genesis(entry))
         } else if let Some(decision) = decision {
             decision.map(|decision| self.audit_decision(base, entry, decision))
-        } else if entry.public.map(tables::MEMBERS_ACKS).is_some() {
+        } else if writes_to(entry, tables::MEMBERS_ACKS) {
             Ok(self.audit_acknowledgement(base, entry))
         } else if let Some(step) = recovery::step(entry) {
             Ok(self.audit_recovery_step(base, entry, step))
@@ -272,9 +271,7 @@ impl AuditState<'_> {
 
     /// Counts a transaction's writes to `table` that concern contracts in the audit's scope.
     fn count_writes_in_scope(&self, entry: &Entry<'_>, table: &str) -> u64 {
-        let written = entry.public.map(table).into_iter().flat_map(|writes| writes.keys());
-        let own = written.filter(|id| self.scope.has(&String::from_utf8_lossy(id)));
-        own.count() as u64
+        written_keys(entry, table).filter(|id| self.scope.has(id)).count() as u64
     }
 
     fn audit_genesis(&mut self, entry: &Entry<'_>) -> Vec<Description> {
@@ -301,9 +298,7 @@ impl AuditState<'_> {
 
     fn audit_decision(&mut self, base: ReplayBase<'_>, entry: &Entry<'_>, decision: Decision) -> Vec<Description> {
         self.count(base, entry, &decision);
-        let contracts =
-            ActionSummary::from_proposal(&narrative::proposal_text(base, entry, &decision.proposal), &self.members)
-                .contracts;
+        let contracts = narrative::concerned_contracts(&narrative::proposal_text(base, entry, &decision.proposal));
         if self.scope.has_any(&contracts) {
             self.facts.record_decision(base, entry, &decision, &self.members);
             self.approvals.record_decision(base, entry, &decision.proposal, self.scope, &self.members);

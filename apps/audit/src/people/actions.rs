@@ -19,12 +19,14 @@ use governance::{
 };
 use kv::{UNIT_KEY, WriteSet};
 use ledger::tables;
+use protocol::JsonFields as _;
 use serde_json::Value;
 
 use crate::{
+    consent_changes::StatusChange,
     decision::ReplayBase,
     records::{
-        ANALYSES, AUTHORS, AuditScope, DELEGATES, DOCUMENT_CONSENT, DOCUMENTS, EVENTS, EXECUTION, contract_of, json,
+        AUTHORS, AuditScope, DELEGATES, DOCUMENTS, EVENTS, EXECUTION, contract_of, json, json_or_null,
         proposed_contract, text, utf8,
     },
 };
@@ -184,9 +186,8 @@ impl ActionReader {
     fn user_proposal(&mut self, base: ReplayBase<'_>, writes: &WriteSet, scope: AuditScope<'_>) -> Option<Cause> {
         let mut cause = Cause::Other;
         for (id, info) in writes.map(USER_PROPOSALS_INFO)? {
-            let info = info.as_ref().map(|info| json(info)).unwrap_or_default();
-            let ballots = info.get("ballots").and_then(Value::as_array);
-            let ballots = ballots.map_or(&[][..], Vec::as_slice);
+            let info = json_or_null(info.as_ref());
+            let ballots = info.list("ballots");
             let before = self.proposals.remove(id);
             let is_in_scope = before.as_ref().map_or_else(
                 || {
@@ -230,8 +231,7 @@ fn first_record(writes: &WriteSet, table: &str) -> Option<(String, Value)> {
 fn member_request(base: ReplayBase<'_>, writes: &WriteSet) -> Option<Cause> {
     if let Some((member, ack)) = first_record(writes, tables::MEMBERS_ACKS) {
         // Fetching the digest to acknowledge writes the same record, but leaves the previous signature in it.
-        let before = base.record(tables::MEMBERS_ACKS, member.as_bytes());
-        let before = before.map(|record| json(record)).unwrap_or_default();
+        let before = json_or_null(base.record(tables::MEMBERS_ACKS, member.as_bytes()));
         let is_new = text(&ack, "cose_sign1_req") != text(&before, "cose_sign1_req");
         return Some(Cause::new(is_new, ActionKind::Acknowledgement, &member));
     }
@@ -242,25 +242,13 @@ fn member_request(base: ReplayBase<'_>, writes: &WriteSet) -> Option<Cause> {
 }
 
 fn consent(base: ReplayBase<'_>, writes: &WriteSet, scope: AuditScope<'_>) -> Option<Cause> {
+    let is_set = |change: &StatusChange| writes.get(change.table, change.key.as_bytes()).flatten().is_some();
+    let change = StatusChange::all(base, writes).find(is_set)?;
+    let kind = if change.table == EXECUTION { ActionKind::Consent } else { ActionKind::DocumentConsent };
     // A request that repeats the caller's current status changes no entry, so its caller is unknown.
-    let changed_by = |table: &str, key: &str, after: &Value, field: &str| {
-        let statuses = |record: &Value| serde_json::from_str::<Vec<Value>>(text(record, field)).unwrap_or_default();
-        let before = base.record(table, key.as_bytes()).map(|record| statuses(&json(record)));
-        let before = before.unwrap_or_default();
-        let changed = statuses(after).into_iter().find(|status| !before.contains(status));
-        let id = changed.and_then(|status| status.get(0)?.as_str().map(str::to_owned));
-        id.unwrap_or_default()
-    };
-    if let Some((contract, record)) = first_record(writes, EXECUTION) {
-        let member = changed_by(EXECUTION, &contract, &record, "serializedMemberToStatusMap");
-        return Some(Cause::new(scope.has(&contract), ActionKind::Consent, &member));
-    }
-    let (key, record) = first_record(writes, DOCUMENT_CONSENT)?;
-    let approver = changed_by(DOCUMENT_CONSENT, &key, &record, "serializedApproverToStatusMap");
-    let (document, _option) = key.rsplit_once('_').unwrap_or_default();
-    let accepted = base.record(ANALYSES, document.as_bytes());
-    let contract = accepted.map(|record| contract_of(record)).unwrap_or_default();
-    Some(Cause::new(scope.has(&contract), ActionKind::DocumentConsent, &approver))
+    let (caller, _) = change.switches().next().unwrap_or_default();
+    let contract = change.contract(base).unwrap_or_default();
+    Some(Cause::new(scope.has(&contract), kind, caller))
 }
 
 fn draft(base: ReplayBase<'_>, writes: &WriteSet, scope: AuditScope<'_>) -> Option<Cause> {

@@ -1,4 +1,5 @@
 use application::RELEASES;
+use kv::WriteSet;
 
 use super::*;
 use crate::{
