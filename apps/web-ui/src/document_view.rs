@@ -27,8 +27,8 @@ pub(crate) use word_diff::words;
 pub(crate) struct Difference {
     /// The changed clauses and their neighbouring clauses, as HTML.
     pub(crate) changed: Safe<String>,
-    /// The remaining unchanged clauses, or `None` if `changed` already shows every clause.
-    pub(crate) rest: Option<Safe<String>>,
+    /// Whether `changed` omits or shortens anything.
+    pub(crate) is_partial: bool,
     /// Number of changed clauses.
     pub(crate) changes: usize,
     /// Total number of clauses, or of lines for a JSON document.

@@ -210,14 +210,12 @@ pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Differe
     let changes = is_changed.iter().filter(|is_changed| **is_changed).count();
     let total = rows.len();
     let is_shown = visible_clauses(&is_changed);
-    let (near, far): (Vec<_>, Vec<_>) = rows.iter().zip(is_shown).partition(|(_, is_shown)| *is_shown);
-    let item = |(row, _): (&ClausePair<'_, '_>, bool)| {
+    let is_partial = is_shown.contains(&false);
+    let items = rows.iter().zip(is_shown).filter(|(_, is_shown)| *is_shown).filter_map(|(row, _)| {
         let item = ClauseItem::inline(row, limit)?;
         Some(if row.is_same() { item.mark_unchanged() } else { item })
-    };
-    let render = |rows: Vec<_>| Safe(list(all, rows.into_iter().filter_map(item)));
-    let rest = (!far.is_empty()).then(|| render(far));
-    Difference { changed: render(near), rest, changes, total }
+    });
+    Difference { changed: Safe(list(all, items)), is_partial, changes, total }
 }
 
 /// Renders the changed clauses of `text`, each below its place.
@@ -294,8 +292,7 @@ mod tests {
             "{changed}"
         );
         assert!(changed.contains(r#"<li data-n="3" class="same">"#) && !changed.contains("Clause 2"), "{changed}");
-        let rest = found.rest.unwrap().0;
-        assert!(rest.contains("Clause 1") && rest.contains("Clause 8") && !rest.contains("Clause 4"), "{rest}");
+        assert!(found.is_partial);
     }
 
     #[test]

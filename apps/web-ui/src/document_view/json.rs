@@ -135,10 +135,9 @@ pub(super) fn difference(before: Option<&Value>, after: Option<&Value>, limit: T
         changes += old.len().max(new.len());
         html.extend(mark_changed_lines(old, new, limit));
     }
-    let rest = after.filter(|_| hidden).map(|after| Safe(sheet(after)));
     Difference {
         changed: Safe(wrap_in_sheet(&html.join("\n"), SheetFrame::Own)),
-        rest,
+        is_partial: hidden,
         changes,
         total: new.len().max(old.len()),
     }
@@ -219,7 +218,7 @@ mod tests {
         assert_eq!(found.changes, 1);
         let changed = found.changed.0;
         assert!(changed.contains("<del>90,</del> <ins>30,</ins>"), "{changed}");
-        assert!(changed.contains('…') && found.rest.is_some(), "{changed}");
+        assert!(changed.contains('…') && found.is_partial, "{changed}");
     }
 
     #[test]
@@ -227,13 +226,13 @@ mod tests {
         let text = |program: &str| json!({"policy": "ö".repeat(500), "program": program});
         let found = difference(Some(&text("1.4")), Some(&text("1.5")));
         assert!(found.changed.0.len() < 600 && found.changed.0.contains("ö…"), "{}", found.changed.0);
-        assert!(found.rest.unwrap().0.contains(&"ö".repeat(500)));
+        assert!(found.is_partial && sheet(&text("1.5")).contains(&"ö".repeat(500)));
     }
 
     #[test]
     fn new_document_is_marked_as_inserted() {
         let found = difference(None, Some(&json!({"a": 1})));
-        assert_eq!((found.changes, found.rest.is_none()), (3, true));
+        assert_eq!((found.changes, found.is_partial), (3, false));
         assert!(found.changed.0.contains("  <ins>&#34;a&#34;: 1</ins>"), "{}", found.changed.0);
     }
 

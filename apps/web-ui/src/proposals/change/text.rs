@@ -102,5 +102,5 @@ fn mark_since(part: &mut ChangeSection, data: &Value, read: &LastRead, limit: Ti
         read.since()
     );
     let whole = std::mem::replace(&mut part.body, difference.changed);
-    part.rest = difference.rest.map(|_| ("Show the whole text".to_owned(), whole));
+    part.rest = difference.is_partial.then(|| ("Show the whole text".to_owned(), whole));
 }
