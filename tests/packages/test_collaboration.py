@@ -47,7 +47,7 @@ class Collaboration:
         assert "--allow-trusted-host" not in status, "an owner at a terminal must be asked"
         commands = re.findall(r"^  (cgs .*)$", status, re.MULTILINE)
         # These only show something that has been decided.
-        notices = ("cgs result open", "cgs result show", "cgs job show")
+        notices = ("cgs result open", "cgs result show", "cgs job show", "cgs user-document show")
         return [command for command in commands if not command.startswith(notices)], "nobody needs to act" in status
 
     def decide(self, shown: str) -> str:
