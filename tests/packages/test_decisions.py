@@ -79,7 +79,14 @@ DECISIONS = [
     Decision(
         "proposal",
         [(HOST, f"cgs contract amend stats --file other.md --until 2099-01-01 --budget '{BUDGET}' --vote")],
-        ["Changes to the text of stats", "Anything may leave.", "Changes to the terms of stats", "the last day is 31 December 2098", "privacy of people carries over", BUDGET],
+        [
+            "Changes to the text of stats",
+            "Anything may leave.",
+            "Changes to the terms of stats",
+            "the last day is 31 December 2098",
+            "privacy of people carries over",
+            BUDGET,
+        ],
     ),
     Decision(
         "proposal",
@@ -139,7 +146,9 @@ def test_terminal_and_web_ui_show_the_same_facts(tmp_path: Path) -> None:
                     assert BUDGET not in text
                     assert not re.search(r"\s--[a-z]", text), text
                 # Ada has accepted a service without a TEE and the trusted host, and controls its own input.
-                assert not re.search("copy of the service|ada can replace|The job can run on a trusted host", text), text
+                assert not re.search("copy of the service|ada can replace|The job can run on a trusted host", text), (
+                    text
+                )
                 missing += [f"{place}: {fact}\n{text}" for fact in facts if normalised(fact) not in normalised(text)]
 
             if decision.kind == "job":

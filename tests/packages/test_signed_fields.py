@@ -1,4 +1,4 @@
-"""Changes one signed field of a decision at a time. The terminal and the web UI must both show that, unless it is refused.
+"""Changes one signed field of a decision at a time. The terminal and the web UI must both show that, or refuse.
 
 The web UI's dump of the exact request does not count. `CGS_SEED` chooses how each field changes.
 """
@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import pytest
+
 from organisations import HOST, PATIENTS, Organisation, Partners, partners
 from web_pages import Browser, text_of
 
@@ -142,7 +143,10 @@ def cases(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cases]:
         everybody.found("ada", "birch", "dana")
         ada, birch = everybody["ada"], everybody["birch"]
         (ada.home / "patients.csv").write_text(PATIENTS)
-        for contract, purpose, options in (("study", "jobs", "--share-columns"), ("stats", "queries", "--person patient")):
+        for contract, purpose, options in (
+            ("study", "jobs", "--share-columns"),
+            ("stats", "queries", "--person patient"),
+        ):
             (everybody[HOST].home / "text.md").write_text("Only totals leave the clean room.\n")
             terms = f"--for {purpose} --owner ada --owner birch --until 2090-01-01"
             everybody[HOST].run(f"cgs contract propose {contract} --file text.md {terms} --host-here --vote")

@@ -8,6 +8,7 @@ import re
 from typing import TYPE_CHECKING
 
 import pytest
+
 from organisations import HOST, PATIENTS, Organisation, Partners, partners
 from web_pages import Browser
 

@@ -208,7 +208,7 @@ def test_comparison_beyond_a_cap_is_refused(test: str) -> None:
 
 
 def test_comments_are_told_apart_from_strings() -> None:
-    sql = "/* a\n*/ SELECT count(*) AS \"-- b\" FROM patients -- c /* d */\n-- e\n;"
+    sql = '/* a\n*/ SELECT count(*) AS "-- b" FROM patients -- c /* d */\n-- e\n;'
     pieces = response(sql)["pieces"]
     assert "".join(pieces) == sql and pieces[1::2] == ["/* a\n*/", "-- c /* d */\n-- e"]
 
