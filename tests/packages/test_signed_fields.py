@@ -166,7 +166,8 @@ def cases(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cases]:
 def original(kind: str, cases: Cases) -> dict[str, Any]:
     birch = cases.everybody["birch"]
     if kind in ("job", "query"):
-        return birch.json(f"cgs user-document show {'study.count.job-1' if kind == 'job' else 'stats.wards'}")["data"]
+        document = "study.count.job-1" if kind == "job" else "stats.wards"
+        return dict(birch.json(f"cgs user-document show {document}")["data"])
     if kind in ("contract", "amendment"):
         terms = birch.json("cgs contract show stats")["terms"]
         # With fewer roles, more members can take another's place.
@@ -205,7 +206,8 @@ def test_every_signed_field_is_shown(cases: Cases, kind: str) -> None:
     hidden = []
     shown = 0
     for *parents, key in places(signed):
-        variant = holder = copy.deepcopy(signed)
+        variant = copy.deepcopy(signed)
+        holder: Any = variant
         for parent in parents:
             holder = holder[parent]
         holder[key] = cases.change(holder[key], str(holder), choice)
