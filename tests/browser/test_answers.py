@@ -226,7 +226,8 @@ def propose_analysis(birch: Page) -> None:
     birch.get_by_label("Title").fill(TITLE)
     sign.click()
     expect(birch.get_by_text("This analysis is waiting for approval from ada.")).to_be_visible()
-    assert birch.locator(".listing").inner_text() == translation
+    assert birch.locator(".listing").last.inner_text() == translation
+    expect(birch.get_by_role("region", name="SQL")).to_contain_text("COUNT(DISTINCT")
 
 
 def test_two_parties_get_a_reviewed_answer(study: Study) -> None:

@@ -274,7 +274,7 @@ def test_a_project_is_rejected_cancelled_and_released_to_one_party(trial: Trial)
     review_images(trial.ada)
     review_table(trial.ada)
     approval = trial.ada.locator("summary", has_text="Approve")
-    expect(approval).to_contain_text(re.compile("birch will .* private outputs as soon as you approve, even if"))
+    expect(approval).to_contain_text(re.compile("birch can read .* private outputs as soon as you approve, even if"))
     release_private_output(trial, archive)
 
 

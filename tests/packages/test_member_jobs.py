@@ -109,7 +109,7 @@ assert {"spark_traffic", "spark_sql_code"} <= {warning.kind for warning in large
 assert refusal(ada.decide, ada.document("trial.large.job-1"), accept=True) == "SparkWarningNotShown"
 ada.approve_job(large)
 small = ada.propose_job("trial", script, ["ada/patients"], name="large")
-assert "version 1 uses spark" in small.notes[-1] and "environment standard" in small.notes[0], small.notes
+assert "version 1 uses spark" in small.notes[-1] and "Environment: standard" in small.notes[0], small.notes
 """
 
 PROJECT = r"""

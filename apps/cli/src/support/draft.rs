@@ -315,16 +315,20 @@ impl<'a> TextTarget<'a> {
             }
         }
         let outcome = voting::cast(proposal, choice.ballot(), &choice.reason, session, context).await;
-        if let Err(CliError::About { source, .. }) = &outcome
+        outcome.inspect_err(|error| self.suggest_review(error, proposal))
+    }
+
+    /// If a risk has blocked the vote, names the command that can accept it.
+    pub(crate) fn suggest_review(&self, error: &CliError, proposal: &str) {
+        if let CliError::About { source, .. } = error
             && let ClientError::Blocked { refusal } = &**source
         {
             let accept = refusal.digest().map(|digest| format!(" --accept {digest}")).unwrap_or_default();
-            context.remark(&format!(
+            self.context.remark(&format!(
                 "note: this command cannot accept a risk. To do so, run: cgs review {}{accept}",
                 short(proposal)
             ));
         }
-        outcome
     }
 
     /// Returns the text that a proposal asks the members to accept, or `None` if the proposal also contains other

@@ -77,7 +77,7 @@ impl Choice {
 pub(crate) struct Reason {
     /// Reason for your vote, as a single line that anyone can read
     #[arg(long = "reason", value_name = "TEXT")]
-    text: Option<String>,
+    pub(crate) text: Option<String>,
 }
 
 pub(crate) fn viewer<'a>(people: &'a MemberDirectory, constitution: &str, session: &'a Session) -> Viewer<'a> {

@@ -201,7 +201,7 @@ fn vote_prints_actions_only_with_verbose() {
     assert!(!short.err.contains("sepsis research") && !short.err.contains("set_contract"), "{short:?}");
     ada.run_line("contract show trial").expect_exit(0);
     let full = ada.run_line("contract vote trial --accept --verbose");
-    assert!(full.err.contains("set_contract") && full.err.contains("sepsis research"), "{full:?}");
+    assert!(full.err.contains("The contract trial") && full.err.contains("sepsis research"), "{full:?}");
     assert!(full.out.contains("is Accepted"), "{full:?}");
 }
 
@@ -216,7 +216,7 @@ fn vote_lists_actions_omitted_from_summary() {
     founder.write("three.json", &json!({ "actions": actions }));
     founder.run_json("proposal create three.json");
     let voted = founder.run_line("proposal vote --accept");
-    let listed: Vec<&str> = voted.err.lines().filter(|line| line.starts_with("  - ")).collect();
+    let listed: Vec<&str> = voted.err.lines().skip(2).take_while(|line| line.starts_with("  - ")).collect();
     assert!(listed.len() == 3 && listed[2].contains("recover"), "{voted:?}");
     voted.expect_exit(0);
 }

@@ -41,7 +41,7 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     assert_prints(&founder, &format!("{update} --merge"), "-jobs\n+queries");
     assert_prints(&founder, &format!("contract diff study --from {first}"), "-jobs\n+queries");
     founder.run_json("contract propose study");
-    assert_prints(&founder, "proposal show study", "study is for queries");
+    assert_prints(&founder, "proposal show study", "queries, so tables are published");
     founder.run_json("contract vote study --accept");
     assert_eq!(show("study")["purpose"], "queries");
 
@@ -68,7 +68,7 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     founder.run_json(&format!("contract create sealed {replace} --sealed"));
     assert_eq!([&show("sealed")["purpose"], &show("sealed")["text"]], ["queries", TEXT]);
     founder.run_json("contract propose sealed");
-    assert_prints(&founder, "proposal show sealed", "sealed is for queries");
+    assert_prints(&founder, "proposal show sealed", "queries, so tables are published");
     founder.run_json(&format!("contract create plain {replace} --for none"));
     assert_prints(&founder, "contract show plain", "Purpose: queries");
     assert_eq!([&show("plain")["purpose"], &show("plain")["data"]], [&Value::Null, &json!(TEXT)]);

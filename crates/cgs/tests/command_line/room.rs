@@ -126,7 +126,7 @@ fn trusted_host_needs_a_vote_and_the_owners_permission(person: &TestUser, skip: 
 }
 
 fn policy_and_consent_are_reported_together(person: &TestUser) {
-    let said = person.run_line("consent withdraw trial").expect_exit(0);
+    let said = person.run_line("consent withdraw trial --verbose").expect_exit(0);
     assert_contains(&said, &["no new key or token is released", "15 minutes"]);
     let consent = ["✗ consent", "member0", "cgs consent give trial", "were not checked"];
     let port = free_port();

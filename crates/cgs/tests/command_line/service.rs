@@ -30,7 +30,7 @@ fn constitutions_are_compared_and_replaced() {
     assert!(proposed["diff"].as_str().unwrap().contains("+// Agreed in May."), "{proposed:#}");
     let id = proposed["proposal"]["proposalId"].as_str().unwrap().to_owned();
     let shown = founder.run_line(&format!("proposal show {id}")).expect_exit(0);
-    assert!(shown.contains("changed: constitution") && shown.contains("\n+// Agreed in May.\n"), "{shown}");
+    assert!(shown.contains("+++ the proposed constitution") && shown.contains("\n+// Agreed in May.\n"), "{shown}");
     let said = founder.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
     assert!(said.contains("Accepted"), "{said}");
     let now = founder.run_json("constitution show");

@@ -4,7 +4,10 @@ use toolkit::{
     error::{Result, argument},
     output::{confirmation, one_line},
 };
-use workflows::{TextKind, decisions::OwnFiles};
+use workflows::{
+    TextKind,
+    decisions::{Caller, OwnFiles},
+};
 
 use crate::{
     commands::proposal,
@@ -73,5 +76,7 @@ pub(super) async fn run(args: &VoteArgs, session: &Session, context: &Context) -
         context.note("you have not voted");
         return Ok(());
     };
-    target.vote(Some(&now.proposal), &choice(is_yes), args.unread).await
+    let reason = args.reason.text.as_deref();
+    let outcome = proposal.vote(choice(is_yes).ballot(), reason, Caller::OlderCommand, session, context).await;
+    outcome.inspect_err(|error| target.suggest_review(error, &now.proposal))
 }

@@ -1,6 +1,6 @@
 //! Shows a proposal: its votes, its description, and whatever else its actions contain.
 
-use client::{Action, Ballot, Effect, PersonalValue, Proposal, sealed_commitment};
+use client::{Action, Ballot, Effect, PersonalValue, Proposal, Write, sealed_commitment};
 use serde::Serialize;
 use serde_json::Value;
 use toolkit::{
@@ -105,7 +105,8 @@ pub(crate) async fn describe(
             .actions
             .iter()
             .map(|action| {
-                format_action(action, has_details || !proposal.is_open() && action.name == "set_constitution")
+                let is_whole = has_details || !proposal.is_open() && action.name == "set_constitution";
+                format_action(action, details.writes(), is_whole)
             })
             .collect();
         let outlook = loaded.outlook.as_ref().map(|outlook| format!("\n{}\n", one_line(&outlook.to_string())));
@@ -161,8 +162,8 @@ fn head(LoadedProposal { decision, people, .. }: &LoadedProposal, votes: &[Shown
     head
 }
 
-/// Formats an action. Unless `is_whole`, it omits the texts and terms that the sections have shown.
-fn format_action(action: &Action, is_whole: bool) -> String {
+/// Formats an action. Unless `is_whole`, it omits the texts, terms and keys that the sections have shown.
+fn format_action(action: &Action, writes: &[Write], is_whole: bool) -> String {
     let mut arguments = action.args.clone().unwrap_or_default();
     let (place, shown): (&str, &[&str]) = match action.name.as_str() {
         "set_contract" => ("/contract", &["data", "terms", "id", "state", "version", "proposalId"]),
@@ -172,6 +173,8 @@ fn format_action(action: &Action, is_whole: bool) -> String {
     };
     if let Some(fields) = arguments.pointer_mut(place).and_then(Value::as_object_mut).filter(|_| !is_whole) {
         fields.retain(|name, value| !shown.contains(&name.as_str()) || sealed_commitment(value).is_some());
+        let is_written = |value: &Value| writes.iter().any(|write| write.after.as_ref() == Some(value));
+        fields.retain(|_, value| !(action.name == "set_member" && value.is_string() && is_written(value)));
     }
     let arguments = if arguments.is_null() { String::new() } else { text_diff::lines(&arguments) };
     format!("\n{} {arguments}\n", one_line(&action.name))
@@ -185,7 +188,7 @@ mod tests {
 
     #[test]
     fn action_keeps_every_argument_that_no_section_shows() {
-        let shown = |name: &str, arguments: Value| format_action(&Action::new(name, arguments), false);
+        let shown = |name: &str, arguments: Value| format_action(&Action::new(name, arguments), &[], false);
         let contract =
             shown("set_contract", json!({"contractId": "c", "contract": {"data": "text", "new": 2, "terms": {}}}));
         assert!(contract.contains("\"new\": 2") && !contract.contains("text"), "{contract}");
@@ -195,6 +198,6 @@ mod tests {
             shown("set_x", json!({"constitution": "a\nb\n"})),
             "\nset_x {\n  \"constitution\": |\n    | a\n    | b\n}\n"
         );
-        assert_eq!(format_action(&Action { name: "trigger\nx".into(), args: None }, false), "\ntrigger\\nx \n");
+        assert_eq!(format_action(&Action { name: "trigger\nx".into(), args: None }, &[], false), "\ntrigger\\nx \n");
     }
 }

@@ -107,7 +107,7 @@ fn pilot_takes_20_commands_6_files_and_4_waits() {
     assert!(commands <= 20 && files <= 6 && waits <= 4, "{commands} commands, {files} files, {waits} waits");
     pilot.expect("join ada-invitation.json", &pilot.codes["birch.pem"]);
     pilot.expect("contract vote", "Only that count leaves the clean room.");
-    pilot.expect("contract vote", "no hardware protects the data");
+    pilot.expect("contract vote", "has no TEE, and can read the data");
     pilot.expect("contract vote", "waiting for birch to join and vote");
     pilot.expect("result review", "patients in both data sets: 2");
     pilot.expect("result open", "patients in both data sets: 2");

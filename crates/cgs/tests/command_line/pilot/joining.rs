@@ -181,9 +181,9 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     birch.expect(&swapped, 13, "no --code matches");
     birch.expect(&format!("{join} --code ada={code} --code cedar={code}"), 13, "no member cedar");
     assert!(!birch.profiles.join("birch").exists());
-    birch.expect(&join, 13, "could be decrypted without you by");
+    birch.expect(&format!("{join} --verbose"), 13, "could be decrypted without you by");
     for _ in 0..2 {
-        let line = format!("{join} --code ada={code} --require-all-shares");
+        let line = format!("{join} --code ada={code} --require-all-shares --verbose");
         let said = birch.run_line(&line).expect_exit(0);
         assert!(!said.contains("without you") && !said.contains("any 2 of"), "{said}");
     }
