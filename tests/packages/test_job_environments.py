@@ -29,10 +29,10 @@ def test_default_runner_starts_with_duckdb_and_adds_the_standard_libraries_for_p
         ada.cgs("contract propose study --vote")
         ada.cgs(f"policy propose study --evidence {EVIDENCE} --vote")
         ada.cgs("data provide study costs.csv --to data")
-        assert "the environment sql" in ada.cgs(
+        assert "Environment: sql" in ada.cgs(
             "job propose study total.sql --input ada/costs --later-versions ada/costs --runs 2"
         )
-        assert "the environment standard" in ada.cgs("job propose study zones.py --input ada/costs")
+        assert "Environment: standard" in ada.cgs("job propose study zones.py --input ada/costs")
         for name in ("total", "zones"):
             ada.cgs(f"job approve study {name}")
 

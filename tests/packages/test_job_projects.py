@@ -75,7 +75,7 @@ def test_try_and_run_give_the_same_files(ada: Author) -> None:
     ada.cgs(trying, PYTHONPATH=str(ada.directory / "extra"))
     propose = "job propose trial study --include unit --input ada/costs"
     said = ada.cgs(propose)
-    for note in (".env, sample.csv, tried/", "ml, which the contract's runner announced", "directory inputs/costs"):
+    for note in (".env, sample.csv, tried/", "ml, like the runner's", "directory inputs/costs"):
         assert note in said
     shown = ada.cgs("job show trial report --output json")
     assert [file["path"] for file in json.loads(shown)["files"]] == ["report.py", "steps/total.py", "unit"]
@@ -94,9 +94,7 @@ def test_try_and_run_give_the_same_files(ada: Author) -> None:
     assert {"xgboost", "pip", "setuptools", "pytest", "stray"} & set(real["modules.txt"].split()) == {"xgboost"}
 
     write(ada.directory / "study", {"unit": "G\u200bBP"})
-    assert "standard, which the contract's runner announced" in ada.cgs(
-        f"{propose} --environment standard --name small"
-    )
+    assert "standard, like the runner's" in ada.cgs(f"{propose} --environment standard --name small")
     assert "Runs will wait" in ada.cgs(f"{propose} --environment spark")
     shown = ada.cgs("job show trial report")
     for part in ("File steps/total.py:", "Changed unit", "+G\\u{200b}BP", "The file unit contains invisible"):
@@ -151,7 +149,7 @@ def test_plain_script_suits_any_runner_until_one_has_announced_itself(ada: Autho
     ada.cgs("data grant early rows --key rows.key")
     propose = "job propose early early.py --input ada/rows"
     assert "whichever libraries" in ada.cgs(propose)
-    assert "the environment standard" in ada.cgs(f"{propose} --environment standard")
+    assert "Environment: standard" in ada.cgs(f"{propose} --environment standard")
     assert "torch" in ada.cgs("job propose early late.py --input ada/rows", REFUSED)
 
 

@@ -64,8 +64,7 @@ pub async fn rank(warnings: &[RiskFinding], service: &Service) -> Vec<ProposalFi
     for warning in warnings {
         let mut finding = ProposalFinding::from(warning);
         match warning.concern {
-            // The host of a node without a TEE needs no copy of the service to do any of this. The terms themselves say
-            // who reads results first.
+            // The host of a node without a TEE needs no copy of the service to do any of this.
             Concern::UnreviewedResults | Concern::CustomWorkload => {
                 let accepts_host = |risk: &RiskFinding| risk.concern == Concern::VirtualPlatform && risk.is_accepted;
                 finding.is_implied =

@@ -93,7 +93,7 @@ fn renewal_requires_parties_of_both_contracts() {
         )
         .expect_exit(0);
     assert!(!ada.run_line("contract show two").expect_exit(0).contains("next: "), "she is no party");
-    let removal = "removes:  End: the last day is 29 June 2099";
+    let removal = "[-the last day is 29 June 2099";
     let proposed = founder.run_line("contract propose two --vote --output json");
     assert!(proposed.err.contains(removal), "{proposed:?}");
     let proposed = proposed.json(0);
@@ -101,8 +101,8 @@ fn renewal_requires_parties_of_both_contracts() {
     let shown = ada.run_line("proposal show two").expect_exit(0);
     assert!(shown.contains("parties:   member0 (only they vote") && shown.contains("ada:  "), "{shown}");
     assert!(
-        shown.contains("budget:    privacy carries over, with 0 already spent")
-            && shown.contains("budget:    Privacy starts from zero"),
+        shown.contains("- privacy carries over, with 0 already spent")
+            && shown.contains("- Privacy starts from zero"),
         "{shown}"
     );
     assert!(!shown.contains("\"parties\"") && shown.contains("--details"), "{shown}");

@@ -110,8 +110,9 @@ pub(crate) async fn describe(
             })
             .collect();
         let outlook = loaded.outlook.as_ref().map(|outlook| format!("\n{}\n", one_line(&outlook.to_string())));
+        let omission = if has_details { "" } else { " (--details also repeats what is shown above)" };
         format!(
-            "{}{}\nSigned actions, as reported by the service:\n{}{}",
+            "{}{}\nSigned actions, as reported by the service{omission}:\n{}{}",
             head(loaded, &votes),
             loaded.text(|_| true, session, context),
             loaded.people.replace_ids_with_names(&actions),

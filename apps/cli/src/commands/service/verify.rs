@@ -137,8 +137,9 @@ async fn verify(
         invitation: invitation.as_ref(),
         build: args.expect_build.as_deref(),
     };
-    let (mut assessment, protection, report) =
-        assess_for_activation(session, expectations, &expected.trusted, args.requires_all_shares).await?;
+    let assessing = Box::pin(assess_for_activation(session, expectations, &expected.trusted, args.requires_all_shares));
+    let (assessed, founders) = tokio::join!(assessing, workflows::terms::presets::founders(session));
+    let (mut assessment, protection, report) = assessed?;
     let judged = &assessment.judged;
     if judged.platform != VIRTUAL_PLATFORM
         && let Some(text) = expected.explain_mismatch(&judged.measurement, &judged.application)
@@ -153,7 +154,7 @@ async fn verify(
         assessment.findings.iter().any(|finding| finding.what == QUORUMS && finding.level == Level::Warning);
     if args.is_step && has_passed && !context.verbose && is_ordinary_without_tee(&assessment) {
         // A founder that is still alone has nobody else to be warned about.
-        let is_implied = needs_founder_to_decrypt(&assessment, &report, session).await?;
+        let is_implied = needs_founder_to_decrypt(&assessment, &report, &founders?.unwrap_or_default(), session);
         let warnings = further_warnings(&assessment.findings)
             .filter(|finding| !is_implied || ![QUORUMS, RISK].contains(&finding.what));
         let warnings = warnings.filter(|_| assessment.members.len() > 1);
@@ -183,17 +184,21 @@ fn is_ordinary_without_tee(assessment: &Assessment) -> bool {
 
 /// Returns whether the only risks are groups of share holders that include the founder. Without a TEE, the founder has run
 /// the first node, and so has had every key. A deposit still asks about a member that could decrypt it alone.
-async fn needs_founder_to_decrypt(assessment: &Assessment, report: &CustodyReport, session: &Session) -> Result<bool> {
-    let founders = workflows::terms::presets::founders(session).await?.unwrap_or_default();
+fn needs_founder_to_decrypt(
+    assessment: &Assessment,
+    report: &CustodyReport,
+    founders: &[String],
+    session: &Session,
+) -> bool {
     let others =
         assessment.members.iter().filter(|member| session.me() != Some(&member.id) && !founders.contains(&member.id));
     let is_known = |risk: &RiskFinding| {
         risk.concern == Concern::SoleDecryptor || risk.concern.is_covered_by(Risk::VirtualPlatform)
     };
     // Any group of two or more then includes the founder.
-    Ok(others.count() <= 1
+    others.count() <= 1
         && report.quorums.sole_decryptors.iter().all(|decryptor| founders.contains(&decryptor.member))
-        && report.risks.iter().filter(|risk| risk.risk.is_some()).all(is_known))
+        && report.risks.iter().filter(|risk| risk.risk.is_some()).all(is_known)
 }
 
 /// Returns the warnings that do not follow from the host's power over a node without a TEE.
