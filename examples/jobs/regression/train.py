@@ -4,7 +4,8 @@ import cgs_job
 import pandas as pd
 import statsmodels.formula.api as smf
 
-people = cgs_job.table("patients").merge(cgs_job.table("claims"), on="person").dropna()
+patients = cgs_job.table("patients", classic=True)
+people = patients.merge(cgs_job.table("claims", classic=True), on="person").dropna()
 people = people[people["age"] >= cgs_job.parameters["min_age"]]
 people["readmitted"] = people["readmitted"] == 1
 numbers = people[["readmitted", "age", "stays", "refills", "visits"]].astype(float)

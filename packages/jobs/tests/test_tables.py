@@ -3,7 +3,9 @@
 import runpy
 from pathlib import Path
 
+import pyarrow as pa
 import pytest
+from pyarrow import parquet
 from table_cases import RAW_QUERY, TABLE_QUERY, TABLE_RESULT, check_raw_run, write_raw_inputs, write_table
 
 from cgs_jobs.model import Outcome
@@ -65,6 +67,47 @@ def test_dtypes_depend_only_on_the_types_and_suit_everyday_code(run_script, tabl
         "code,people,amount",
         "007,1,1.1",
     ]
+
+
+def test_classic_dtypes_are_those_of_read_csv_and_keep_every_digit(run_script, tmp_path):
+    columns = {"n": [1, 2], "some": [1, None], "none": [None, None], "flag": [True, False], "maybe": [True, None]}
+    columns |= {"id": [2**53 + 1, None], "debt": [-(2**53) - 1, None]}
+    kinds = {name: pa.bool_() if name in ("flag", "maybe") else pa.int64() for name in columns}
+    parquet.write_table(pa.table(columns, schema=pa.schema(kinds)), tmp_path / "rows")
+    script = """
+        import io, cgs_job, pandas
+        rows = cgs_job.table("rows", classic=True)
+        plain = pandas.read_csv(io.StringIO("n,some,none,flag,maybe\\n1,1,,True,True\\n2,,,False,"))
+        assert rows[plain.columns].dtypes.equals(plain.dtypes), rows.dtypes
+        assert rows.id[0] == -rows.debt[0] == 2**53 + 1
+        print(*rows.isna().sum())
+    """
+    run = run_script(script, inputs={"rows.table.parquet": tmp_path / "rows"}, fields={"tables": frozenset(["rows"])})
+    assert (run.stdout, run.stderr) == ("0 1 2 0 1 1 1\n", "")
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "rows.replace({'small': {100: 0.5}})",
+        "[value for value in rows.small if value > 0]",
+        "numpy.isfinite(rows[['small', 'amount']].dropna().to_numpy())",
+        "numpy.linalg.inv(rows[['small', 'amount']].dropna().to_numpy())",
+    ],
+)
+def test_error_from_a_nullable_dtype_names_the_argument_that_avoids_it(run_script, tables, statement):
+    script = "import cgs_job, numpy\nrows = cgs_job.table('claims'{})\n" + statement.replace("{", "{{").replace(
+        "}", "}}"
+    )
+    assert run_script(script.format(""), **tables).stderr.endswith("pass classic=True.\n")
+    assert run_script(script.format(", classic=True"), **tables).record.outcome is Outcome.SUCCEEDED
+
+
+def test_other_and_withheld_errors_get_no_advice(run_script, tables):
+    script = "import cgs_job\ncgs_job.table('claims')\nraise TypeError({!r})"
+    assert "classic" not in run_script(script.format("no rows"), **tables).stderr
+    tables["fields"]["shows_errors"] = False
+    assert "classic" not in run_script(script.format("Int64"), **tables).stderr
 
 
 def test_table_starts_no_thread_that_could_abort_the_exit(run_script, tables):

@@ -28,10 +28,11 @@ parameters: dict[str, Any] = _settings["parameters"]
 outputs: Path = Path(_settings["work"], "outputs")
 
 
-def table(identifier: str, *, exact: bool = False) -> Any:
+def table(identifier: str, *, exact: bool = False, classic: bool = False) -> Any:
     """Returns an imported table as a pandas DataFrame, or as a Spark DataFrame in a PySpark job.
 
-    In pandas, decimals with a fraction become floats, unless `exact` asks for `decimal.Decimal` objects.
+    In pandas, decimals with a fraction become floats, unless `exact` asks for `decimal.Decimal` objects. Integers and
+    Booleans have nullable dtypes, unless `classic` asks for those that `pandas.read_csv` would give.
     """
     if identifier not in inputs:
         raise UsageError(f"cgs_job.table: this job has no such input. Its inputs are: {', '.join(inputs)}")
@@ -47,4 +48,4 @@ def table(identifier: str, *, exact: bool = False) -> Any:
         return cgs_spark_views.read_table(identifier, inputs[identifier])
     import cgs_frames  # noqa: PLC0415
 
-    return cgs_frames.read(inputs[identifier], exact=exact)
+    return cgs_frames.read(inputs[identifier], exact=exact, classic=classic)

@@ -34,6 +34,7 @@ class _Log:
     shows_errors = True
     work = Path()
     sources: Mapping[str, str] = {}
+    advice: tuple[str, str] | None = None
 
 
 def start(settings: Mapping[str, Any]) -> None:
@@ -55,6 +56,11 @@ def note(text: str) -> None:
         print(text, file=log)
 
 
+def advise(pattern: str, text: str) -> None:
+    """Adds `text` below a traceback whose message matches. A withheld error gets none, as a row could cause that."""
+    _Log.advice = pattern, text
+
+
 def report(error: BaseException) -> None:
     """Logs the error that ends the script."""
     if not _Log.shows_errors:
@@ -67,6 +73,8 @@ def report(error: BaseException) -> None:
         while frames and Path(frames.tb_frame.f_code.co_filename).parent == Path(__file__).parent:
             frames = frames.tb_next
         traceback.print_exception(type(error), error, frames)
+        if _Log.advice and re.search(_Log.advice[0], traceback.format_exception_only(error)[0]):
+            note(_Log.advice[1])
     elif not isinstance(error.code, int):
         print(error.code, file=sys.stderr)
 
