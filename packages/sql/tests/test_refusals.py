@@ -138,3 +138,31 @@ def test_query_that_doubles_with_each_cte_is_refused(body: str) -> None:
     ctes = "".join(f", t{n + 1} AS ({body.format(n)})" for n in range(16))
     sql = f"WITH t0 AS (SELECT person, age AS a FROM patients){ctes} SELECT SUM(a) FROM t16"
     assert "too complex" in respond({"tables": DESCRIPTIONS, "sql": sql})["refused"]["text"]
+
+
+@pytest.mark.parametrize(
+    "marked",
+    [
+        "SELECT ward, AVG(age) - ^(SELECT AVG(age) FROM patients)^ FROM patients GROUP BY 1",
+        f"SELECT ward, ^sum(n) over (order by ward)^ FROM ({WARDS})",
+        "SELECT AVG(c) FROM (SELECT person, ^corr(price, quantity)^ AS c FROM sales GROUP BY 1)",
+        "SELECT SUM(1 + ^(amount / 7)::numeric^) FROM claims",
+        "SELECT ^to_char(day, 'Mon')^, COUNT(*) FROM claims GROUP BY 1",
+        "SELECT ^IFF(age > 5, 1, 0)^, COUNT(*) FROM patients GROUP BY ward",
+        "SELECT ^pow(age,2)^, COUNT(*) FROM patients GROUP BY ward",
+        f"{COUNT} claims WHERE ^amount%7^ = 1 AND kind = 'drug'",
+        f"{COUNT} claims WHERE day < ^now()^",
+        f"{COUNT} (SELECT ^top 3^ * FROM claims)",
+        f"{COUNT} (^select distinct on (kind) * from claims order by kind, day^)",
+        f"{COUNT} patients ^using sample 10^",
+        f"{COUNT} patients ^asof join claims using (person)^",
+    ],
+)
+def test_refusal_quotes_the_sql_as_written(marked: str) -> None:
+    refusal = respond({"tables": DESCRIPTIONS, "sql": marked.replace("^", "")})["refused"]
+    assert f"`{marked.split('^')[1]}`" in refusal["text"]
+
+
+def test_quotation_omits_comments_and_line_breaks() -> None:
+    refusal = respond({"tables": DESCRIPTIONS, "sql": "SELECT max( -- why\n  age) FROM patients"})["refused"]
+    assert refusal["text"].startswith("`max( age)` would")

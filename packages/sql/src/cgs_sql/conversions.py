@@ -15,6 +15,7 @@ from sqlglot import exp
 from .calculations import fixed_number
 from .cautions import limits_of
 from .comparisons import FUNCTIONS, SWAPPED, compare
+from .dialect import written
 from .functions import as_number
 from .logic import choice, conjuncts
 from .model import (
@@ -130,7 +131,7 @@ def compared(
                 return text in codes and bool(function(codes[text], constant))
 
             if is_equality:
-                check_spelling(left, nodes[1].sql(), accepts)
+                check_spelling(left, written(nodes[1]), accepts)
             # Even equality is unknown for unlisted text, which can be another spelling of the number.
             return matching(left, accepts, is_negated=operator == "<>")
     left = converted(nodes[0], left, kind_of(right), reference)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from sqlglot import TokenType, exp
 from sqlglot.dialects.duckdb import DuckDB
@@ -10,6 +12,15 @@ from sqlglot.parsers.duckdb import DuckDBParser
 
 from .refusal import RefusedError
 
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+WRITTEN = "written"
+"""Holds the beginning of a node's text, as the analyst wrote it but without comments. Rewrites keep it."""
+MOST_QUOTED = 100
+"""The length at which that text ends. Messages show less."""
+STACK_FRAMES = 1500
+"""With `recording`, the parser needs about 33 frames for each level of parentheses."""
 FOREIGN = "is_foreign"
 """Marks a node whose text DuckDB would not accept."""
 UNITS = {
@@ -48,6 +59,39 @@ def with_unit_first(name: str, arguments: list[exp.Expr]) -> exp.Expr:
     return node
 
 
+def recording(parse: Callable[..., Any]) -> Callable[..., Any]:
+    """Makes a method of the parser record its node's text. sqlglot would write another spelling of the same SQL."""
+
+    def parse_and_record(parser: DuckDBParser, *arguments: Any, **options: Any) -> Any:
+        first = parser._index
+        node = parse(parser, *arguments, **options)
+        if isinstance(node, exp.Expr) and first < parser._index and WRITTEN not in node.meta:
+            text, end = "", 0
+            for token in parser._tokens[first : min(parser._index, first + MOST_QUOTED)]:
+                text += " " * (token.start > end) + parser.sql[max(token.start, end) : token.end + 1]
+                end = token.end + 1
+            node.meta[WRITTEN] = text.lstrip()[:MOST_QUOTED]
+        return node
+
+    return parse_and_record
+
+
+def written(node: exp.Expr) -> str:
+    """Returns the analyst's text for a node, or else for the part of the query to which the node belongs."""
+    while WRITTEN not in node.meta and isinstance(node, (exp.Paren, exp.Alias, exp.Subquery)):
+        node = node.this
+    while WRITTEN not in node.meta and node.parent:
+        node = node.parent
+    return node.meta.get(WRITTEN) or node.sql("duckdb", comments=False)
+
+
+def replace_written(node: exp.Expr, replacement: exp.Expr) -> exp.Expr:
+    """Replaces a node, and returns the replacement. Messages go on quoting the original."""
+    replacement.meta[WRITTEN] = written(node)
+    node.replace(replacement)
+    return replacement
+
+
 class Lenient(DuckDB):
     """Adds names in backticks, and other orders of the arguments of date functions."""
 
@@ -62,8 +106,16 @@ class Lenient(DuckDB):
         )
 
 
+for rule in (
+    *("unary", "factor", "term", "range", "comparison", "equality", "conjunction", "disjunction", "select", "table"),
+    *("table_sample", "join", "group", "cube_or_rollup", "grouping_sets", "qualify", "ordered", "limit", "offset"),
+):
+    setattr(Lenient.Parser, f"_parse_{rule}", recording(getattr(DuckDBParser, f"_parse_{rule}")))
+
+
 def statements_of(sql: str) -> list[exp.Expr]:
     """Parses SQL. Raises sqlglot's errors."""
+    sys.setrecursionlimit(max(sys.getrecursionlimit(), STACK_FRAMES))
     dialect = Lenient()
     tokens = dialect.tokenize(sql)
     for token in tokens:

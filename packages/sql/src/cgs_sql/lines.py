@@ -6,6 +6,7 @@ import math
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from answers.words import shown
 from sqlglot import exp
 
 from .analysis import Analysis
@@ -33,7 +34,6 @@ from .phrases import Phrases, numeral, quotation
 from .refusal import at
 from .show_lines import ShowWriter, Squares
 from .subsets import Subsets
-from .syntax import quoted
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -163,7 +163,9 @@ class Writer:
 
     def _measure(self, index: int, output: Output, measure: Measure) -> str:
         value = measure.value
-        label = quoted(output.node).strip("`") if output.position is None else output.label or output.name
+        # The measures behind one call, such as CORR, need different labels, which the analyst's text cannot supply.
+        sql = shown(output.node.sql("duckdb", comments=False)).strip("`")
+        label = sql if output.position is None else output.label or output.name
         if people := measure.people:
             return "count people" if people == TRUE else f"count people with {self.phrases.condition(people)}"
         if measure.kind != "mean" and isinstance(value, Count) and not value.distinct:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from sqlglot import exp
 
+from .dialect import replace_written
 from .model import MOST_NODES
 from .refusal import too_complex
 from .relations import group_keys
@@ -191,7 +192,7 @@ def use_totals(select: exp.Select, *, is_over_groups: bool) -> None:
                 window = exp.Window(this=total if is_over_groups else exp.Sum(this=bare(total)), over="OVER")
                 window.meta[OVERALL] = True
                 window.meta[OF_PEOPLE] = not is_over_groups and total.find(exp.Distinct) is not None
-                subquery.replace(window)
+                replace_written(subquery, window)
 
 
 def rows_of(select: exp.Expr, names: tuple[str, ...]) -> list[exp.Expr]:

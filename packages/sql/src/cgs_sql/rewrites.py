@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from sqlglot import exp
 
+from .dialect import replace_written
 from .outputs import NAME
 from .syntax import bare, clause, has_aggregate, unsupported
 
@@ -24,13 +25,14 @@ def rewrite(outermost: exp.Select) -> None:
             case exp.Union() if not node.args.get("distinct") and ignores_repeats(node):
                 node.set("distinct", True)
             case exp.Pow() if node.expression == exp.Literal.number(2):
-                node.replace(exp.Mul(this=exp.Paren(this=node.this), expression=exp.Paren(this=node.this.copy())))
+                square = exp.Mul(this=exp.Paren(this=node.this), expression=exp.Paren(this=node.this.copy()))
+                replace_written(node, square)
             case exp.Corr() | exp.CovarPop() | exp.CovarSamp():
-                node.replace(from_moments(node)).meta[NAME] = node.key
+                replace_written(node, from_moments(node)).meta[NAME] = node.key
             case exp.In(this=exp.Tuple(expressions=keys), expressions=[_, *_] as rows):
                 if keys and all(isinstance(row, exp.Tuple) and len(row.expressions) == len(keys) for row in rows):
                     tests = [exp.and_(*map(exp.Expression.eq, keys, row.expressions)) for row in rows]
-                    node.replace(exp.Paren(this=exp.or_(*tests)))
+                    replace_written(node, exp.Paren(this=exp.or_(*tests)))
 
 
 def divide_afterwards(node: object) -> bool:
@@ -40,7 +42,8 @@ def divide_afterwards(node: object) -> bool:
     quotient = bare(node.this)
     if not isinstance(quotient, exp.Div) or not quotient.expression.is_number:
         return False
-    node.replace(exp.Paren(this=exp.Div(this=type(node)(this=quotient.this), expression=quotient.expression)))
+    result = exp.Div(this=type(node)(this=quotient.this), expression=quotient.expression)
+    replace_written(node, exp.Paren(this=result))
     return True
 
 

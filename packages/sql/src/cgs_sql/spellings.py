@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from sqlglot import exp
 
-from .dialect import FOREIGN, bare_unit
+from .dialect import FOREIGN, bare_unit, replace_written
 from .syntax import bare
 
 FORMATS = {"yyyy": "%Y", "yyyy-mm": "%Y-%m", "yyyy-mm-dd": "%Y-%m-%d"}
@@ -17,7 +17,7 @@ def respell(select: exp.Select) -> bool:
     remove_schemas(select)
     for node in reversed(list(select.dfs())):
         if replacement := in_duckdb(node):
-            node.replace(replacement)
+            replace_written(node, replacement)
     remove_unused_ctes(select)
     select_all_groups(select)
     return select != before or any(node.meta.get(FOREIGN) for node in before.dfs())

@@ -9,7 +9,7 @@ import sqlglot
 from answers.words import shown
 from sqlglot import exp
 
-from .dialect import FOREIGN, statements_of
+from .dialect import FOREIGN, statements_of, written
 from .refusal import RefusedError
 
 MOST_CHARACTERS = 65_536
@@ -191,8 +191,8 @@ def unsupported(node: exp.Expr, way_out: str | None = None) -> RefusedError:
 
 
 def quoted(node: exp.Expr) -> str:
-    """Returns the beginning of a node's SQL, for a message."""
-    return shown(node.sql("duckdb", comments=False).strip())
+    """Returns the beginning of the SQL that the analyst wrote for a node, for a message."""
+    return shown(written(node))
 
 
 def bare(node: exp.Expr) -> exp.Expr:
