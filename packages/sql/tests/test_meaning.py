@@ -101,3 +101,42 @@ def test_exact_identifiers_are_not_normalised(condition: str) -> None:
 def test_other_spelling_of_a_boolean_or_code_is_a_listed_loss(condition: str) -> None:
     plan = Translation(f"SELECT COUNT(*) FROM patients WHERE {condition}", TABLES, {}).uncut
     assert "UnlistedText" in {loss.code for loss in Losses(plan).of(Figure("measure", 0))}
+
+
+@pytest.mark.parametrize(
+    ("value", "note"),
+    [
+        ("dayofweek(start) BETWEEN 2 AND 6", "`dayofweek(start)` counts from 0 for Sunday"),
+        ("weekday(start) IN (0, 6, 7)", "from 0 for Sunday"),
+        ("EXTRACT(dow FROM start) > 4 AND EXTRACT(dow FROM start) < 7", "from 0 for Sunday"),
+        ("DATEPART('dayofweek', start)", "from 0 for Sunday"),
+        ("isodow(start) IN (6, 7)", None),
+        ("dayname(start)", None),
+        ("date_diff('year', start, stop)", "calendar years"),
+        ("date_diff('month', start, stop)", "completed months"),
+        ("date_diff('week', start, stop)", "completed weeks"),
+        ("date_diff('day', start, stop)", None),
+        ("date_diff('day', start, (SELECT MIN(sold) FROM sales s WHERE s.person = t.person)) > 1", "completed days"),
+        ("DATETRUNC(week, start)", "Monday"),
+        ("date_trunc('week', start)", None),
+        ("LEAST(change, 5)", "skips an argument"),
+        ("LEAST((SELECT COUNT(*) FROM sales s WHERE s.person = t.person), 5)", None),
+        ("concat(reason, '!')", "skips an argument"),
+        ("(SELECT max_by(item, sold) FROM sales s WHERE s.person = t.person)", "skips the rows"),
+        ("(SELECT arg_max(item, sold) FROM sales s WHERE s.person = t.person)", None),
+        ("CAST(change * 0.1 AS INT)", "drop the decimals"),
+        ("CAST(change AS INT)", None),
+        ("length(replace(reason, 'e', 'é'))", "bytes"),
+        ("length(reason)", None),
+        ("substr(reason, 0, 2)", "start at 1"),
+        ("regexp_extract(reason, 'e(.)')", "whole match"),
+        ("regexp_extract(reason, 'e(.)', 1)", None),
+        ("regexp_like(reason, 'ann')", "any part"),
+        ("regexp_matches(reason, 'ann')", None),
+        ("reason ~ 'p.*'", "whole text"),
+    ],
+)
+def test_spelling_with_another_meaning_elsewhere_gets_a_note(value: str, note: str | None) -> None:
+    notes = Translation(f"SELECT {value} AS x, COUNT(*) FROM stays t GROUP BY 1", TABLES, {}).analysis.context.notes
+    assert len(set(notes)) == bool(note)
+    assert note is None or note in notes[0]

@@ -1,28 +1,100 @@
-"""Notes about SQL that is translated exactly, but that the table descriptions make misleading."""
+"""Notes about SQL that is translated exactly, but that the table descriptions or another dialect make misleading."""
 
 from __future__ import annotations
 
 import math
 import operator as operators
 from datetime import date
+from typing import TYPE_CHECKING
 
+from sqlglot import exp
+
+from .dialect import FOREIGN, written
+from .functions import unit_of
+from .logic import missing
 from .model import (
     EVERYTHING,
+    FALSE,
+    ZERO,
     AllOf,
     AnyOf,
     Arithmetic,
     Condition,
     Limit,
     Part,
+    Quotient,
     Span,
     Value,
     Within,
+    decimals_of,
     extent_of,
+    kind_of,
+    number,
 )
+from .refusal import RefusedError
+from .texts import listed_choices
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
 
 NEVER = "is never true for the values that the table descriptions allow."
 PART_LIMITS = {"quarter": (1, 4), "month": (1, 12), "weekday": (1, 7), "hour": (0, 23)}
 FUNCTIONS = {"plus": operators.add, "minus": operators.sub, "times": operators.mul}
+FROM_SUNDAY = "counts from 0 for Sunday to 6 for Saturday. BigQuery, MySQL and Spark number the days differently."
+WEEKDAYS = "Use `isodow(day)`, which counts from 1 for Monday to 7 for Sunday, or `dayname(day)`."
+
+
+def other_meaning(node: exp.Expr, arguments: list[Value]) -> str | None:
+    """Says what a call does here, if another database has the same spelling and can give a different result."""
+    name = written(node).partition("(")[0].strip().lower()
+    unit = unit_of(node.args.get("unit"))
+    match node:
+        case _ if is_from_sunday(node):
+            return f"{FROM_SUNDAY} {WEEKDAYS}"
+        case exp.DateDiff() if unit == "year":
+            return "subtracts calendar years. For completed years, use `year(age(day, born))`."
+        case exp.DateDiff() if unit == "week":
+            return "counts completed weeks. Snowflake and SQL Server count the week boundaries."
+        case exp.DateDiff() if unit != "day" or "timestamp" in map(kind_of, arguments):
+            return f"counts the {unit} boundaries between its arguments. Trino and Athena count completed {unit}s."
+        case exp.DateTrunc() | exp.TimestampTrunc() if unit == "week" and node.meta.get(FOREIGN):
+            return "starts the week on Monday. SQL Server starts it on Sunday by default."
+        case exp.Least() | exp.Greatest() | exp.Concat() if any(missing(one) != FALSE for one in arguments):
+            return "skips an argument that is NULL. BigQuery, MySQL and Snowflake return NULL."
+        case exp.ArgMin() | exp.ArgMax() if name.endswith("_by"):
+            return "skips the rows whose value is NULL. Snowflake, Spark and Trino can return NULL."
+        case exp.Cast() if node.to.is_type(*exp.DataType.SIGNED_INTEGER_TYPES) and is_fractional(arguments[0]):
+            return "rounds halves away from zero. Spark and SQL Server drop the decimals, as `trunc(x)` does."
+        case exp.Length() if not all(map(str.isascii, listed_choices(arguments[0]))):
+            return "counts characters. MySQL counts bytes."
+        case exp.Substring() if node.text("start") == "0":
+            return "starts before the first character. Databases differ in that, so start at 1."
+        case exp.RegexpExtract() if node.text("group") in ("", "0") and "(" in node.text("expression"):
+            return "returns the whole match. Without a group number, BigQuery and Spark return the first group."
+        case exp.RegexpLike() if name not in ("regexp_matches", "regexp_contains"):
+            return "matches any part of the text. Snowflake matches the whole text."
+        case exp.RegexpFullMatch() if "~" in written(node):
+            return "matches the whole text. PostgreSQL matches any part of it."
+    return None
+
+
+def is_from_sunday(node: exp.Expr) -> bool:
+    """Returns whether a call is a spelling of `dayofweek`."""
+    if isinstance(node, (exp.Extract, exp.Anonymous)):
+        return unit_of(node.expressions[0] if node.expressions else node.this) in ("dow", "dayofweek")
+    return isinstance(node, exp.DayOfWeek)
+
+
+def check_weekdays(weekdays: Mapping[Value, Mapping[Value, exp.Expr]]) -> None:
+    """Refuses a `dayofweek` whose comparisons assume the numbers 1 to 7. `IN (0, 7)` allows for two numberings."""
+    for compared in weekdays.values():
+        if (seven := compared.get(number(7))) and ZERO not in compared:
+            raise RefusedError(f"The day of the week is never 7, because it {FROM_SUNDAY}", WEEKDAYS, seven)
+
+
+def is_fractional(value: Value) -> bool:
+    """Returns whether a number can have decimals."""
+    return kind_of(value) == "number" and (isinstance(value, Quotient) or decimals_of(value) > 0)
 
 
 def is_impossible(condition: Condition) -> bool:

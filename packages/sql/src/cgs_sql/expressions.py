@@ -10,10 +10,10 @@ from sqlglot import exp
 
 from .aggregates import PER_PERSON, Selection, of_chosen_row, ordered_row
 from .calculations import alike, as_fraction, calculate, expect
-from .cautions import NEVER, is_impossible
+from .cautions import NEVER, is_from_sunday, is_impossible, other_meaning
 from .comparisons import compare
 from .conversions import as_text, compared, converted, wanted_kind
-from .functions import as_number, scalar, unit_of
+from .functions import as_number, scalar
 from .joins import RegroupedError
 from .logic import OPPOSITE, SOME, all_of, any_of, choice, conjuncts, implies, missing, negated, present, within
 from .model import (
@@ -86,6 +86,8 @@ class Context:
     parameter_kinds: dict[str, Kind] = field(default_factory=dict)
     read: dict[str, Table] = field(default_factory=dict)
     """The tables in the SQL, including those that do not affect the result."""
+    weekdays: dict[Value, dict[Value, exp.Expr]] = field(default_factory=dict)
+    """For each `dayofweek`, the values with which it is compared."""
     notes: list[str] = field(default_factory=list)
     entries: int = 0
 
@@ -216,10 +218,21 @@ class Expressions:
         if node.key in PREDICATES:
             true, false = self.holds(node), self.holds(node, False)
             return choice(true, YES, NO if false == negated(true) else choice(false, NO))
-        if isinstance(node, exp.DateDiff) and unit_of(node.args.get("unit")) == "year":
-            note = "date_diff('year', …) subtracts calendar years. For completed years, use year(age(day, born))."
-            self.subqueries.context.notes.append(note)
-        return scalar(node, self.value)
+        arguments: list[Value] = []
+
+        def read(argument: exp.Expr) -> Value:
+            arguments.append(self.value(argument))
+            return arguments[-1]
+
+        value = scalar(node, read)
+        self._note_other_meaning(node, arguments)
+        if is_from_sunday(node) and not isinstance(value, Constant):
+            self.subqueries.context.weekdays.setdefault(value, {})
+        return value
+
+    def _note_other_meaning(self, node: exp.Expr, arguments: list[Value]) -> None:
+        if meaning := other_meaning(node, arguments):
+            self.subqueries.context.notes.append(f"{quoted(node)} {meaning}")
 
     def _case(self, node: exp.Case | exp.If) -> Value:
         branches = node.args["ifs"] if isinstance(node, exp.Case) else [node]
@@ -261,6 +274,7 @@ class Expressions:
             case exp.ArgMin() | exp.ArgMax():
                 how: Literal["first", "last"] = "first" if isinstance(node, exp.ArgMin) else "last"
                 result = selection.at_extreme(how, value, self.value(node.expression))
+                self._note_other_meaning(node, [])
             case _:
                 raise unsupported(node)
         return result
@@ -330,6 +344,8 @@ class Expressions:
         if isinstance(values[0], Person) and values[0] == values[1] and bare(left).key != bare(right).key:
             raise unsupported(left, "Remove this condition. The import has already normalised the identifiers.")
         for value, other, node in ((*values, right), (values[1], values[0], left)):
+            if value in self.subqueries.context.weekdays and operator != ("<" if node is right else ">"):
+                self.subqueries.context.weekdays[value][other] = node
             if isinstance(other, Parameter):
                 self.subqueries.context.parameter_kinds[other.name] = kind_of(value)
             elif isinstance(other, Constant) and other.kind == "text" and operator in ("=", "<>"):

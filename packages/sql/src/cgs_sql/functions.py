@@ -259,7 +259,7 @@ def extract(name: str, argument: exp.Expr, read: Read) -> Value:
             expect(day, "date")
         return age
     if name not in PARTS:
-        way_out = "Use year, quarter, month, isodow, dow or hour, or else `date_trunc` or `date_diff('day', a, b)`."
+        way_out = "Use year, quarter, month, isodow or hour, or else `date_trunc` or `date_diff('day', a, b)`."
         raise RefusedError("This part of a date is not supported.", way_out)
     part, results = PARTS[name]
     value = date_part(part, read(argument))
