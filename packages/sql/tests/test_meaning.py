@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from decimal import Decimal
 
 import pytest
+from answers.people_2.answer import GaussianMechanism
 from answers.people_2.formulas import Figure
 from answers.people_2.losses import Losses
 from sample_tables import TABLES
@@ -13,6 +15,7 @@ from cgs_sql.bounds import Bounds
 from cgs_sql.lines import lines_of
 from cgs_sql.refusal import RefusedError
 from cgs_sql.translation import Translation, text_of
+from cgs_sql.verification import engine_result
 
 WARDS = "SELECT ward, COUNT(*) AS n FROM patients GROUP BY 1"
 
@@ -75,6 +78,20 @@ def test_bounds_of_a_correlation_are_named_after_their_values() -> None:
         Translation("SELECT CORR(age, score) FROM patients JOIN deaths USING (person)", TABLES, {}).analysis, bounds, {}
     )
     assert [one["name"] for one in bounds.needed] == ["avg_product", "avg_age", "avg_score"]
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+def test_correlation_and_its_interval_stay_within_one(sign: int) -> None:
+    translation = Translation(f"SELECT CORR(age, {sign} * age + 1) FROM patients", TABLES, {})
+    bounds = Bounds({"avg_product": "-9900..9900", "avg_age": "0..99", "avg_age_2": "-100..100"})
+    plan = translation.plan(lines_of(translation.analysis, bounds, {}))
+    rows = [{"email": str(n), "age": str(n % 100)} for n in range(20_000)]
+    table = replace(TABLES["patients"], columns={"age": TABLES["patients"].columns["age"]})
+    result = engine_result(plan, {"patients": table}, {"patients": rows})
+    column = GaussianMechanism(plan, Decimal("0.5"), 10).private_answer(result)["measures"][-1]
+    [low], [value], [high] = column["low"], column["values"], column["high"]
+    assert -1 <= low <= value <= high <= 1
+    assert sign * value > 0.9 and sign in (low, high)
 
 
 def test_stacked_totals_become_columns() -> None:

@@ -61,7 +61,10 @@ def from_moments(node: exp.Expr) -> exp.Expr:
     product.meta[NAME] = "avg_product"
     result = exp.Paren(this=product - of(exp.Avg, x) * of(exp.Avg, y))
     if isinstance(node, exp.Corr):
-        return exp.Paren(this=result / (of(exp.StddevPop, x) * of(exp.StddevPop, y)))
+        # Each moment has its own noise, so the quotient and its interval can leave the range of a correlation.
+        quotient = result / (of(exp.StddevPop, x) * of(exp.StddevPop, y))
+        raised = exp.Greatest(this=quotient, expressions=[exp.Literal.number(-1)])
+        return exp.Paren(this=exp.Least(this=raised, expressions=[exp.Literal.number(1)]))
     count = of(exp.Count, exp.Star())
     return exp.Paren(this=result * (count / (count - 1))) if isinstance(node, exp.CovarSamp) else result
 
