@@ -106,7 +106,13 @@ class Selection:
             )
         if binding and not value.free:
             text = f"The join repeats this value for each of a person's rows in {binding.row.name}."
-            way_out = f"To count each person once, use `WHERE person IN (SELECT person FROM {binding.row.name})`."
+            way_out = (
+                "To count each person once in each group, join only the distinct people and groups, as in "
+                "`JOIN (SELECT DISTINCT person, kind FROM claims) USING (person)` for `GROUP BY kind`, and move the "
+                "conditions on rows into that subquery."
+                if binding.divided
+                else f"To count each person once, use `WHERE person IN (SELECT person FROM {binding.row.name})`."
+            )
             raise RefusedError(text, f"{way_out} For a share of rows, select `COUNT(*)` with and without FILTER.")
         return self.rows_of(value) if binding else None
 

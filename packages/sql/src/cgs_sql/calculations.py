@@ -43,6 +43,7 @@ from .model import (
     results_of,
 )
 from .refusal import RefusedError
+from .syntax import LOOKUP
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -79,9 +80,8 @@ def expect(value: Value, *kinds: Kind) -> Value:
     if kind_of(value) not in (*kinds, "null"):
         text = f"Expected a value of type {kinds[0]}, but found one of type {kind_of(value)}."
         if kind_of(value) == "person":
-            raise RefusedError(
-                text, "Use the person column only to join, to group a CTE or in `COUNT(DISTINCT person)`."
-            )
+            way_out = "Use the person column only to join people, to group a CTE or in `COUNT(DISTINCT person)`."
+            raise RefusedError(text, f"{way_out} {LOOKUP}")
         raise RefusedError(
             text,
             AS_DATE

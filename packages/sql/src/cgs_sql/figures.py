@@ -224,7 +224,7 @@ class Figures:
     def _total(self, node: exp.Window) -> Formula:
         way_out = "Only a total is supported, as in `SUM(COUNT(*)) OVER ()` or `SUM(SUM(x)) OVER (PARTITION BY ward)`."
         within = [self.group_index(key) for key in node.args.get("partition_by") or []]
-        if not isinstance(node.this, exp.Sum) or node.args.get("order") or None in within:
+        if not isinstance(node.this, exp.Sum) or None in within:
             raise unsupported(node, way_out)
         if not node.meta.get(OVERALL, not self.has_filter):
             text = "A total cannot leave out the groups that a condition on aggregates or a limit removes."
@@ -234,7 +234,8 @@ class Figures:
             raise RefusedError(text, "Ask for that number in a query without GROUP BY.")
         column = self.read(node.this.this)
         if not isinstance(column, Column) or self.measures[column.index][1].kind == "mean":
-            raise unsupported(node, way_out)
+            way_out = "Divide the totals of a sum and a count, as in `SUM(SUM(x)) OVER () / SUM(COUNT(x)) OVER ()`."
+            raise unsupported(node, f"Only counts and sums have a total over the groups. {way_out}")
         return Total(column, tuple(index for index in within if index is not None))
 
     def _define_for_all_groups(self, node: exp.Expr) -> None:

@@ -17,7 +17,7 @@ from .model import TRUE, Cell, Moment, Person, Pick, Row, Rows, Value
 from .refusal import RefusedError, at, too_complex
 from .rewrites import aliases_of
 from .scope import Columns, Entry, Relation, Scope, unlinked
-from .syntax import AGGREGATES, and_operands, bare, clause, has_aggregate, unsupported
+from .syntax import AGGREGATES, LOOKUP, and_operands, bare, clause, has_aggregate, unsupported
 from .windows import has_time, unpairable
 
 if TYPE_CHECKING:
@@ -44,6 +44,8 @@ class CombinedPeopleError(RefusedError):
             "Add the person column to its GROUP BY or DISTINCT. An outer SELECT can calculate with figures about "
             "several people, but cannot join them or aggregate them again."
         )
+        if not any(map(has_aggregate, select.expressions)):
+            way_out += f" {LOOKUP}"
         super().__init__("This subquery combines the rows of different people.", way_out, select.args.get("group"))
         self.select = select
 
@@ -73,7 +75,7 @@ class Relations:
         first = clause(select, "from_")
         if first is None:
             raise RefusedError(
-                "Every SELECT needs a table.", "Add FROM, or write the constants where they are used.", select
+                "Every SELECT needs a table.", f"Add FROM, or write the constants where they are used. {LOOKUP}", select
             )
         scope = Scope(outer)
         expressions = Expressions(reader, scope, aliases_of(select))
@@ -162,7 +164,7 @@ class Relations:
         found = [table for name, table in tables.items() if name.lower() == node.name.lower()]
         if not found:
             raise RefusedError(
-                f"There is no table named {shown(node.name)}.", f"Use one of {listed(list(tables))}.", node
+                f"There is no table named {shown(node.name)}.", f"Use one of {listed(list(tables))}. {LOOKUP}", node
             )
         table = self.context.read[found[0].name] = found[0]
         if len(found) > 1 or len({name.lower() for name in (table.person, *table.columns)}) <= len(table.columns):

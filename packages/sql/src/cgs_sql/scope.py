@@ -14,6 +14,7 @@ from .logic import all_of, conjuncts, has, implies
 from .model import FALSE, TRUE, Cell, Condition, Rank, Row, Value, Within
 from .refusal import RefusedError, at
 from .substitution import closed, matched, unmatched
+from .syntax import LOOKUP
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -139,7 +140,8 @@ class Scope:
 def unlinked(entry: Entry) -> RefusedError:
     """Returns the refusal of a table that is not joined on the person."""
     way_out = "Join it with `USING (person)`, or add `AND a.person = b.person` with the aliases of both tables."
-    return RefusedError(f"{shown(entry.alias or 'The subquery')} is not joined on the person.", way_out, entry.node)
+    text = f"{shown(entry.alias) if entry.alias else 'The subquery'} is not joined on the person."
+    return RefusedError(text, f"{way_out} {LOOKUP}", entry.node)
 
 
 def first_rank(condition: Condition, row: Row) -> Rank | None:

@@ -80,13 +80,22 @@ AGGREGATES = (exp.AggFunc, exp.Filter)
 OTHER_FUNCTIONS = {"date_part": 2, "datepart": 2, "age": 2}
 """The functions for which sqlglot has no node, with their numbers of arguments."""
 
+LOOKUP = "Instead of a lookup table, map the values with CASE, as in `CASE kind WHEN 'drug' THEN 'Pharmacy' END`."
+RUNNING_TOTALS = (
+    "Only a total is supported, without ORDER BY or a frame. For a running total, select one figure for each date, as "
+    "in `COUNT(DISTINCT person) FILTER (WHERE day < DATE '2025-02-01')`, or select each period's count or sum without "
+    "OVER, and add them up in a spreadsheet."
+)
+
 ALTERNATIVES = {
     kind: way_out
     for kinds, way_out in {
         "limit offset fetch": "Limit only the outermost SELECT. To choose a person's row, use `arg_max(x, day)`.",
         "rollup cube groupingsets": "List the groups in a plain GROUP BY. The answer includes the total.",
         "median percentilecont percentiledisc quantile approxquantile withingroup": (
-            "Group by bands, as in `floor(x / 10) * 10`, and add the line `quantiles 25 50 75` to the translation."
+            "Count by bands, as in `SELECT floor(amount / 10) * 10, COUNT(*) FROM claims GROUP BY 1`. To have the "
+            "answer name the median's band, propose that query's translation with the line `quantiles 50 of claims` "
+            "added, or with `quantiles 50` if it counts people."
         ),
         "currentdate currenttimestamp now today": "Use a fixed date, such as `DATE '2025-01-31'`.",
         "lag lead": (
@@ -109,7 +118,8 @@ ALTERNATIVES = {
         "zone attimezone": "Remove the time zone. The owner's description decides in which zone the dates are.",
         "timestamp_micros timestamp_millis unixtotime": "Use the column itself. It must be described as a date.",
         "db catalog": "Write the table's name without a schema, and give each CTE a name that no table has.",
-        "values": "List the values with IN, or map them with CASE.",
+        "values": f"List the values with IN. {LOOKUP}",
+        "spec": "Remove the frame, which starts with ROWS or RANGE.",
     }.items()
     for kind in kinds.split()
 }
@@ -173,10 +183,15 @@ def check(node: exp.Expr) -> None:
         raise unsupported(node)
     if isinstance(node, exp.Anonymous) and OTHER_FUNCTIONS.get(node.name.lower()) != len(node.expressions):
         raise unsupported(node)
+    if isinstance(node, exp.Window) and node.args.get("order"):
+        function = node.this.this if isinstance(node.this, exp.Filter) else node.this
+        if isinstance(function, (exp.Sum, exp.Count, exp.CountIf, exp.Avg)):
+            raise unsupported(node, RUNNING_TOTALS)
     for name, argument in node.args.items():
         if argument and name not in ARGUMENTS[node.key]:
             part = argument[0] if isinstance(argument, list) else argument
-            text = f"The {name.strip('_').replace('_', ' ').upper()} part of {quoted(node)} is not supported."
+            title = "frame" if name == "spec" else f"{name.strip('_').replace('_', ' ').upper()} part"
+            text = f"The {title} of {quoted(node)} is not supported."
             if isinstance(node, exp.Select) and isinstance(part, exp.Expr):
                 text = f"{quoted(part)} is not supported."
             way_out = ALTERNATIVES.get(name, "Remove that part.")
