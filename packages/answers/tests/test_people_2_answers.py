@@ -236,4 +236,7 @@ def test_synthetic_tables_overlap_with_every_kind_of_key(kinds: tuple[str, str])
         for name, kind in zip(("patients", "claims"), kinds, strict=True)
     }
     recorded = json.loads((Path(__file__).with_name("answers") / "count.json").read_text())
-    assert answer_to({**asked, "tables": tables}) == recorded
+    answer = answer_to({**asked, "tables": tables})
+    # Only the loss that describes the key differs.
+    others = [[loss for loss in one.pop("losses") if loss["code"] != "Matching"] for one in (answer, recorded)]
+    assert (answer, others[0]) == (recorded, others[1])

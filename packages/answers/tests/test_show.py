@@ -187,7 +187,8 @@ def test_calculated_column_inherits_losses_and_keeps_its_place() -> None:
     columns = {one["label"]: one for one in figures["measures"]}
     share, claimed = ({figures["losses"][n]["code"] for n in columns[name]["losses"]} for name in ("Share", "Claimed"))
     assert share == {*claimed, "HiddenGroups"}
-    assert claimed == {"Bound", "UnlistedGroup", "Range", "RowLimit", "RepeatedPerson", "WithoutPerson"}
+    settings = {"Spelling", "Matching"}
+    assert claimed == {"Bound", "UnlistedGroup", "Range", "RowLimit", "RepeatedPerson", "WithoutPerson", *settings}
     assert (columns["Share"]["rank"], columns["Claimed"]["qualifier"]) == (0, "at most 1000 per person")
     assert "Calculates “Share” from the noisy figures" in figures["explanation"][-1]
 

@@ -9,7 +9,8 @@ import pytest
 from answers.database import Database
 from answers.people_2 import losses
 from answers.people_2.queries import KEY_BYTES, exact
-from sample_tables import TABLES
+from answers.tables import Table
+from sample_tables import MOMENT, TABLES, table
 
 from cgs_sql import sandbox
 from cgs_sql.bounds import Bounds
@@ -32,10 +33,10 @@ def counts(sql: str, folder: Path) -> dict[str, int]:
     return dict(zip(plan.groupings[0].labels if plan.groupings else [""], people, strict=True))
 
 
-def codes(sql: str) -> list[set[losses.Code]]:
+def codes(sql: str) -> list[set[str]]:
     plan = Translation(sql, TABLES, {}).uncut
-    found = [losses.Losses(plan).of(formula_of(plan, request)) for request in plan.requested]
-    return [{loss.code for loss in own} - {"WithoutPerson", "RepeatedPerson"} for own in found]
+    found = [losses.Losses(plan, has_settings=False).of(formula_of(plan, request)) for request in plan.requested]
+    return [{str(loss.code) for loss in own} - {"WithoutPerson", "RepeatedPerson"} for own in found]
 
 
 def test_function_leaves_unlisted_text_in_a_group_of_its_own(tmp_path: Path) -> None:
@@ -113,3 +114,18 @@ def test_only_the_measures_that_list_a_bound_differ_because_of_it() -> None:
                 verify(translated.analysis, plan, {}, only=column)
         else:
             verify(translated.analysis, plan, {}, only=column)
+
+
+@pytest.mark.parametrize(
+    "test",
+    [
+        "sold >= seen AND date_diff('day', seen, sold) <= 1",
+        "CAST(sold AS DATE) = CAST(seen AS DATE)",
+    ],
+)
+def test_utc_is_not_compared_silently_with_local_time(test: str) -> None:
+    tables = {**TABLES, "ads": Table.of("ads", table("seen", seen={**MOMENT, "timeZone": "UTC"}))}
+    plan = Translation(
+        f"SELECT COUNT(DISTINCT person) FROM ads JOIN sales USING (person) WHERE {test}", tables, {}
+    ).uncut
+    assert losses.Losses(plan).qualifier(formula_of(plan, ("measure", 0))) == "time zones differ"

@@ -158,15 +158,17 @@ def clamped_within(table: Table, version: Table) -> Table:
     """Returns `table` with `clamp` on each numeric column for which another version allows a wider range.
 
     The file can then contain larger numbers. As missing values they would vanish from a total without a trace, whereas
-    every answer lists the bounds of its clamped columns.
+    every answer lists the bounds of its clamped columns. Answers also list the settings of the last such version.
     """
     columns = dict(table.columns)
     for name, column in table.columns.items():
-        other = version.columns.get(name)
-        if not isinstance(column, Integers) or not isinstance(other, Integers):
+        if (other := version.columns.get(name)) is None:
             continue
-        if not column.is_clamped and (other.least < column.least or other.most > column.most):
-            columns[name] = replace(column, is_clamped=True, is_widened=True)
+        if isinstance(column, Integers) and isinstance(other, Integers):
+            is_wider = other.least < column.least or other.most > column.most
+            if is_wider and not column.is_clamped:
+                columns[name] = replace(column, is_clamped=True, is_widened=True)
+        columns[name] = replace(columns[name], descriptions=(*column.descriptions[:1], *other.descriptions))
     return replace(table, columns=columns)
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from .people_2.plan import LANGUAGE
 from .people_2.query import Days, Field, Nearby, Nearest, Overlap, Periods, Picked, RowCount, parts_of, values_of
+from .people_2.settings import mixed_zones
 from .people_2.ties import needs_tie
 from .tables import Dates
 
@@ -52,7 +53,9 @@ def notes_of_people_1(plan: Plan) -> list[dict[str, str]]:
     tied = [one.table for one in ordered if one.column != described[one.table].day]
     steps = [described[name] for name in (*plan.query.people[:1], *(step.table for step in plan.query.funnel))]
     timed = [one.name for pair in pairwise(steps) if all(has_time(one, one.when) for one in pair) for one in pair]
-    return note("TiesByValue", tied) + note("TimesIgnored", timed)
+    days = {f"{one.name}.{one.when}": day for one in steps if isinstance(day := one.columns.get(one.when or ""), Dates)}
+    zones = [{"code": "MixedZones", "text": text}] if (text := mixed_zones(days)) else []
+    return note("TiesByValue", tied) + note("TimesIgnored", timed) + zones
 
 
 def notes_of_people_2(plan: plan_2.Plan) -> list[dict[str, str]]:

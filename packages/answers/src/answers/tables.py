@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 import unicodedata
 from collections.abc import Mapping
@@ -46,7 +47,15 @@ class TableRefusedError(ValueError):
 
 
 @dataclass(frozen=True)
-class Dates:
+class DescribedColumn:
+    """What all types of column have in common."""
+
+    descriptions: tuple[Mapping[str, Any], ...] = dataclasses.field(default=(), compare=False, repr=False, kw_only=True)
+    """The column's JSON in this description, and in the latest version, with which the owner converts the file."""
+
+
+@dataclass(frozen=True)
+class Dates(DescribedColumn):
     """A column of days."""
 
     least: date
@@ -65,7 +74,7 @@ class Dates:
 
 
 @dataclass(frozen=True)
-class Texts:
+class Texts(DescribedColumn):
     """A column whose values are among some choices."""
 
     choices: tuple[str, ...]
@@ -79,7 +88,7 @@ class Texts:
 
 
 @dataclass(frozen=True)
-class Integers:
+class Integers(DescribedColumn):
     """A numeric column. With decimals, the bounds and values are scaled, so that 6.5 with two decimals is 650."""
 
     least: int
@@ -234,7 +243,7 @@ def column_of(value: object, field: str) -> Column:
     if kind == "text":
         fields = members(value, field, {"type", "choices"}, FOR_FILES | {"other"})
         choices = choices_of(fields["choices"], field)
-        return Texts(choices, fields["other"] if fields.get("other") in choices else None)
+        return Texts(choices, fields["other"] if fields.get("other") in choices else None, descriptions=(fields,))
     if kind not in ("date", "integer"):
         raise TableRefusedError(f"{field}.type", "must be date, integer or text")
     flags = {"time", "openEnded"} if kind == "date" else set()
@@ -268,7 +277,7 @@ def column_of(value: object, field: str) -> Column:
         column = Integers(least * scale, most * scale, is_clamped=bounds.get("clamp") is True, decimals=decimals)
     if column.width < 0:
         raise TableRefusedError(field, "least must not exceed most")
-    return column
+    return dataclasses.replace(column, descriptions=(bounds,))
 
 
 def choices_of(value: object, field: str) -> tuple[str, ...]:

@@ -130,7 +130,8 @@ def unlisted_misfits(
 ) -> synthetic.Misfits:
     """Returns the misfits that the answer claims cannot change its figures."""
     requests = [one for one, output in zip(plan.requested, analysis.columns, strict=True) if only in (None, output)]
-    losses = Losses(plan)
+    # The synthetic rows are in the form that the settings produce, so no setting can excuse a difference.
+    losses = Losses(plan, has_settings=False)
     formulas = [formula_of(plan, request) for request in requests or [("measure", 0)]]
     named = {(loss.code == "RowLimit", loss.of[0]) for one in formulas for loss in losses.of(one) if loss.of}
     columns = {

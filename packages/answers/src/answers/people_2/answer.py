@@ -37,9 +37,9 @@ STATIC_FIELDS = {
 class Caveats:
     """Writes the losses of a plan. An answer lists each loss once, and its columns refer to their places."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: Plan, *, has_settings: bool = True) -> None:
         self._plan = plan
-        self._losses: Losses | None = (losses := Losses(plan))
+        self._losses: Losses | None = (losses := Losses(plan, has_settings=has_settings))
         formulas: list[Formula] = [Figure("measure", index) for index in range(len(plan.measures))]
         formulas += [*(one.formula for one in plan.derived), *(plan.listing.formulas if plan.listing else ())]
         self._all = in_order(loss for formula in formulas for loss in losses.of(formula))
@@ -79,6 +79,10 @@ class GaussianMechanism:
         self._is_annotated = True
         self._caveats = Caveats(plan)
         self._empty, self.longest = self._empty_answer()
+        if self.longest + PADDING_BYTES > MOST_BYTES:
+            # An analysis that was approved before answers listed the settings must still be answered.
+            self._caveats = Caveats(plan, has_settings=False)
+            self._empty, self.longest = self._empty_answer()
         if self.longest + PADDING_BYTES > MOST_BYTES and not (plan.derived or plan.listing):
             # An approved analysis that fits only without its losses must still be answered.
             self._caveats.omit()

@@ -11,19 +11,24 @@ from typing import TYPE_CHECKING, Literal, get_args
 
 from ..ranges import number_text, range_text
 from ..tables import Dates, Integers, Texts
+from . import settings
 from .explanation import counted, joined, quoted
 from .formulas import Figure, Total, terms_of
 from .operand import lowest
 from .plan import Sum
 from .query import (
     UNBOUNDED,
+    Age,
     Cases,
     Compound,
     Constant,
     Converted,
+    Days,
     Field,
     Missing,
+    Nearby,
     Nearest,
+    Overlap,
     Picked,
     Presence,
     RowCount,
@@ -31,7 +36,7 @@ from .query import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
     from ..tables import Column, Table
     from .formulas import Formula
@@ -41,7 +46,7 @@ if TYPE_CHECKING:
 Code = Literal[
     "Bound", "UnlistedText", "UnlistedGroup", "HiddenGroups", "Range", "RowLimit", "RepeatedPerson", "WithoutPerson"
 ]
-CODES: tuple[Code, ...] = get_args(Code)
+CODES: tuple[Code | settings.Code, ...] = (*get_args(Code), *get_args(settings.Code))
 LISTED_ONLY = "listed values only"
 
 
@@ -49,7 +54,7 @@ LISTED_ONLY = "listed values only"
 class Loss:
     """One way in which a figure can differ."""
 
-    code: Code
+    code: Code | settings.Code
     of: tuple[str, ...]
     """The tables, the columns as `TABLE.COLUMN`, or the heading of a bound."""
     text: str
@@ -71,7 +76,8 @@ Use = Test | Literal["presence", "group", "any"]
 class Losses:
     """The losses of one plan."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: Plan, *, has_settings: bool = True) -> None:
+        """Without `has_settings`, the list omits what `settings` reports."""
         self._plan = plan
         query = plan.query
         shared = Finder(plan)
@@ -80,7 +86,8 @@ class Losses:
         for term in query.measures:
             finder = Finder(plan)
             finder.read_term(term)
-            self._own.append(finder.found | shared.found | set(unidentified_rows(plan)))
+            found = finder.found | shared.found | set(unidentified_rows(plan))
+            self._own.append({loss for loss in found if has_settings or loss.code in get_args(Code)})
 
     def of(self, formula: Formula) -> list[Loss]:
         """Returns the losses of a measure or a mean. A calculated figure inherits those of its inputs."""
@@ -107,6 +114,7 @@ class Losses:
             words.append("from capped values")
         words += ["of the groups shown"] if "HiddenGroups" in codes else []
         words += [LISTED_ONLY] if "UnlistedText" in codes else []
+        words += ["time zones differ"] if "MixedZones" in codes else []
         return ", ".join(words)
 
 
@@ -129,7 +137,9 @@ class Finder:
         for step in query.steps:
             self._value(step.day, "any")
             self._value(step.after, "any")
+            self._compare([step.day, step.after])
         for axis in query.axes:
+            self._compare(axis.members.values())
             if isinstance(axis.scale, Presence) and isinstance(axis.value, RowCount):
                 self._source(axis.value.source)
             else:
@@ -178,13 +188,24 @@ class Finder:
             return self._table(value.source).columns[value.column]
         return value.column if isinstance(value, Cases | Constant) else None
 
+    def _compare(self, values: Iterable[Value]) -> None:
+        """Reads values whose dates are compared, subtracted or put on one calendar."""
+        fields = [(self._table(one.source), one.column) for value in values for one in fields_in(value)]
+        columns = {f"{table.name}.{name}": table.columns[name] for table, name in fields}
+        dates = {name: column for name, column in columns.items() if isinstance(column, Dates)}
+        if text := settings.mixed_zones(dates):
+            self.found.add(Loss("MixedZones", tuple(sorted(dates)), text))
+
     def _value(self, value: Value, use: Use) -> None:
+        self._compare(combined_in(value))
         match value:
             case Field(source, name):
                 self._rows(source)
                 table = self._table(source)
-                if loss := column_loss(f"{table.name}.{name}", table.columns[name], use):
+                title, column = f"{table.name}.{name}", table.columns[name]
+                if loss := column_loss(title, column, use):
                     self.found.add(loss)
+                self.found.update(Loss(code, (title,), text) for code, text in settings.column_changes(title, column))
             case RowCount(source):
                 self._rows(source)
             case Picked():
@@ -222,6 +243,26 @@ class Finder:
         is_one_row = (is_ordered and value.order) or (not table.has_several and value.pick != "total")
         keeps_presence = use == "presence" and value.pick in ("least", "most")
         self._value(value.value, use if is_one_row or keeps_presence else "any")
+
+
+def combined_in(value: Value) -> Iterable[Value]:
+    """Returns the operands that must be on the same clock if they are dates. A date of birth is on none."""
+    if isinstance(value, Nearest):
+        return value.day, value.other
+    if isinstance(value, Age | Compound | Picked):
+        return ()
+    return value.results if isinstance(value, Cases) else children(value)
+
+
+def fields_in(value: Value) -> Iterator[Field]:
+    """Yields the columns whose values, or parts of them, are in a result. A duration is in no time zone."""
+    if isinstance(value, Field):
+        yield value
+    elif isinstance(value, Picked | Nearest):
+        yield from fields_in(value.value)
+    elif not isinstance(value, Days | Nearby | Overlap):
+        for part in combined_in(value):
+            yield from fields_in(part)
 
 
 def column_loss(name: str, column: Column, use: Use) -> Loss | None:
@@ -265,6 +306,10 @@ def unidentified_rows(plan: Plan) -> list[Loss]:
     if single := [name for name, table in plan.described.items() if not table.has_several]:
         text = f"If a person has several rows in {joined(single, 'or')}, only one is used."
         losses.append(Loss("RepeatedPerson", tuple(single), text))
+    ignored = {name: settings.ignored_in_identifiers(table) for name, table in plan.described.items()}
+    for words in filter(None, set(ignored.values())):
+        names = tuple(name for name in ignored if ignored[name] == words)
+        losses.append(Loss("Matching", names, f"Identifiers that differ only in {words} count as one person."))
     return losses
 
 
