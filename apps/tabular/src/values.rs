@@ -20,6 +20,8 @@ pub(crate) use times::TimeOfDay;
 
 /// Strings that programs commonly write for a missing value.
 pub(crate) const MISSING_WORDS: [&str; 10] = ["NULL", "null", "\\N", "NA", "N/A", "n/a", "#N/A", "NaN", "nan", "None"];
+/// The [`MISSING_WORDS`] that databases write for a null. The others can be real values in a text column.
+pub(crate) const NULL_MARKERS: [&str; 3] = ["NULL", "null", "\\N"];
 
 /// The reason why a value does not match the table description.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -170,7 +170,12 @@ impl<'a> Records<'a> {
             csv::ErrorKind::Io(why) => FileError::from_read(why),
             why => FileError::Read(io::Error::other(format!("{why:?}"))),
         })?;
-        record.line = self.0.position().line().saturating_sub(1 + line_breaks(&record.fields));
+        let next_line = self.next_line();
+        record.line = next_line.saturating_sub(1 + line_breaks(&record.fields));
+        let quoted = &mut self.0.get_mut().quoted_fields;
+        let own = quoted.iter().take_while(|(line, _)| *line < next_line).count();
+        record.quoted.clear();
+        record.quoted.extend(quoted.drain(..own).map(|(_, at)| at));
         Ok(has_more)
     }
 }

@@ -89,6 +89,10 @@ impl ExactRows<'_> {
         (record.fields.range(at).unwrap_or_default(), kind)
     }
 
+    pub(crate) fn is_quoted(&self, at: usize) -> bool {
+        self.reader.record.quoted.binary_search(&at).is_ok()
+    }
+
     pub(crate) fn empty_rows(&self) -> u64 {
         self.reader.empty_rows
     }

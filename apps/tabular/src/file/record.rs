@@ -16,6 +16,8 @@ pub(super) struct Record {
     pub(super) fields: ByteRecord,
     /// The kind of each field. Empty for delimited text.
     pub(super) kinds: Vec<CellKind>,
+    /// The indices of the quoted fields in an exact record of delimited text, in ascending order.
+    pub(super) quoted: Vec<usize>,
     pub(super) line: u64,
     /// Whether typed cells are written without any rounding or tidying.
     pub(super) is_exact: bool,
@@ -47,6 +49,7 @@ impl Record {
         Self {
             fields: ByteRecord::with_capacity(bytes, fields),
             kinds: Vec::with_capacity(fields),
+            quoted: Vec::new(),
             line,
             is_exact: false,
         }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     DateForm, NumberForm, Reason,
-    values::{ExactNumber, MISSING_WORDS, TimeOfDay, WrittenDay},
+    values::{ExactNumber, MISSING_WORDS, NULL_MARKERS, TimeOfDay, WrittenDay},
 };
 
 const MICROS_PER_DAY: i64 = 86_400_000_000;
@@ -16,6 +16,8 @@ pub(super) enum Cell<'a> {
     Null,
     /// Text as a person or program wrote it.
     Written(&'a str),
+    /// One of the [`NULL_MARKERS`], without quotation marks.
+    Marker(&'a str),
     /// A typed value in a fixed notation, or a Parquet string that stays a string.
     Typed(&'a str),
     /// Bytes that are not UTF-8.
@@ -39,7 +41,9 @@ pub(super) enum Value<'a> {
 pub(super) enum Absence {
     /// The owner has listed the text, so it is missing in a column of any type.
     Declared,
-    /// A word such as `NULL`, which remains a value in a text column.
+    /// A database's marker for a null, which is also missing in a column of any type.
+    Marker,
+    /// A word such as `NA`, which remains a value in a text column.
     Word,
 }
 
@@ -51,13 +55,18 @@ pub(super) enum Number {
 }
 
 impl<'a> Cell<'a> {
+    /// Creates a cell from text that is not quoted.
     pub(super) fn written(text: &'a str) -> Self {
-        if text.is_empty() { Self::Null } else { Self::Written(text) }
+        match text {
+            "" => Self::Null,
+            _ if NULL_MARKERS.contains(&text) => Self::Marker(text),
+            _ => Self::Written(text),
+        }
     }
 
     pub(super) fn text(self) -> Option<&'a str> {
         match self {
-            Self::Written(text) | Self::Typed(text) => Some(text),
+            Self::Written(text) | Self::Marker(text) | Self::Typed(text) => Some(text),
             Self::Null | Self::Bytes(_) => None,
         }
     }
@@ -67,13 +76,11 @@ impl<'a> Cell<'a> {
         if reading.missing.iter().any(|word| word == text) {
             return Some(Absence::Declared);
         }
-        if matches!(self, Self::Typed(_)) || text.starts_with(|c: char| c.is_ascii_digit()) {
-            return None;
+        match self {
+            Self::Typed(_) => None,
+            Self::Marker(_) if !reading.has(Flag::KeepNull) && !reading.has(Flag::Verbatim) => Some(Absence::Marker),
+            _ => (is_missing_word(text) || (reading.has(Flag::MissingWords) && is_word(text))).then_some(Absence::Word),
         }
-        let mut words = MISSING_WORDS.iter().chain(&["NaT", "<NA>"]);
-        let is_word = (text.len() <= 4 && words.any(|word| word.eq_ignore_ascii_case(text)))
-            || (reading.has(Flag::MissingWords) && is_word(text));
-        is_word.then_some(Absence::Word)
     }
 
     /// Returns the value, or `None` if the cell does not fit the type.
@@ -82,10 +89,10 @@ impl<'a> Cell<'a> {
         let text = match self {
             Self::Null => return Some(Value::Null),
             Self::Bytes(bytes) => return (kind == ValueType::Binary).then_some(Value::Bytes(bytes)),
-            Self::Written(text) | Self::Typed(text) => text,
+            Self::Written(text) | Self::Marker(text) | Self::Typed(text) => text,
         };
         match self.absence(reading) {
-            Some(Absence::Declared) => Some(Value::Null),
+            Some(Absence::Declared | Absence::Marker) => Some(Value::Null),
             _ if is_string => Some(Value::Bytes(text.as_bytes())),
             Some(Absence::Word) => Some(Value::Null),
             None if kind == ValueType::Boolean => read_boolean(text).map(Value::Boolean),
@@ -134,6 +141,14 @@ impl Number {
             _ => return None,
         })
     }
+}
+
+/// Returns whether text is a common word for a missing value, in any letter case.
+pub(super) fn is_missing_word(text: &str) -> bool {
+    let mut words = MISSING_WORDS.iter().chain(&["NaT", "<NA>"]);
+    text.len() <= 4
+        && !text.starts_with(|c: char| c.is_ascii_digit())
+        && words.any(|word| word.eq_ignore_ascii_case(text))
 }
 
 /// Returns whether text has no digit, and is neither a boolean nor an infinity.

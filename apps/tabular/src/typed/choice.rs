@@ -15,8 +15,9 @@ const DATE_FORMS: [(DateForm, &str); 4] = [
     (DateForm::YearFirst, "year-first"),
     (DateForm::SpreadsheetSerial, "spreadsheet-dates"),
 ];
-const FLAGS: [(Flag, &str); 7] = [
+const FLAGS: [(Flag, &str); 8] = [
     (Flag::MissingWords, "missing-words"),
+    (Flag::KeepNull, "keep-null"),
     (Flag::AnyUnit, "any-unit"),
     (Flag::Utc, "utc"),
     (Flag::Microseconds, "microseconds"),
@@ -36,7 +37,7 @@ pub struct ColumnChoice {
     pub(super) first_year: Option<i32>,
     pub(super) missing: Vec<String>,
     /// One bit for each [`Flag`].
-    flags: u8,
+    flags: u16,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,13 +51,15 @@ pub(super) enum ChosenType {
 pub(super) enum Flag {
     /// Values without a digit are missing among numbers and dates.
     MissingWords,
+    /// `NULL` and `\N` are values in a text column.
+    KeepNull,
     /// Numbers can have different currency symbols and percent signs.
     AnyUnit,
     /// Times without an offset are in UTC.
     Utc,
     /// Times are cut to microseconds.
     Microseconds,
-    /// Text keeps its padding and its Unicode form.
+    /// Text keeps its padding, its Unicode form and `NULL`.
     Verbatim,
     /// Rows that start with a label such as `Total` in this column are data.
     KeepTotals,
@@ -69,8 +72,8 @@ pub(super) enum Flag {
 #[error(
     "{0:?} is not a choice for a column. Use a type (text, integer, decimal, decimal(P,S), double, boolean, date, \
      timestamp, timestamptz) or decimal-point, decimal-comma, day-first, month-first, year-first, years-from:YEAR, \
-     spreadsheet-dates, missing:WORD, missing-words, any-unit, utc, microseconds, verbatim, keep-totals or removed. \
-     Join several choices with +"
+     spreadsheet-dates, missing:WORD, missing-words, keep-null, any-unit, utc, microseconds, verbatim, keep-totals \
+     or removed. Join several choices with +"
 )]
 pub struct InvalidChoice(String);
 

@@ -14,7 +14,7 @@ use super::{
 use crate::wording::format_names;
 
 /// Must change whenever the same source and schema yield other rows, so that a refresh uploads all parts again.
-const FINGERPRINT_CONTEXT: &[u8] = b"cgs typed table 1";
+const FINGERPRINT_CONTEXT: &[u8] = b"cgs typed table 2";
 
 /// An inspected table, ready to be written.
 #[derive(Debug)]

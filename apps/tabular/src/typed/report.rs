@@ -53,12 +53,14 @@ pub struct Normalisation {
 #[non_exhaustive]
 pub enum NormalisationKind {
     MissingWords,
+    KeptWords,
     DeclaredMissing,
     UnreadableCells,
     Padding,
     UnicodeForm,
     LineBreaks,
     KeptAsText,
+    Lookalikes,
     DecimalComma,
     ThousandsSeparators,
     Currency,

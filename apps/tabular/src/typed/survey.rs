@@ -7,9 +7,9 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use self::{numbers::NumberSurvey, times::TimeSurvey};
 use super::{
-    cell::{Absence, Cell, is_word, read_boolean},
+    cell::{Absence, Cell, is_missing_word, is_word, read_boolean, read_time},
     choice::{ChosenType, ColumnChoice, Flag},
-    error::QuestionKind,
+    error::{QuestionKind, option},
     report::{NormalisationKind as Code, Normalisations},
     schema::{SchemaColumn, Unit},
     value_type::ValueType,
@@ -125,7 +125,10 @@ pub(super) struct Survey {
     agreed: Option<(ValueType, Option<Unit>)>,
     pub(super) nulls: u64,
     declared: u64,
+    null_markers: u64,
     missing_words: u64,
+    /// The number of values such as `NA` that a text column keeps.
+    kept_words: u64,
     /// The number of values that are missing in no type of column.
     filled: u64,
     booleans: u64,
@@ -136,6 +139,8 @@ pub(super) struct Survey {
     others: Occurrences,
     /// The hashes of the first distinct `others`.
     distinct_others: Vec<u64>,
+    /// The number of `others` that resemble a number or date.
+    lookalikes: u64,
     are_others_words: bool,
     is_certainly_text: bool,
     pub(super) trimmed: u64,
@@ -177,17 +182,25 @@ impl Survey {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.filled + self.declared + self.missing_words + self.formula_errors + self.unreadable.count == 0
+        let absent = self.declared + self.null_markers + self.missing_words;
+        self.filled + absent + self.formula_errors + self.unreadable.count == 0
     }
 
     pub(super) fn add(&mut self, cell: Cell<'_>, place: Place) {
         match (cell, cell.absence(&self.reading)) {
             (Cell::Null, _) => self.nulls += 1,
             (_, Some(Absence::Declared)) => self.declared += 1,
-            (_, Some(Absence::Word)) => self.missing_words += 1,
+            (_, Some(Absence::Marker)) => self.null_markers += 1,
+            (_, Some(Absence::Word)) => {
+                self.missing_words += 1;
+                self.kept_words += u64::from(cell.text().is_some_and(is_missing_word));
+            }
             (_, None) => {
                 self.filled += 1;
-                if !self.is_certainly_text && !self.add_typed(cell, place) {
+                self.kept_words += u64::from(matches!(cell, Cell::Typed(text) if is_missing_word(text)));
+                if self.is_certainly_text {
+                    self.lookalikes += u64::from(cell.text().is_some_and(is_lookalike));
+                } else if !self.add_typed(cell, place) {
                     self.add_other(cell, place);
                 }
             }
@@ -229,6 +242,7 @@ impl Survey {
 
     fn add_other(&mut self, cell: Cell<'_>, place: Place) {
         self.others.add_if(true, place);
+        self.lookalikes += u64::from(cell.text().is_some_and(is_lookalike));
         self.are_others_words = self.are_others_words && cell.text().is_some_and(is_word);
         if self.distinct_others.len() <= FEW_WORDS {
             let mut hasher = DefaultHasher::new();
@@ -248,7 +262,7 @@ impl Survey {
             kind: self.goal.exactly().unwrap_or(ValueType::Text),
             reading: self.reading.clone(),
             unit: self.agreed.and_then(|(_, unit)| unit),
-            missing: self.nulls + self.declared,
+            missing: self.nulls + self.declared + self.null_markers,
             normalisations: Normalisations::default(),
         };
         let numbers = self.numbers.as_ref().map_or(0, |numbers| numbers.finite);
@@ -265,6 +279,11 @@ impl Survey {
         } else if self.goal == Goal::Any && (has_codes || !self.is_mostly(numbers.max(times))) {
             let why = "kept as text, because the column seems to hold codes, such as numbers with leading zeros";
             verdict.normalisations.values(Code::KeptAsText, if has_codes { numbers } else { 0 }, why);
+            if (self.lookalikes + numbers + times) * 10 >= self.filled * 9 && !has_codes {
+                let rest = "kept as text despite resembling numbers or dates, so jobs will compare the column \
+                            alphabetically. If that is wrong, export it in a form such as 1.50 or 2025-01-31";
+                verdict.normalisations.values(Code::Lookalikes, self.lookalikes, rest);
+            }
         } else if is_times {
             self.check_others("dates", self.numbers.as_ref().and_then(|numbers| numbers.first))?;
             let times = self.times.as_deref().cloned().unwrap_or_default();
@@ -279,7 +298,7 @@ impl Survey {
                 numbers.conclude(name, self.goal, self.agreed.map(|(kind, _)| kind), &mut verdict)?;
             }
         }
-        self.report(&mut verdict);
+        self.report(name, &mut verdict);
         Ok(verdict)
     }
 
@@ -337,15 +356,25 @@ impl Survey {
         Err(doubt)
     }
 
-    fn report(&self, verdict: &mut Verdict) {
+    fn report(&self, name: &str, verdict: &mut Verdict) {
         let notes = &mut verdict.normalisations;
         if matches!(verdict.kind, ValueType::Text | ValueType::Binary) {
+            let keep = option(name, "keep-null");
+            let rest = format!("read as missing (NULL or \\N without quotation marks). To keep them, use {keep}");
+            notes.values(Code::MissingWords, self.null_markers, rest);
+            let declare = option(name, "missing:WORD");
+            let rest = format!("kept as text (words such as NA and None). To read a word as missing, use {declare}");
+            notes.values(Code::KeptWords, self.kept_words, rest);
             notes.values(Code::UnicodeForm, self.recomposed, "converted to the composed form of Unicode (NFC)");
             notes.values(Code::LineBreaks, self.line_breaks, "stored with \\n for each line break");
         } else {
             verdict.missing += self.missing_words;
             let words = if self.reading.has(Flag::MissingWords) { "words" } else { "words such as NA and NULL" };
-            notes.values(Code::MissingWords, self.missing_words, format_args!("read as missing ({words})"));
+            notes.values(
+                Code::MissingWords,
+                self.missing_words + self.null_markers,
+                format_args!("read as missing ({words})"),
+            );
         }
         notes.values(Code::DeclaredMissing, self.declared, "declared as missing");
         notes.values(Code::Padding, self.trimmed, "trimmed of surrounding spaces");
@@ -361,4 +390,22 @@ impl Survey {
             "read as missing, because of a formula error or no readable value",
         );
     }
+}
+
+/// Returns whether text is a number or date in a notation that cannot be read, such as `CHF 1.50`, `70kg`, `02JAN2025`
+/// or `2025-01-31 10:00 PST`. Codes such as `P17` and `12B` are neither.
+fn is_lookalike(text: &str) -> bool {
+    let is_number = |text| numbers::read(Cell::Written(text)).is_some();
+    let is_unit = |text: &str| text.len() <= 3 && text.chars().all(char::is_alphabetic);
+    let digits = text.trim_end_matches(char::is_alphabetic);
+    let has_unit_after = (2..=4).contains(&(text.len() - digits.trim_end().len())) && is_number(digits.trim_end());
+    let starts_typed = text.split_once(' ').is_some_and(|(first, rest)| {
+        (is_unit(first) && is_number(rest)) || (first.contains(['-', '/', '.']) && read_time(first, None).is_ok())
+    });
+    let class = |byte: u8| match byte {
+        b'0'..=b'9' => b'9',
+        b'A'..=b'Z' | b'a'..=b'z' => b'A',
+        other => other,
+    };
+    has_unit_after || starts_typed || text.bytes().take(7).map(class).eq(*b"99AAA99")
 }

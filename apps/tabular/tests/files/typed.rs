@@ -394,3 +394,55 @@ fn workbook_cells_keep_all_digits() {
     assert_eq!(import(&book, &sheet("Data")), expected);
     assert_eq!(questions(refusal(&book, &sheet("Sums")))[0].kind, Kind::UnreadableCells);
 }
+
+#[test]
+fn d171_unquoted_null_is_missing_in_text_and_other_words_are_values() {
+    let file = r#"DE|NULL|\N| null|"NULL"| "\N"|NA|None|Null"#;
+    for (choice, expected) in [
+        ("", r"text DE ~ ~ ~ NULL \N NA None Null"),
+        ("v=keep-null", r"text DE NULL \N null NULL \N NA None Null"),
+        ("v=verbatim", r"text DE NULL \N  null NULL \N NA None Null"),
+        ("v=missing:NA+missing:NULL", r"text DE ~ ~ ~ ~ \N ~ None Null"),
+    ] {
+        assert_eq!(values(file, &choices(choice)), expected, "{choice}");
+        let first = plan(&upload(column(file)), &choices(choice)).unwrap();
+        assert_eq!(values(file, &after(&first, "")), expected, "{choice}");
+    }
+    let found = plan(&upload(column(file)), &Options::default()).unwrap();
+    assert_eq!(counts(&found), [(Code::MissingWords, 3), (Code::KeptWords, 5), (Code::Padding, 1)]);
+    assert_eq!(found.report().columns[1].missing, Some(3));
+    assert_eq!(values(r#"1|NULL|"NULL""#, &choices("v=keep-null")), "integer 1 ~ ~");
+
+    // Parquet has real nulls, so its strings stay as they are.
+    let stored = plan(&upload(written(&found, 0)), &Options::default()).unwrap();
+    assert_eq!((content(&stored), counts(&stored)), (content(&found), vec![(Code::KeptWords, 5)]));
+}
+
+#[test]
+fn quoting_is_tracked_for_each_field_of_a_long_file() {
+    let rows = "1,\"a,\n\"\"b\"\"\",\"NULL\",NULL\n\n2,NULL, NULL,\"NULL\"\n".repeat(5000);
+    let expected = " / 1|a,\n\"b\"|NULL|~ / 2|~|~|NULL".repeat(5000);
+    let found = import(format!("n,a,b,c\n{rows}"), &Options::default());
+    assert!(found == format!("n integer, a text, b text, c text{expected}"));
+}
+
+#[test]
+fn text_that_resembles_numbers_or_dates_is_noted() {
+    for (file, noted) in [
+        ("1.50 EUR|1 200,00 EUR", 2),
+        ("CHF 1.50|CHF 20.00", 2),
+        ("70kg|80.5kg|9kg|75", 3),
+        ("02JAN2025|31DEC2024:10:00:00", 2),
+        ("2025-01-31 10:00 PST", 1),
+        ("P17|P18", 0),
+        ("12B|7A", 0),
+        ("12 Main St|1.50 EUR", 0),
+    ] {
+        let found = plan(&upload(column(file)), &Options::default()).unwrap();
+        assert_eq!(counts(&found), Vec::from_iter((noted > 0).then_some((Code::Lookalikes, noted))), "{file}");
+        assert_eq!(counts(&plan(&upload(column(file)), &choices("v=text")).unwrap()), []);
+    }
+    let long: Vec<String> = (0..20_000).map(|amount| format!("{amount} EUR")).collect();
+    let found = plan(&upload(column(&long.join("|"))), &Options::default()).unwrap();
+    assert_eq!(counts(&found), [(Code::Lookalikes, 20_000)]);
+}

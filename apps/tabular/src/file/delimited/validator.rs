@@ -1,6 +1,9 @@
 //! Checks and normalises the quoting of delimited text before it is parsed.
 
-use std::io::{self, Read};
+use std::{
+    collections::VecDeque,
+    io::{self, Read},
+};
 
 use super::escapes::{LOOKAHEAD, are_escapes};
 use crate::file::{error::FileError, notes::FileNote, record::MAX_ROW_BYTES};
@@ -27,6 +30,10 @@ pub(super) struct RowValidator<R> {
     doubtful_line: Option<u64>,
     /// The number of fields that continue after their closing quotation mark, and the line of the first.
     continued_fields: Option<(u64, u64)>,
+    /// The line and index of each quoted field that has not been parsed yet. Only kept with `keeps_padding`.
+    pub(super) quoted_fields: VecDeque<(u64, usize)>,
+    /// The index of the current field within its row.
+    field: usize,
     separator: u8,
     at: FieldState,
     /// Current line number, starting at 1.
@@ -63,6 +70,8 @@ impl<R: Read> RowValidator<R> {
             literal_until: 0,
             doubtful_line: None,
             continued_fields: None,
+            quoted_fields: VecDeque::new(),
+            field: 0,
             separator,
             at: FieldState::FieldStart,
             line: 1,
@@ -130,6 +139,7 @@ impl<R: Read> RowValidator<R> {
         };
         target.copy_from_slice(run);
         if self.at != FieldState::Quoted {
+            self.field += run.iter().filter(|byte| **byte == self.separator).count();
             self.at = if *last == self.separator { FieldState::FieldStart } else { FieldState::Field };
         }
         self.consumed += run.len();
@@ -173,11 +183,15 @@ impl<R: Read> RowValidator<R> {
         self.at = match (self.at, byte) {
             (FieldState::FieldStart, b'"') => {
                 self.first_line = self.line;
+                self.quoted_fields.extend(self.keeps_padding.then_some((self.line, self.field)));
                 FieldState::Quoted
             }
             (FieldState::Quoted, b'"') => FieldState::AfterMark,
             (FieldState::Quoted, _) | (FieldState::AfterMark, b'"') => FieldState::Quoted,
-            _ if ends_line || byte == self.separator => FieldState::FieldStart,
+            _ if ends_line || byte == self.separator => {
+                self.field = if ends_line { 0 } else { self.field + 1 };
+                FieldState::FieldStart
+            }
             // Text after a closing quote is an error only if the quote spanned several lines. Within one line, as in
             // `"Ann" Birch`, no row is lost.
             (FieldState::AfterMark, _) if self.line > self.first_line => {

@@ -42,18 +42,20 @@ impl<'a> Row<'a> {
 pub(super) struct Field<'a> {
     pub(super) text: Cow<'a, str>,
     pub(super) kind: CellKind,
+    is_quoted: bool,
     pub(super) is_trimmed: bool,
     pub(super) is_recomposed: bool,
 }
 
 impl<'a> Field<'a> {
     pub(super) fn plain(text: &'a str) -> Self {
-        Self { text: text.into(), kind: CellKind::Text, is_trimmed: false, is_recomposed: false }
+        Self { text: text.into(), kind: CellKind::Text, is_quoted: false, is_trimmed: false, is_recomposed: false }
     }
 
     pub(super) fn cell(&self) -> Cell<'_> {
         match self.kind {
             CellKind::Number => Cell::Typed(&self.text),
+            _ if self.is_quoted && !self.text.is_empty() => Cell::Written(&self.text),
             _ => Cell::written(&self.text),
         }
     }
@@ -85,6 +87,7 @@ impl Decoder {
             }
         };
         field.kind = kind;
+        field.is_quoted = row.reader.is_quoted(at);
         let may_be_space = |byte: Option<&u8>| byte.is_some_and(|byte| !byte.is_ascii_graphic());
         let bytes = field.text.as_bytes();
         if !is_verbatim && (may_be_space(bytes.first()) || may_be_space(bytes.last())) {
