@@ -37,12 +37,17 @@ pub(super) struct DelimitedText<'a> {
     beginning: Vec<u8>,
     rest: Box<dyn Read + 'a>,
     separators: Vec<u8>,
+    has_quotes: bool,
     pub(super) note: Option<FileNote>,
 }
 
 impl<'a> DelimitedText<'a> {
     /// Reads the start of a file. A byte order mark takes precedence over `encoding`.
-    pub(super) fn open(source: Box<dyn Read + 'a>, encoding: Option<&'static Encoding>) -> Result<Self, FileError> {
+    pub(super) fn open(
+        source: Box<dyn Read + 'a>,
+        encoding: Option<&'static Encoding>,
+        has_quotes: bool,
+    ) -> Result<Self, FileError> {
         let (first, source) = peek(source, HEADER_SEARCH_BYTES)?;
         if let Err(why @ NotText::Document(_)) = strict_input::text::decode(first.iter().take(8).copied().collect()) {
             return Err(FileError::NotText(why));
@@ -82,6 +87,7 @@ impl<'a> DelimitedText<'a> {
             beginning,
             rest: Box::new(rest),
             separators: named.map_or(SEPARATORS.to_vec(), |separator| vec![separator]),
+            has_quotes,
             note,
         })
     }
@@ -89,7 +95,7 @@ impl<'a> DelimitedText<'a> {
     /// Returns the first records as parsed with each candidate separator.
     pub(super) fn readings(&self) -> Result<Vec<Reading>, FileError> {
         let read = |separator: &u8| {
-            let mut reader = Records::new(Box::new(self.beginning.as_slice()), *separator);
+            let mut reader = Records::new(Box::new(self.beginning.as_slice()), *separator, self.has_quotes);
             let mut record = Record::default();
             let mut rows = Vec::new();
             while rows.len() < MAX_HEADER_ROWS {
@@ -113,7 +119,7 @@ impl<'a> DelimitedText<'a> {
     pub(super) fn into_records(self, separator: u8, keeps_padding: bool) -> Records<'a> {
         // Line numbers are only correct if the last line is terminated too.
         let text = Cursor::new(self.beginning).chain(self.rest).chain(&b"\n"[..]);
-        let mut records = Records::new(Box::new(text), separator);
+        let mut records = Records::new(Box::new(text), separator, self.has_quotes);
         records.0.get_mut().keeps_padding = keeps_padding;
         records
     }
@@ -140,8 +146,8 @@ fn resembles_utf8(start: &[u8]) -> bool {
 pub(super) struct Records<'a>(csv::Reader<RowValidator<Box<dyn Read + 'a>>>);
 
 impl<'a> Records<'a> {
-    fn new(text: Box<dyn Read + 'a>, separator: u8) -> Self {
-        Self(builder(separator).from_reader(RowValidator::new(text, separator)))
+    fn new(text: Box<dyn Read + 'a>, separator: u8, has_quotes: bool) -> Self {
+        Self(builder(separator).quoting(has_quotes).from_reader(RowValidator::new(text, separator, has_quotes)))
     }
 
     /// Returns whether the next part of a folder should expect backslash escapes.

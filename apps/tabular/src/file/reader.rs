@@ -52,6 +52,10 @@ pub(super) struct FileReader<'a> {
     padded_rows: Option<(u64, u64)>,
     /// The number of apparent rows within quoted values, and the line of the first row with such a value.
     quoted_rows: Option<(u64, u64)>,
+    /// The column and line of the first quoted value that consists of rows.
+    pub(super) swallowed_rows: Option<(usize, u64)>,
+    /// Whether other values have line breaks, which shows that the file's writer quotes on purpose.
+    pub(super) has_multiline_values: bool,
     is_exact: bool,
     /// Whether a record without a value is a row, as `""` is in a file with one column.
     keeps_empty_rows: bool,
@@ -84,10 +88,10 @@ impl<'a> FileStart<'a> {
     pub(super) fn read(source: Source<'a>, described: Option<Arc<DescribedColumns>>) -> Result<Self, FileError> {
         let encoding = source.encoding()?;
         let sheet = source.sheet.clone();
-        let is_exact = source.is_exact;
+        let (is_exact, has_quotes) = (source.is_exact, source.has_quotes);
         let (mut worker, searched_rows): (Worker<'a>, usize) = match source.into_content()? {
             Content::Text(text) => {
-                let text = DelimitedText::open(text, encoding)?;
+                let text = DelimitedText::open(text, encoding, has_quotes)?;
                 return Ok(Self {
                     readings: text.readings()?,
                     rows: RowSource::Text(text),
@@ -183,6 +187,8 @@ impl<'a> FileReader<'a> {
             has_regular_rows: false,
             padded_rows: None,
             quoted_rows: None,
+            swallowed_rows: None,
+            has_multiline_values: false,
             is_exact: start.is_exact,
             keeps_empty_rows: false,
             empty_rows: 0,
@@ -310,12 +316,13 @@ impl<'a> FileReader<'a> {
         if columns < 2 || !record.fields.as_slice().contains(&b'\n') {
             return;
         }
-        // Two stray quotation marks in one column enclose a whole row's separators for each line break.
-        for field in &record.fields {
-            let count = |wanted: u8| field.split(|byte| *byte == wanted).count() - 1;
-            let lines = count(b'\n');
-            if lines > 0 && count(self.separator) == lines * (columns - 1) {
-                self.quoted_rows.get_or_insert((0, record.line)).0 += lines as u64;
+        for (at, field) in record.fields.iter().enumerate().filter(|(_, field)| field.contains(&b'\n')) {
+            match enclosed_rows(field, self.separator, at, record.fields.len()) {
+                Some(rows) => {
+                    self.quoted_rows.get_or_insert((0, record.line)).0 += rows;
+                    self.swallowed_rows.get_or_insert((at, record.line));
+                }
+                None => self.has_multiline_values = true,
             }
         }
     }
@@ -375,4 +382,15 @@ impl<'a> FileReader<'a> {
         }
         *fields = rewritten;
     }
+}
+
+/// Returns the number of rows that field `at` of a row has swallowed, if its lines look like the text between two stray
+/// quotation marks in that column: the end of a row, mostly whole rows, and the start of a row.
+fn enclosed_rows(field: &[u8], separator: u8, at: usize, width: usize) -> Option<u64> {
+    let count_fields = |line: &[u8]| line.split(|byte| *byte == separator).count();
+    let mut lines = field.split(|byte| *byte == b'\n');
+    let has_ends = count_fields(lines.next()?) == width - at && count_fields(lines.next_back()?) == at + 1;
+    let between = lines.filter(|line| !line.is_empty());
+    let rows = between.clone().filter(|line| count_fields(line) == width).count();
+    (has_ends && rows * 2 >= between.count()).then_some(rows as u64 + 1)
 }

@@ -37,6 +37,8 @@ pub struct Source<'a> {
     pub(super) progress: Option<Progress<'a>>,
     pub(crate) sheet: Option<String>,
     pub(crate) encoding: Option<String>,
+    /// Whether quotation marks can enclose the fields of a text file. Otherwise they are ordinary characters.
+    pub(crate) has_quotes: bool,
     /// Whether cells keep all their digits, padding and line breaks.
     pub(super) is_exact: bool,
     /// Receives the bytes of a stream as they are read.
@@ -70,7 +72,7 @@ impl<'a, R: Read + 'a> From<R> for Source<'a> {
 
 impl<'a> Source<'a> {
     fn new(input: Input<'a>) -> Self {
-        Self { input, progress: None, sheet: None, encoding: None, is_exact: false, checksum: None }
+        Self { input, progress: None, sheet: None, encoding: None, has_quotes: true, is_exact: false, checksum: None }
     }
 
     /// Creates a source that reads a Parquet file in place, so that the file can have any size.

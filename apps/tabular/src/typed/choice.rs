@@ -15,7 +15,7 @@ const DATE_FORMS: [(DateForm, &str); 4] = [
     (DateForm::YearFirst, "year-first"),
     (DateForm::SpreadsheetSerial, "spreadsheet-dates"),
 ];
-const FLAGS: [(Flag, &str); 8] = [
+const FLAGS: [(Flag, &str); 10] = [
     (Flag::MissingWords, "missing-words"),
     (Flag::KeepNull, "keep-null"),
     (Flag::AnyUnit, "any-unit"),
@@ -23,8 +23,12 @@ const FLAGS: [(Flag, &str); 8] = [
     (Flag::Microseconds, "microseconds"),
     (Flag::Verbatim, "verbatim"),
     (Flag::KeepTotals, "keep-totals"),
+    (Flag::Quoted, "quoted"),
+    (Flag::Unquoted, "unquoted"),
     (Flag::Removed, "removed"),
 ];
+/// Pairs of flags that replace each other.
+const OPPOSITES: [[Flag; 2]; 1] = [[Flag::Quoted, Flag::Unquoted]];
 
 /// How to read a column. Several choices are joined with `+`, as in `day-first+missing:pending`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +67,10 @@ pub(super) enum Flag {
     Verbatim,
     /// Rows that start with a label such as `Total` in this column are data.
     KeepTotals,
+    /// In the whole file, quotation marks enclose values, even if these look like rows.
+    Quoted,
+    /// In the whole file, quotation marks are ordinary characters.
+    Unquoted,
     /// An agreed column no longer exists.
     Removed,
 }
@@ -72,8 +80,8 @@ pub(super) enum Flag {
 #[error(
     "{0:?} is not a choice for a column. Use a type (text, integer, decimal, decimal(P,S), double, boolean, date, \
      timestamp, timestamptz) or decimal-point, decimal-comma, day-first, month-first, year-first, years-from:YEAR, \
-     spreadsheet-dates, missing:WORD, missing-words, keep-null, any-unit, utc, microseconds, verbatim, keep-totals \
-     or removed. Join several choices with +"
+     spreadsheet-dates, missing:WORD, missing-words, keep-null, any-unit, utc, microseconds, verbatim, keep-totals, \
+     quoted, unquoted or removed. Join several choices with +"
 )]
 pub struct InvalidChoice(String);
 
@@ -85,6 +93,11 @@ impl ColumnChoice {
         self.number = other.number.or(self.number);
         self.date = other.date.or(self.date);
         self.first_year = other.first_year.or(self.first_year);
+        for (chosen, opposite) in OPPOSITES.into_iter().flat_map(|[first, second]| [(first, second), (second, first)]) {
+            if other.has(chosen) {
+                self.flags &= !Self::from(opposite).flags;
+            }
+        }
         self.flags |= other.flags;
         for word in &other.missing {
             if !self.missing.contains(word) {

@@ -91,7 +91,7 @@ pub(super) struct Column {
     /// Whether the column is left out if it has no values, as after a separator at the end of each line.
     pub(super) is_dispensable: bool,
     pub(super) survey: Survey,
-    /// A question that does not depend on the values.
+    /// A question that does not come from the survey.
     pub(super) doubt: Option<Doubt>,
     pub(super) normalisations: Normalisations,
 }

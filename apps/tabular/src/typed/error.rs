@@ -82,6 +82,9 @@ pub enum ImportError {
          value that contains a line break in quotation marks. {RAW}"
     )]
     ShortRow(u64),
+    /// A quotation mark in a text file is never closed.
+    #[error("{0}. If the file never quotes its values, use --column NAME=unquoted with any of its columns. {RAW}")]
+    OpenQuote(FileError),
     /// The engines do not read a Parquet column alike, and it cannot be converted. Holds its name.
     #[error(
         "column {0:?} has a Parquet type or encoding that DuckDB and Spark do not read alike. Export it as text, \
@@ -130,6 +133,7 @@ impl From<FileError> for ImportError {
             FileError::NoHeader => Self::NoHeader,
             why @ FileError::UnknownSheet { .. } => Self::InvalidOption("--sheet", why),
             why @ FileError::Encoding(_) => Self::InvalidOption("--encoding", why),
+            why @ FileError::OpenQuote(_) => Self::OpenQuote(why),
             why => Self::File(why),
         }
     }
@@ -188,6 +192,8 @@ pub enum QuestionKind {
     Nanoseconds,
     /// A row seems to hold totals.
     Totals,
+    /// Two stray quotation marks seem to enclose rows.
+    SwallowedRows,
     /// Cells of a workbook or Parquet file have no readable value.
     UnreadableCells,
     /// The parts of a folder have types without a common one.

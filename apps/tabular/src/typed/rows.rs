@@ -21,7 +21,7 @@ use super::{
     plan::{Findings, PartFacts, Plan},
     report::NormalisationKind as Code,
     schema::Schema,
-    survey::{Goal, Place},
+    survey::{Doubt, Goal, Place},
     value_type::ValueType,
 };
 use crate::{
@@ -43,6 +43,8 @@ pub(super) fn inspect(
     progress: &mut dyn FnMut(u64) -> io::Result<()>,
 ) -> Result<Findings, ImportError> {
     let agreed = options.agreed.as_ref();
+    let is_chosen = |flag| options.columns.values().any(|choice| choice.has(flag));
+    let has_quotes = (is_chosen(Flag::Quoted) || is_chosen(Flag::Unquoted)).then(|| !is_chosen(Flag::Unquoted));
     let mut settings = Schema {
         columns: Vec::new(),
         header: (options.header.clone()).or_else(|| agreed?.header.clone()),
@@ -50,6 +52,7 @@ pub(super) fn inspect(
         sheet: (options.sheet.clone()).or_else(|| agreed?.sheet.clone()),
         encoding: (options.encoding.clone()).or_else(|| agreed?.encoding.clone()),
         has_backslash_escapes: agreed.is_some_and(|agreed| agreed.has_backslash_escapes),
+        has_quotes: has_quotes.or_else(|| agreed?.has_quotes),
     };
     let (mut findings, mut notes) = read_parts(listing, options, &settings, progress)?;
     // A part whose backslashes fit both conventions follows the other parts.
@@ -122,6 +125,14 @@ fn read_parts(
             if has_header_value {
                 // A single column cannot tell a value from a repeated header row.
                 evidence = if watched.len() > 1 { Evidence::LikeValues } else { Evidence::None };
+            }
+            if let Some((at, line)) = rows.reader.swallowed_rows().filter(|_| settings.has_quotes.is_none()) {
+                let index = slots.iter().position(|slot| matches!(slot, Slot::Field(own) if *own == at));
+                let column = index.and_then(|index| findings.columns.get_mut(index));
+                column
+                    .ok_or(ImportError::LongRow(line))?
+                    .doubt
+                    .get_or_insert(Doubt::swallowed_rows(Place { part, line }));
             }
             notes.add(&rows.reader, rows.decoder.assumed, listing.name(part));
             Ok(PartFacts { rows: count, checksum: rows.reader.checksum(), layout: Some(position), is_unchanged: false })
@@ -254,7 +265,8 @@ fn start<'a>(
     settings: &Schema,
     meter: &'a mut Meter<'_>,
 ) -> Result<ExactStart<'a>, ImportError> {
-    let source: crate::Source<'a> = listing.open(part)?;
+    let mut source: crate::Source<'a> = listing.open(part)?;
+    source.has_quotes = settings.has_quotes != Some(false);
     let source = source.with_sheet(settings.sheet.clone()).with_encoding(settings.encoding.clone());
     let start = ExactStart::read(source.on_progress(|bytes| meter.add(bytes as u64)))?;
     match start.format() {

@@ -21,6 +21,9 @@ pub struct Schema {
     pub(super) encoding: Option<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_backslash_escapes: bool,
+    /// Whether quotation marks enclose values, if the owner has said so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) has_quotes: Option<bool>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -102,6 +102,14 @@ impl Doubt {
         self
     }
 
+    pub(super) fn swallowed_rows(place: Place) -> Self {
+        let explanation = "A quotation mark starts a value whose lines look like rows of the table. If the mark is \
+                           part of the text, those rows would be lost.";
+        Self::new(QuestionKind::SwallowedRows, place, explanation)
+            .only(Flag::Quoted, "The lines belong to one value.")
+            .or(Flag::Unquoted, "Read all quotation marks in the file as ordinary characters.")
+    }
+
     fn misfit(place: Place, kind: impl std::fmt::Display) -> Self {
         let explanation = format!("The value does not fit the type {kind}.");
         Self::new(QuestionKind::Misfit, place, explanation)

@@ -446,3 +446,25 @@ fn text_that_resembles_numbers_or_dates_is_noted() {
     let found = plan(&upload(column(&long.join("|"))), &Options::default()).unwrap();
     assert_eq!(counts(&found), [(Code::Lookalikes, 20_000)]);
 }
+
+#[test]
+fn d171_rows_between_stray_quotation_marks_are_refused() {
+    let file = "n\titem\tamount\n1\t\"Deluxe lamp\t10\n2\tChair\t20\n\n3\tMonitor 24\"\t30\n4\tDesk\t40\n";
+    let question = questions(refusal(file, &Options::default())).remove(0);
+    assert_eq!((question.kind, &*question.column, question.line), (Kind::SwallowedRows, "item", 2));
+    let [unquoted, quoted] =
+        [0, 1].map(|at| plan(&upload(file), &choices(&format!("item={}", question.choices[at].0))).unwrap());
+    assert!(content(&unquoted).ends_with("1|\"Deluxe lamp|10 / 2|Chair|20 / 3|Monitor 24\"|30 / 4|Desk|40"));
+    assert_eq!(import(file, &after(&unquoted, "")), content(&unquoted));
+    assert_eq!(import(file, &after(&quoted, "")), content(&quoted));
+    assert_eq!(import(file, &after(&quoted, "n=unquoted")), content(&unquoted));
+    assert_eq!((quoted.report().rows, counts(&quoted).pop()), (2, Some((Code::Quoting, 2))));
+
+    let open = "n,item\n1, \"lamp\n2,desk\n";
+    assert!(refusal(open, &Options::default()).to_string().contains("--column NAME=unquoted"));
+    assert_eq!(import(open, &choices("n=unquoted")), "n integer, item text / 1|\"lamp / 2|desk");
+
+    for addresses in ["1,\"Main St,\nBonn\"\n", "1,\"Main St\nAustin, TX\"\n2,\"Box 7\nBonn\"\n"] {
+        plan(&upload(format!("n,address\n{addresses}")), &Options::default()).unwrap();
+    }
+}

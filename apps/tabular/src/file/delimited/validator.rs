@@ -18,6 +18,8 @@ pub(super) struct RowValidator<R> {
     /// Text that has been read ahead, of which the first `consumed` bytes have been passed on.
     ahead: Vec<u8>,
     consumed: usize,
+    /// Whether quotation marks can enclose a field.
+    has_quotes: bool,
     /// Whether backslashes in quoted fields are escapes.
     pub(super) has_escapes: bool,
     /// Whether to assume escapes if the text fits both conventions.
@@ -59,11 +61,12 @@ enum FieldState {
 }
 
 impl<R: Read> RowValidator<R> {
-    pub(super) fn new(text: R, separator: u8) -> Self {
+    pub(super) fn new(text: R, separator: u8, has_quotes: bool) -> Self {
         Self {
             text,
             ahead: Vec::new(),
             consumed: 0,
+            has_quotes,
             has_escapes: false,
             expects_escapes: false,
             keeps_padding: false,
@@ -113,7 +116,7 @@ impl<R: Read> RowValidator<R> {
             None => after_spaces(self.look_ahead(MAX_PADDING)?),
             next => next,
         };
-        Ok(next != Some(b'"'))
+        Ok(next != Some(b'"') || !self.has_quotes)
     }
 
     /// Passes on the bytes up to the next one that needs attention, and returns their number.
@@ -154,7 +157,7 @@ impl<R: Read> RowValidator<R> {
         };
         if self.at != FieldState::Quoted {
             // Spark escapes nothing outside quotes, but Python's `escapechar` does.
-            if escaped == b'"' {
+            if escaped == b'"' && self.has_quotes {
                 self.doubtful_line.get_or_insert(self.line);
             }
             return Ok(b'\\');
@@ -181,7 +184,7 @@ impl<R: Read> RowValidator<R> {
     fn follow(&mut self, byte: u8) -> Result<(), FileError> {
         let ends_line = byte == b'\n';
         self.at = match (self.at, byte) {
-            (FieldState::FieldStart, b'"') => {
+            (FieldState::FieldStart, b'"') if self.has_quotes => {
                 self.first_line = self.line;
                 self.quoted_fields.extend(self.keeps_padding.then_some((self.line, self.field)));
                 FieldState::Quoted
