@@ -16,7 +16,7 @@
 //! # Ok::<(), tabular::FileError>(())
 //! ```
 //!
-//! The module [`typed`] imports the same files for jobs. It keeps every row and value, and writes typed Parquet.
+//! The module [`typed`] imports the same files for jobs. It keeps exact values, and writes typed Parquet.
 //!
 //! This crate's `FORMATS.md` specifies source files, encrypted rows and the import reports.
 //!

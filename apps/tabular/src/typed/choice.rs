@@ -15,7 +15,7 @@ const DATE_FORMS: [(DateForm, &str); 4] = [
     (DateForm::YearFirst, "year-first"),
     (DateForm::SpreadsheetSerial, "spreadsheet-dates"),
 ];
-const FLAGS: [(Flag, &str); 10] = [
+const FLAGS: [(Flag, &str); 12] = [
     (Flag::MissingWords, "missing-words"),
     (Flag::KeepNull, "keep-null"),
     (Flag::AnyUnit, "any-unit"),
@@ -23,12 +23,15 @@ const FLAGS: [(Flag, &str); 10] = [
     (Flag::Microseconds, "microseconds"),
     (Flag::Verbatim, "verbatim"),
     (Flag::KeepTotals, "keep-totals"),
+    (Flag::DropTotals, "drop-totals"),
+    (Flag::DropEmpty, "drop-empty"),
     (Flag::Quoted, "quoted"),
     (Flag::Unquoted, "unquoted"),
     (Flag::Removed, "removed"),
 ];
 /// Pairs of flags that replace each other.
-const OPPOSITES: [[Flag; 2]; 1] = [[Flag::Quoted, Flag::Unquoted]];
+const OPPOSITES: [[Flag; 2]; 3] =
+    [[Flag::Quoted, Flag::Unquoted], [Flag::KeepTotals, Flag::DropTotals], [Flag::KeepTotals, Flag::DropEmpty]];
 
 /// How to read a column. Several choices are joined with `+`, as in `day-first+missing:pending`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,11 +70,15 @@ pub(super) enum Flag {
     Verbatim,
     /// Rows that start with a label such as `Total` in this column are data.
     KeepTotals,
+    /// Such rows are left out.
+    DropTotals,
+    /// Rows without a value in this column are left out.
+    DropEmpty,
     /// In the whole file, quotation marks enclose values, even if these look like rows.
     Quoted,
     /// In the whole file, quotation marks are ordinary characters.
     Unquoted,
-    /// An agreed column no longer exists.
+    /// The column is left out, or no longer exists.
     Removed,
 }
 
@@ -81,7 +88,7 @@ pub(super) enum Flag {
     "{0:?} is not a choice for a column. Use a type (text, integer, decimal, decimal(P,S), double, boolean, date, \
      timestamp, timestamptz) or decimal-point, decimal-comma, day-first, month-first, year-first, years-from:YEAR, \
      spreadsheet-dates, missing:WORD, missing-words, keep-null, any-unit, utc, microseconds, verbatim, keep-totals, \
-     quoted, unquoted or removed. Join several choices with +"
+     drop-totals, drop-empty, quoted, unquoted or removed. Join several choices with +"
 )]
 pub struct InvalidChoice(String);
 
@@ -113,6 +120,10 @@ impl ColumnChoice {
 
     pub(super) fn has(&self, flag: Flag) -> bool {
         self.flags & (1 << flag as u8) != 0
+    }
+
+    pub(super) fn drops_rows(&self) -> bool {
+        self.has(Flag::DropTotals) || self.has(Flag::DropEmpty)
     }
 
     /// Returns the century of a two-digit year.

@@ -65,6 +65,18 @@ impl<'a> PartColumns<'a> {
         sources.map(locate).collect()
     }
 
+    /// Returns the place and the choices of each of these named columns that leaves out rows.
+    pub(super) fn row_filters<'b>(
+        &self,
+        readings: impl Iterator<Item = (&'b String, &'b ColumnChoice)>,
+    ) -> Vec<(Slot<'a>, ColumnChoice)> {
+        let locate = |(name, reading): (&String, &ColumnChoice)| {
+            let source = self.names.iter().find(|own| own.to_lowercase() == name.to_lowercase());
+            Some((self.slots(source.into_iter())?.pop()?, reading.clone()))
+        };
+        readings.filter(|(_, reading)| reading.drops_rows()).filter_map(locate).collect()
+    }
+
     /// Locates the table's columns, and fails if the part lacks one of them or has others.
     pub(super) fn exact_slots(&self, table: &[Column]) -> Result<Vec<Slot<'a>>, FileError> {
         let slots = self.slots(table.iter().map(|column| &column.source));
@@ -96,22 +108,30 @@ pub(super) struct Column {
     pub(super) normalisations: Normalisations,
 }
 
-/// Returns the table's columns: the agreed ones in their order, and then the others.
+impl Column {
+    pub(super) fn is_removed(&self) -> bool {
+        self.choice.has(Flag::Removed)
+    }
+}
+
+/// Returns the source's columns: the agreed ones in their order, and then the others.
 pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<Column>, ImportError> {
     let mut unmatched: HashMap<String, usize> = part.names.iter().map(|name| name.to_lowercase()).zip(0..).collect();
     let agreed = options.agreed.as_ref().map_or(&[][..], |schema| &schema.columns);
     let agreed_names: HashSet<String> = agreed.iter().map(|column| column.name.to_lowercase()).collect();
-    let mut choices: HashMap<String, ColumnChoice> = HashMap::new();
+    let mut choices: HashMap<String, ColumnChoice> =
+        options.agreed.iter().flat_map(|schema| schema.removed.clone()).collect();
     for (name, choice) in &options.columns {
         let folded = name.to_lowercase();
-        if !unmatched.contains_key(&folded) && !agreed_names.contains(&folded) {
+        if !unmatched.contains_key(&folded) && !agreed_names.contains(&folded) && !choices.contains_key(&folded) {
             let (chosen, found) = (name.clone(), part.names.clone());
             return Err(ImportError::UnknownColumn { chosen, found });
         }
-        if unmatched.contains_key(&folded) && choice.has(Flag::Removed) {
-            return Err(ImportError::NotRemoved(name.clone()));
-        }
         let known = choices.entry(folded).or_default();
+        // Only a type restores a column, so that the answer to another question cannot disclose it.
+        if known.has(Flag::Removed) && choice.kind.is_some() {
+            *known = ColumnChoice::default();
+        }
         *known = known.clone().merged(choice);
     }
     let mut order = Vec::new();
@@ -143,7 +163,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
             source: source.clone(),
             agreed: agreed.map(|agreed| agreed.kind),
             is_dispensable: header.is_empty() && agreed.is_none() && choice.is_empty(),
-            survey: Survey::new(&choice, agreed),
+            survey: Survey::new(&choice, agreed.filter(|_| !choice.has(Flag::Removed))),
             choice,
             doubt: None,
             normalisations,

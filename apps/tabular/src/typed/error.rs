@@ -33,9 +33,15 @@ pub enum ImportError {
         /// The table's columns.
         found: Vec<String>,
     },
-    /// A column is declared as removed, but the table has it. Holds its name.
-    #[error("--column: the table still has the column {0:?}. To remove the column, export the table without it")]
-    NotRemoved(String),
+    /// The owner has left out every column.
+    #[error("--column: all columns are removed. Keep at least one")]
+    AllRemoved,
+    /// A choice leaves out rows, but the source is Parquet. Holds the column's name.
+    #[error(
+        "rows cannot be left out of a Parquet file. Export it without them, and use {option}",
+        option = option(.0, "keep-totals")
+    )]
+    ParquetRows(String),
     /// The first row is, or resembles, a data row.
     #[error(
         "the file seems to have no header row. Add one, or list the column names with --header NAME,NAME,... If the \

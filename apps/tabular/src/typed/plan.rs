@@ -84,14 +84,23 @@ impl Plan {
         columns.retain(|column| !(column.is_dispensable && column.survey.is_empty()));
         let empty = (all - columns.len()) as u64;
         normalisations.count(Code::EmptyColumns, empty, "column", "left out for lack of both a name and a value");
-        if columns.is_empty() {
-            return Err(ImportError::Empty);
+        if columns.iter().all(Column::is_removed) {
+            return Err(if columns.is_empty() { ImportError::Empty } else { ImportError::AllRemoved });
         }
+        schema.removed = agreed.map(|agreed| agreed.removed.clone()).unwrap_or_default();
+        let mut removed = Vec::new();
         let (mut sources, mut reports) = (Vec::new(), Vec::new());
         let (mut questions, mut misfits) = (Vec::new(), Vec::new());
         for mut column in columns {
             let is_fixed = column.agreed.is_some() || !column.choice.is_empty();
-            let verdict = match column.doubt.map_or_else(|| column.survey.conclude(&column.name), Err) {
+            let doubt = column.doubt.take().or_else(|| column.survey.doubt_about_totals());
+            schema.removed.remove(&column.name.to_lowercase());
+            if column.is_removed() && doubt.is_none() {
+                schema.removed.insert(column.name.to_lowercase(), column.choice);
+                removed.push(column.name);
+                continue;
+            }
+            let verdict = match doubt.map_or_else(|| column.survey.conclude(&column.name), Err) {
                 Ok(verdict) => verdict,
                 Err(doubt) => {
                     let is_misfit = is_fixed && doubt.kind == QuestionKind::Misfit;
@@ -126,6 +135,7 @@ impl Plan {
             return Err(ImportError::Ambiguous(questions));
         }
         for (code, names, noun, rest) in [
+            (Code::RemovedColumns, removed.as_slice(), "column", "left out"),
             (Code::IgnoredFiles, listing.skipped(), "file", "ignored"),
             (
                 Code::Partition,

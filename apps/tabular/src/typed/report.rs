@@ -85,6 +85,8 @@ pub enum NormalisationKind {
     UncertainHeader,
     TitleRows,
     Totals,
+    DroppedRows,
+    RemovedColumns,
     EmptyRows,
     RepeatedHeaders,
     EmptyColumns,

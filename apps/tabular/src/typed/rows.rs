@@ -4,7 +4,10 @@ mod fields;
 mod layout;
 mod notes;
 
-use std::io::{self, Write};
+use std::{
+    collections::BTreeMap,
+    io::{self, Write},
+};
 
 use self::{
     fields::{Decoder, Field},
@@ -12,8 +15,8 @@ use self::{
 };
 use super::{
     Options,
-    cell::Cell,
-    choice::Flag,
+    cell::{Cell, Value},
+    choice::{ColumnChoice, Flag},
     columns::{self, Column, PartColumns, Slot},
     error::ImportError,
     input::{Listing, Meter},
@@ -47,6 +50,7 @@ pub(super) fn inspect(
     let has_quotes = (is_chosen(Flag::Quoted) || is_chosen(Flag::Unquoted)).then(|| !is_chosen(Flag::Unquoted));
     let mut settings = Schema {
         columns: Vec::new(),
+        removed: BTreeMap::new(),
         header: (options.header.clone()).or_else(|| agreed?.header.clone()),
         title_rows: agreed.and_then(|agreed| agreed.title_rows),
         sheet: (options.sheet.clone()).or_else(|| agreed?.sheet.clone()),
@@ -121,7 +125,8 @@ fn read_parts(
                 findings.columns = resolve(&own, options)?;
             }
             let slots = own.exact_slots(&findings.columns)?;
-            let (count, has_header_value) = survey(&mut rows, &slots, &mut findings.columns, &watched, part)?;
+            let filters = own.row_filters(findings.columns.iter().map(|column| (&column.name, &column.survey.reading)));
+            let (count, has_header_value) = survey(&mut rows, &slots, &filters, &mut findings.columns, &watched, part)?;
             if has_header_value {
                 // A single column cannot tell a value from a repeated header row.
                 evidence = if watched.len() > 1 { Evidence::LikeValues } else { Evidence::None };
@@ -134,7 +139,7 @@ fn read_parts(
                     .doubt
                     .get_or_insert(Doubt::swallowed_rows(Place { part, line }));
             }
-            notes.add(&rows.reader, rows.decoder.assumed, listing.name(part));
+            notes.add(&rows.reader, rows.decoder.assumed, rows.dropped, listing.name(part));
             Ok(PartFacts { rows: count, checksum: rows.reader.checksum(), layout: Some(position), is_unchanged: false })
         })?;
         findings.parts.push(facts);
@@ -159,12 +164,13 @@ fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<Column>, Imp
 fn survey(
     rows: &mut Rows<'_>,
     slots: &[Slot<'_>],
+    filters: &[(Slot<'_>, ColumnChoice)],
     columns: &mut [Column],
     watched: &[String],
     part: usize,
 ) -> Result<(u64, bool), ImportError> {
     let (mut count, mut has_header_value) = (0, false);
-    while rows.advance()? {
+    while rows.advance(filters)? {
         count += 1;
         let place = Place { part, line: rows.reader.line() };
         let row = fields::Row::new(&rows.reader);
@@ -218,10 +224,12 @@ pub(super) fn write(
     let layout = layout::at(start.readings(), position, schema.header.as_deref()).ok_or(ImportError::Changed)?;
     let own = PartColumns::new(layout.headers.clone(), plan.listing.partition(part));
     let slots = own.slots(plan.sources.iter()).ok_or(ImportError::Changed)?;
+    let readings = schema.columns.iter().map(|column| (&column.name, &column.reading));
+    let filters = own.row_filters(readings.chain(&schema.removed));
     let mut rows = Rows::new(start, layout, position.has_header, schema)?;
     let mut buffers: Vec<ColumnBuffer> = schema.columns().map(|(_, kind)| ColumnBuffer::new(kind)).collect();
     let (mut count, mut buffered) = (0, 0);
-    while rows.advance()? {
+    while rows.advance(&filters)? {
         count += 1;
         let row = fields::Row::new(&rows.reader);
         for ((slot, column), buffer) in slots.iter().zip(&schema.columns).zip(&mut buffers) {
@@ -283,6 +291,8 @@ struct Rows<'a> {
     is_text: bool,
     /// The number of fields up to the last named column of a text file.
     required_fields: usize,
+    /// The number of rows that the owner's choices have left out, and the line of the first.
+    dropped: Option<(u64, u64)>,
 }
 
 impl<'a> Rows<'a> {
@@ -294,14 +304,39 @@ impl<'a> Rows<'a> {
             decoder: Decoder::new(is_text && settings.encoding.is_some()),
             is_text,
             required_fields: last_named.map_or(0, |at| at + 1),
+            dropped: None,
         })
     }
 
-    fn advance(&mut self) -> Result<bool, ImportError> {
-        match self.reader.advance()? {
-            true if self.reader.is_too_long() => Err(ImportError::LongRow(self.reader.line())),
-            true if self.reader.width() < self.required_fields => Err(ImportError::ShortRow(self.reader.line())),
-            has_row => Ok(has_row),
+    /// Reads the next row that none of the `filters` leaves out.
+    fn advance(&mut self, filters: &[(Slot<'_>, ColumnChoice)]) -> Result<bool, ImportError> {
+        while self.reader.advance()? {
+            let line = self.reader.line();
+            if self.reader.is_too_long() {
+                return Err(ImportError::LongRow(line));
+            }
+            if self.reader.width() < self.required_fields {
+                return Err(ImportError::ShortRow(line));
+            }
+            if !filters.iter().any(|(slot, reading)| self.is_dropped(*slot, reading)) {
+                return Ok(true);
+            }
+            self.dropped.get_or_insert((0, line)).0 += 1;
         }
+        Ok(false)
+    }
+
+    fn is_dropped(&self, slot: Slot<'_>, reading: &ColumnChoice) -> bool {
+        let row = fields::Row::new(&self.reader);
+        let (field, is_label) = match slot {
+            // The value must not be counted twice, and an invalid one is reported when its row is read.
+            Slot::Field(at) => (Decoder::new(false).field(&row, at, false).ok(), row.first_filled() == Some(at)),
+            Slot::Partition(value) => (Some(Field::plain(value)), false),
+        };
+        field.is_some_and(|field| {
+            let is_empty = matches!(field.cell().convert(ValueType::Text, reading), Some(Value::Null));
+            (reading.has(Flag::DropEmpty) && is_empty)
+                || (reading.has(Flag::DropTotals) && is_label && is_total(&field.text))
+        })
     }
 }

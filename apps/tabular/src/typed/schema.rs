@@ -1,5 +1,7 @@
 //! The names and types of an imported table's columns.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::{choice::ColumnChoice, value_type::ValueType};
@@ -10,6 +12,9 @@ use super::{choice::ColumnChoice, value_type::ValueType};
 #[serde(rename_all = "camelCase")]
 pub struct Schema {
     pub(super) columns: Vec<SchemaColumn>,
+    /// The choices for the source's columns that are left out, by lower-case name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) removed: BTreeMap<String, ColumnChoice>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) header: Option<Vec<String>>,
     /// The number of rows above the header row that the owner has confirmed as titles by listing the names.

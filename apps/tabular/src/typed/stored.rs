@@ -97,6 +97,9 @@ fn read_types(
     let (file, own) = open(listing, part)?;
     if part == 0 {
         findings.columns = columns::resolve(&own, options)?;
+        if let Some(column) = findings.columns.iter().find(|column| column.survey.reading.drops_rows()) {
+            return Err(ImportError::ParquetRows(column.name.clone()));
+        }
         findings.stored_partitions.clone_from(&own.stored_partitions);
         types.resize_with(findings.columns.len(), StoredTypes::default);
     }
@@ -105,7 +108,7 @@ fn read_types(
     }
     let slots = own.exact_slots(&findings.columns)?;
     for ((slot, column), types) in slots.iter().zip(&mut findings.columns).zip(types) {
-        let Some(stored) = stored_column(&file, *slot) else {
+        let Some(stored) = stored_column(&file, *slot).filter(|_| !column.is_removed()) else {
             continue;
         };
         column.is_dispensable = false;
@@ -229,9 +232,10 @@ fn survey(
     // A gzipped file has another size.
     let mut is_unchanged = file.size() == listing.size(part);
     for (at, ((slot, column), types)) in slots.iter().zip(columns).zip(types).enumerate() {
+        let stored = stored_column(&file, *slot).filter(|_| !column.is_removed());
         let survey = &mut column.survey;
         let mut place = Place { part, line: 0 };
-        let Some(stored) = stored_column(&file, *slot) else {
+        let Some(stored) = stored else {
             is_unchanged = false;
             if let Slot::Partition(value) = slot {
                 (1..=rows).for_each(|line| survey.add(Cell::written(value), Place { part, line }));

@@ -310,13 +310,16 @@ impl Survey {
         Ok(verdict)
     }
 
+    /// Returns the question about rows whose label in this column suggests totals.
+    pub(super) fn doubt_about_totals(&self) -> Option<Doubt> {
+        let place = self.totals.first().filter(|_| !self.reading.has(Flag::KeepTotals))?;
+        let explanation =
+            "The row starts with a label such as \"Total\". If it sums up other rows, a job would count those twice.";
+        let doubt = Doubt::new(QuestionKind::Totals, place, explanation);
+        Some(doubt.only(Flag::DropTotals, "Leave out such rows.").or(Flag::KeepTotals, "Keep such rows as data."))
+    }
+
     fn check_cells(&self) -> Result<(), Doubt> {
-        if let Some(place) = self.totals.first().filter(|_| !self.reading.has(Flag::KeepTotals)) {
-            let explanation = "The row starts with a label such as \"Total\". If it sums up other rows, a job would \
-                               count those twice.";
-            let doubt = Doubt::new(QuestionKind::Totals, place, explanation);
-            return Err(doubt.only(Flag::KeepTotals, "Keep such rows as data."));
-        }
         if let Some(place) = self.long_numbers.first().filter(|_| self.reading.kind.is_none()) {
             let explanation = "The number has more than the 15 digits that a spreadsheet keeps. If it is an ID, its \
                                last digits can be wrong, unless the workbook stores it as text.";

@@ -468,3 +468,42 @@ fn d171_rows_between_stray_quotation_marks_are_refused() {
         plan(&upload(format!("n,address\n{addresses}")), &Options::default()).unwrap();
     }
 }
+
+#[test]
+fn d171_owner_can_leave_out_total_rows() {
+    let file = "ward,kind,beds\nnorth,Total,1\nsouth,a,2\nTotal: Account,--,3\n";
+    let expected = "ward text, kind text, beds integer / north|Total|1 / south|a|2";
+    let question = questions(refusal(file, &Options::default())).remove(0);
+    let dropped = plan(&upload(file), &choices(&format!("ward={} kind=drop-totals", question.choices[1].0))).unwrap();
+    assert_eq!((&*content(&dropped), counts(&dropped)), (expected, vec![(Code::DroppedRows, 1)]));
+    assert_eq!(import(file, &after(&dropped, "")), expected);
+    assert!(import(file, &after(&dropped, "ward=keep-totals")).ends_with("Total: Account|--|3"));
+    assert!(matches!(refusal(written(&dropped, 0), &after(&dropped, "")), ImportError::ParquetRows(_)));
+
+    for (label, choice) in [("", "ward=drop-empty"), ("All", "ward=drop-empty+missing:All")] {
+        assert_eq!(import(file.replace("Total: Account", label), &choices(choice)), expected);
+    }
+    assert_eq!(questions(refusal(file, &choices("ward=removed")))[0].kind, Kind::Totals);
+    let both = plan(&upload(file), &choices("ward=removed+drop-totals")).unwrap();
+    assert_eq!(import(file, &after(&both, "")), "kind text, beds integer / Total|1 / a|2");
+}
+
+#[test]
+fn d171_column_stays_left_out_until_the_owner_gives_it_a_type() {
+    let text = "n,SSN\n1,123456789\n2,pending\n";
+    let parquet = written(&plan(&upload(text), &choices("ssn=text")).unwrap(), 0);
+    for file in [text.as_bytes(), &parquet] {
+        let first = plan(&upload(file), &choices("ssn=removed")).unwrap();
+        assert_eq!((&*content(&first), counts(&first)), ("n integer / 1 / 2", vec![(Code::RemovedColumns, 1)]));
+        assert!(!String::from_utf8_lossy(&written(&first, 0)).contains("123456789"));
+        let without = plan(&upload("n\n3\n"), &after(&first, "ssn=removed")).unwrap();
+        for choice in ["", "ssn=quoted", "ssn=text+removed"] {
+            assert_eq!(import(file, &after(&without, choice)), content(&first));
+        }
+        let restored = plan(&upload(file), &after(&first, "ssn=text")).unwrap();
+        assert_eq!(import(file, &after(&restored, "")), "n integer, SSN text / 1|123456789 / 2|pending");
+        let again = plan(&upload(file), &after(&restored, "ssn=removed")).unwrap();
+        assert_eq!(again.changes(), ["Column \"SSN\" is removed."]);
+        assert!(matches!(refusal(file, &choices("n=removed ssn=removed")), ImportError::AllRemoved));
+    }
+}

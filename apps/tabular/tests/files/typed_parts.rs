@@ -76,6 +76,8 @@ fn nested_columns_survive_a_rewrite() {
     let root = folder(&[("year=2025/a.parquet", &file)]);
     let rewritten = plan_folder(&root, &choices("id=text")).unwrap();
     assert_eq!(content(&rewritten), "codes nested, id text, note text, year integer / [1, 2]|1||2025 / ~|2|~|2025");
+    let flat = plan_folder(&root, &after(&rewritten, "codes=removed year=removed")).unwrap();
+    assert_eq!(content(&flat), "id text, note text / 1| / 2|~");
     assert!(matches!(plan_folder(&root, &choices("codes=text")), Err(ImportError::NestedColumn(_))));
 }
 

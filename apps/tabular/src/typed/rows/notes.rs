@@ -41,14 +41,18 @@ pub(super) struct FileNotes {
 }
 
 impl FileNotes {
-    /// Adds the notes about a part, in which `assumed` values were read as Windows-1252.
-    pub(super) fn add(&mut self, rows: &ExactRows<'_>, assumed: u64, part: Option<&str>) {
+    /// Adds the notes about a part, in which `assumed` values were read as Windows-1252. `dropped` holds the
+    /// number of rows that the owner has left out, and the line of the first.
+    pub(super) fn add(&mut self, rows: &ExactRows<'_>, assumed: u64, dropped: Option<(u64, u64)>, part: Option<&str>) {
         self.files += 1;
         let mut add = |code, count: u64, noun, rest: &str, line: Option<u64>| {
             let part = part.map(|part| format!(" of {part:?}")).unwrap_or_default();
             let place = line.map(|line| format!(" (first on line {line}{part})")).unwrap_or_default();
             self.counts.entry((code, noun, rest.to_owned())).or_insert((0, place)).0 += count;
         };
+        if let Some((rows, line)) = dropped {
+            add(Code::DroppedRows, rows, "row", "left out by drop-totals or drop-empty", Some(line));
+        }
         add(Code::EmptyRows, rows.empty_rows(), "empty row", "skipped", None);
         let rest = "not UTF-8, and read as Windows-1252. If the file has another encoding, use --encoding";
         add(Code::Encoding, assumed, "value", rest, None);

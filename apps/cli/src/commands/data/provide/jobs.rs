@@ -26,7 +26,7 @@ pub(super) struct JobTableArgs {
     /// Keep the columns' names and types from the other parties
     #[arg(long)]
     no_share_columns: bool,
-    /// Say how to read a column, as in amount=text, price=decimal-comma or paid=day-first; can be repeated
+    /// Say how to read a column, as in amount=text, price=decimal-comma, paid=day-first or ssn=removed; can be repeated
     #[arg(long = "column", value_name = "NAME=TYPE", value_parser = parse_choice)]
     columns: Vec<(String, ColumnChoice)>,
     /// Names of the columns, to confirm the header row or for a file without one
