@@ -15,6 +15,7 @@ use crate::wording::format_names;
 
 /// Must change whenever the same source and schema yield other rows, so that a refresh uploads all parts again.
 const FINGERPRINT_CONTEXT: &[u8] = b"cgs typed table 2";
+const NO_ROWS: &str = "The table has no rows, so jobs will read none, even if a previous version had some.";
 
 /// An inspected table, ready to be written.
 #[derive(Debug)]
@@ -153,15 +154,18 @@ impl Plan {
             is_unchanged: facts.is_unchanged,
             facts: *facts,
         });
+        let rows = findings.parts.iter().map(|part| part.rows).sum();
+        let mut changes = agreed.map(|agreed| describe_changes(agreed, &schema)).unwrap_or_default();
+        changes.extend((rows == 0).then(|| NO_ROWS.to_owned()));
         Ok(Self {
             report: Report {
-                rows: findings.parts.iter().map(|part| part.rows).sum(),
+                rows,
                 parts: findings.parts.len(),
                 unchanged_parts: findings.parts.iter().filter(|part| part.is_unchanged).count(),
                 columns: reports,
                 normalisations: normalisations.0,
             },
-            changes: agreed.map(|agreed| describe_changes(agreed, &schema)).unwrap_or_default(),
+            changes,
             parts: parts.collect(),
             mixed_units: findings.mixed_units,
             listing,
@@ -185,7 +189,7 @@ impl Plan {
         notes.all(|note| note.code != Code::UncertainHeader)
     }
 
-    /// Returns a sentence for each name or type that differs from the agreed schema.
+    /// Returns a warning for each name or type that differs from the agreed schema, and for a table without rows.
     pub fn changes(&self) -> &[String] {
         &self.changes
     }

@@ -507,3 +507,11 @@ fn d171_column_stays_left_out_until_the_owner_gives_it_a_type() {
         assert!(matches!(refusal(file, &choices("n=removed ssn=removed")), ImportError::AllRemoved));
     }
 }
+
+#[test]
+fn d171_refresh_that_empties_a_table_warns() {
+    let first = plan(&upload("a,b\n1,x\n"), &Options::default()).unwrap();
+    let emptied = plan(&upload("a,b\n"), &after(&first, "")).unwrap();
+    assert_eq!(content(&emptied), "a integer, b text");
+    assert!(first.changes().is_empty() && emptied.changes()[0].contains("no rows"));
+}
