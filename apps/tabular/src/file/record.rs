@@ -61,7 +61,7 @@ impl Record {
     }
 
     pub(super) fn has_value(&self) -> bool {
-        let is_unusable = |kind: &CellKind| matches!(kind, CellKind::Unusable(_));
+        let is_unusable = |kind: &CellKind| matches!(kind, CellKind::Unusable(why) if *why != CellChange::Merged);
         !self.fields.as_slice().trim_ascii().is_empty() || self.kinds.iter().any(is_unusable)
     }
 

@@ -2,7 +2,7 @@
 
 mod archive;
 
-use std::{io::Cursor, mem};
+use std::{cmp::Reverse, collections::BTreeMap, io::Cursor, mem};
 
 use calamine::{DataRef, ExcelDateTime, Reader as _, SheetType, SheetVisible, Style, Xlsx, XlsxCellReader};
 
@@ -43,18 +43,13 @@ pub(super) fn read(
     let open = || Workbook::new(Cursor::new(bytes)).map_err(|_| DAMAGED);
     let mut workbook = open()?;
     let (sheet, note) = choose_sheet(&survey(&mut workbook)?, chosen)?;
-    // The ranges follow the cells, so listing them takes another pass. They only explain why cells are empty.
+    // The ranges follow the cells, so listing them takes another pass.
     let merged = (1..=MAX_MERGED_RANGES).contains(&merge_tags).then(|| workbook.merge_cells_by_sheet_name(&sheet));
-    rows.begin(Preamble {
-        note,
-        types: Vec::new(),
-        merged: merged
-            .and_then(Result::ok)
-            .unwrap_or_default()
-            .into_iter()
-            .map(|range| CellRange { start: range.start, end: range.end })
-            .collect(),
-    })?;
+    let merged = merged.and_then(Result::ok).unwrap_or_default().into_iter();
+    let merged: Vec<CellRange> = merged.map(|range| CellRange { start: range.start, end: range.end }).collect();
+    // The signed descriptions of tables for queries cover the hidden values.
+    let mut hiding = MergedRanges::new(if is_exact { merged.clone() } else { Vec::new() });
+    rows.begin(Preamble { note, types: Vec::new(), merged })?;
     let mut cells = workbook.worksheet_cells_reader(&sheet).map_err(|_| DAMAGED)?;
     let widths: Vec<usize> = cells.styles().iter().map(padded_width).collect();
     // A reader returns either the formulas or the styles of the cells, so the styles need a second reader.
@@ -82,10 +77,43 @@ pub(super) fn read(
             record.push_text("");
         }
         let width = style.and_then(|(_, style)| widths.get(style).copied());
-        push_cell(&mut record, &cell.value, width.unwrap_or_default());
+        if hiding.hides(cell.pos) {
+            record.push_unusable(CellChange::Merged);
+        } else {
+            push_cell(&mut record, &cell.value, width.unwrap_or_default());
+        }
         check_size(&record)?;
     }
     rows.add(record)
+}
+
+/// Finds the cells that a merged cell covers. They can keep values that no spreadsheet program shows.
+struct MergedRanges {
+    /// The ranges below the current row, with the next one last.
+    below: Vec<CellRange>,
+    /// The other ranges, by their first column.
+    started: BTreeMap<u32, CellRange>,
+}
+
+impl MergedRanges {
+    fn new(mut below: Vec<CellRange>) -> Self {
+        below.sort_unstable_by_key(|range| Reverse(range.start));
+        Self { below, started: BTreeMap::new() }
+    }
+
+    /// Must be called in the order of the rows.
+    fn hides(&mut self, (row, column): (u32, u32)) -> bool {
+        while let Some(range) = self.below.pop_if(|range| range.start.0 <= row) {
+            self.started.insert(range.start.1, range);
+        }
+        while let Some((&first, &range)) = self.started.range(..=column).next_back() {
+            if range.end.0 >= row {
+                return column <= range.end.1 && (row, column) != range.start;
+            }
+            self.started.remove(&first);
+        }
+        false
+    }
 }
 
 struct Sheet {

@@ -42,6 +42,7 @@ pub(super) struct Preamble {
 }
 
 /// The first and last cell of a range, each as a zero-based row and column.
+#[derive(Clone, Copy)]
 pub(super) struct CellRange {
     pub(super) start: (u32, u32),
     pub(super) end: (u32, u32),

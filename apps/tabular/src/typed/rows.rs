@@ -190,6 +190,7 @@ fn survey(
             has_header_value |= watched.get(at).is_some_and(|header| !header.is_empty() && *header == field.text);
             match field.kind {
                 CellKind::Unusable(CellChange::FormulaError) => survey.formula_errors += 1,
+                CellKind::Unusable(CellChange::Merged) => survey.hidden += 1,
                 CellKind::Unusable(_) => survey.unreadable.add_if(true, place),
                 CellKind::Number => {
                     let digits = field.text.trim_start_matches(['-', '0']).bytes().take_while(u8::is_ascii_digit);

@@ -155,6 +155,8 @@ pub(super) struct Survey {
     pub(super) recomposed: u64,
     pub(super) line_breaks: u64,
     pub(super) formula_errors: u64,
+    /// The number of values that a merged cell covers.
+    pub(super) hidden: u64,
     /// The cells that have a value which cannot be read.
     pub(super) unreadable: Occurrences,
     pub(super) totals: Occurrences,
@@ -388,6 +390,7 @@ impl Survey {
             );
         }
         notes.values(Code::DeclaredMissing, self.declared, "declared as missing");
+        notes.values(Code::MergedCells, self.hidden, "hidden under a merged cell, and not stored");
         notes.values(Code::Padding, self.trimmed, "trimmed of surrounding spaces");
         let kept = "kept as data despite a label such as \"Total\"";
         notes.count(Code::Totals, self.totals.count, "row", kept);

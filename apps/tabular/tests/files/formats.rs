@@ -29,7 +29,7 @@ pub(super) fn parquet(name: &str) -> Vec<u8> {
     std::fs::read(parquet_path(name)).unwrap()
 }
 
-/// A cell in the first column that is merged with the cell above it.
+/// The start of a cell that is merged with the first cell of the row above it. Such cells must come first in their row.
 const MERGED: &str = r#"s="0">"#;
 
 /// Builds a workbook from each sheet's name, state and rows. A cell is a string, or `ATTRIBUTES>CONTENT` of its XML.
@@ -47,9 +47,12 @@ pub(super) fn workbook(sheets: &[(&str, &str, &[&[&str]])]) -> Vec<u8> {
     for (at, (name, state, rows)) in sheets.iter().enumerate() {
         listed += &format!(r#"<sheet name="{name}" state="{state}" r:id="r{at}"/>"#);
         links += &format!(r#"<Relationship Id="r{at}" Type="{TYPES}/worksheet" Target="sheet{at}.xml"/>"#);
-        let merged = rows.iter().zip(0..).filter(|(row, _)| row.first() == Some(&MERGED));
-        let merged: String =
-            merged.map(|(_, above)| format!(r#"<mergeCell ref="A{above}:A{}"/>"#, above + 1)).collect();
+        let range = |(row, above): (&&[&str], u32)| match row.iter().take_while(|cell| cell.starts_with(MERGED)).count()
+        {
+            0 => String::new(),
+            width => format!(r#"<mergeCell ref="A{above}:{}{}"/>"#, char::from(b'@' + width as u8), above + 1),
+        };
+        let merged: String = rows.iter().zip(0..).map(range).collect();
         let rows: String = rows.iter().map(row).collect();
         parts.push((
             format!("xl/sheet{at}.xml"),

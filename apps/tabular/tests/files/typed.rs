@@ -515,3 +515,18 @@ fn d171_refresh_that_empties_a_table_warns() {
     assert_eq!(content(&emptied), "a integer, b text");
     assert!(first.changes().is_empty() && emptied.changes()[0].contains("no rows"));
 }
+
+#[test]
+fn d171_values_under_merged_cells_are_not_stored() {
+    let covered = r#"s="0"><v>9</v>"#;
+    let rows: &[&[&str]] = &[
+        &["a", "b", "c"],
+        &["><v>1</v>", "><v>8</v>", "w"],
+        &[covered, covered, "x"],
+        &["><v>2</v>", "><v>3</v>", "y"],
+        &[covered, "><v>4</v>", "z"],
+    ];
+    let found = plan(&upload(workbook(&[("Data", "visible", rows)])), &Options::default()).unwrap();
+    assert_eq!(content(&found), "a integer, b integer, c text / 1|~|w / ~|~|x / 2|3|y / ~|4|z");
+    assert_eq!(counts(&found), [(Code::MergedCells, 2); 3]);
+}
