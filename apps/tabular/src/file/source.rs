@@ -157,11 +157,17 @@ impl<'a> Source<'a> {
             Input::File(file) => {
                 let mut magic = [0; 8];
                 // A pipe cannot be read at an offset, and is then treated like any other stream.
-                if file.read_exact_at(&mut magic, 0).is_ok() && detect(&magic) == Some(FileFormat::Parquet) {
-                    let length = file.metadata().map_err(FileError::Read)?.len();
-                    return Ok(Content::Parquet(RandomAccess::File(Arc::new(file), length), self.progress));
+                let format = file.read_exact_at(&mut magic, 0).ok().and_then(|()| detect(&magic));
+                let length = file.metadata().map_err(FileError::Read)?.len();
+                match format {
+                    Some(FileFormat::Parquet) => {
+                        return Ok(Content::Parquet(RandomAccess::File(Arc::new(file), length), self.progress));
+                    }
+                    Some(format @ FileFormat::Workbook) if length > MAX_BUFFERED_BYTES => {
+                        return Err(FileError::TooLarge(format, MAX_BUFFERED_BYTES >> 20));
+                    }
+                    _ => Box::new(file),
                 }
-                Box::new(file)
             }
         };
         let stream: Box<dyn Read + 'a> = match self.progress {

@@ -401,3 +401,12 @@ fn workbook_keeps_midnight_and_milliseconds_and_marks_errors() {
         "id\tat\tat.time\na\t2025-01-31\t0\nb\t2025-01-31\t1200000250000\nc\t?\t\n"
     );
 }
+
+#[test]
+fn oversized_workbook_is_refused_before_it_is_read() {
+    let mut file = tempfile::tempfile().unwrap();
+    file.write_all(b"PK\x03\x04").unwrap();
+    file.set_len(400 << 20).unwrap();
+    let source = Source::file(file).on_progress(|_| panic!("the file was read"));
+    assert!(matches!(guess(source, u64::MAX, None), Err(FileError::TooLarge(FileFormat::Workbook, 256))));
+}
