@@ -10,6 +10,11 @@ pub(super) const MAX_PRECISION: u8 = 38;
 pub(super) const SHORT_PRECISION: u8 = 18;
 /// Number of digits by which values can grow before they no longer fit an inferred precision.
 const HEADROOM: u32 = 3;
+/// The precision of ordinary numbers with decimals. DuckDB limits the product of two shorter decimals to 18 digits, and
+/// Spark removes one decimal place from a product for each digit by which the two precisions together exceed 37 (D171).
+const PRODUCT_PRECISION: u8 = 19;
+/// The number of decimal places that Spark never removes from a product.
+const SPARK_PLACES: u8 = 6;
 
 const NAMES: [(ValueType, &str); 13] = [
     (ValueType::Text, "text"),
@@ -68,12 +73,17 @@ impl ValueType {
         ((1..=MAX_PRECISION).contains(&precision) && scale <= precision).then_some(Self::Decimal { precision, scale })
     }
 
-    /// Returns a decimal for such values. There are only two precisions, so that the type hides their magnitude.
+    /// Returns a decimal for such values. There are only two sizes, so that the type hides their magnitude.
     pub(super) fn decimal_for(whole_digits: u32, places: u32) -> Option<Self> {
         let digits = whole_digits.saturating_add(places);
-        let is_short = digits.saturating_add(HEADROOM) <= SHORT_PRECISION.into();
-        let precision = if is_short { SHORT_PRECISION } else { MAX_PRECISION };
-        Self::decimal(precision, places.try_into().ok()?).filter(|_| digits <= precision.into())
+        match u8::try_from(places).ok()? {
+            _ if digits > MAX_PRECISION.into() => None,
+            places if digits + HEADROOM > SHORT_PRECISION.into() => Self::decimal(MAX_PRECISION, places),
+            // pandas gets 64-bit integers only up to this precision.
+            0 => Self::decimal(SHORT_PRECISION, 0),
+            // The place that Spark removes from a product is then always a zero.
+            places => Self::decimal(PRODUCT_PRECISION, places + u8::from(places * 2 > SPARK_PLACES)),
+        }
     }
 
     /// Returns the digits that an integer or decimal can have before and after its decimal point.

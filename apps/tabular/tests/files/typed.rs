@@ -111,12 +111,12 @@ pub(super) fn counts(plan: &Plan) -> Vec<(Code, u64)> {
 fn values_keep_their_exact_meaning() {
     for (file, expected) in [
         ("1|-2||9223372036854775807", "integer 1 -2 ~ 9223372036854775807"),
-        (".5|9.5|12.5", "decimal(18,1) 0.5 9.5 12.5"),
-        ("1|NA|2.25|null", "decimal(18,2) 1.00 ~ 2.25 ~"),
-        ("1,5|1.234|1.234.567,25", "decimal(18,2) 1.50 1234.00 1234567.25"),
-        ("1.234|0.5", "decimal(18,3) 1.234 0.500"),
-        ("$1,200.50|($3)|7", "decimal(18,2) 1200.50 -3.00 7.00"),
-        ("45%|4.5 %", "decimal(18,1) 45.0 4.5"),
+        (".5|9.5|12.5", "decimal(19,1) 0.5 9.5 12.5"),
+        ("1|NA|2.25|null", "decimal(19,2) 1.00 ~ 2.25 ~"),
+        ("1,5|1.234|1.234.567,25", "decimal(19,2) 1.50 1234.00 1234567.25"),
+        ("1.234|0.5", "decimal(19,3) 1.234 0.500"),
+        ("$1,200.50|($3)|7", "decimal(19,2) 1200.50 -3.00 7.00"),
+        ("45%|4.5 %", "decimal(19,1) 45.0 4.5"),
         ("1e+05|2", "integer 100000 2"),
         ("12345678901234567890.12|1", "decimal(38,2) 12345678901234567890.12 1.00"),
         ("0.30000000000000004|1.5", "double 0.30000000000000004 1.5"),
@@ -145,18 +145,18 @@ fn values_keep_their_exact_meaning() {
 #[test]
 fn ambiguous_column_raises_a_question_whose_every_answer_settles_it() {
     for (file, kind, line, first_answer) in [
-        ("7.5|pending|2", Kind::MixedValues, 3, "decimal(18,1) 7.5 ~ 2.0"),
+        ("7.5|pending|2", Kind::MixedValues, 3, "decimal(19,1) 7.5 ~ 2.0"),
         ("pending|pending|open|17", Kind::MixedValues, 2, "integer ~ ~ ~ 17"),
         ("2025-01-31|soon", Kind::MixedValues, 3, "date 2025-01-31 ~"),
         ("2025-01-31|2025-02-30", Kind::MixedValues, 3, "text 2025-01-31 2025-02-30"),
         ("1.5|2,5", Kind::MixedValues, 3, "text 1.5 2,5"),
         ("13/01/2025|01/13/2025", Kind::MixedValues, 3, "text 13/01/2025 01/13/2025"),
-        ("17|8.765", Kind::NumberForm, 3, "decimal(18,3) 17.000 8.765"),
+        ("17|8.765", Kind::NumberForm, 3, "decimal(19,3) 17.000 8.765"),
         ("8,765", Kind::NumberForm, 2, "integer 8765"),
         ("11/30/2025|01.02.2026", Kind::DateOrder, 3, "date 2025-11-30 2026-01-02"),
         ("$15|€16", Kind::Units, 3, "integer 15 16"),
-        ("45%|0.5", Kind::Units, 3, "decimal(18,1) 45.0 0.5"),
-        ("250.01|008.45", Kind::LeadingZeros, 3, "decimal(18,2) 250.01 8.45"),
+        ("45%|0.5", Kind::Units, 3, "decimal(19,1) 45.0 0.5"),
+        ("250.01|008.45", Kind::LeadingZeros, 3, "decimal(19,2) 250.01 8.45"),
         ("4.91522E+12", Kind::ShortenedNumbers, 2, "integer 4915220000000"),
         ("1e+40|0.12345678901234567890123", Kind::TooManyDigits, 3, "double 1e40 0.12345678901234568"),
         ("02/02/2024|01/02/2024", Kind::DateOrder, 3, "date 2024-02-02 2024-02-01"),
@@ -244,7 +244,7 @@ fn choices_combine_and_never_lose_digits_silently() {
 #[test]
 fn files_are_read_as_people_save_them() {
     let plain = "city,amount\nKöln,1.5\n\"a \"\"b\"\", c\",2\n";
-    let expected = "city text, amount decimal(18,1) / Köln|1.5 / a \"b\", c|2.0";
+    let expected = "city text, amount decimal(19,1) / Köln|1.5 / a \"b\", c|2.0";
     let utf16 = format!("\u{feff}{plain}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     let latin = plain.chars().map(|c| c as u8).collect();
     let text = |text: &str| text.as_bytes().to_vec();
@@ -328,11 +328,11 @@ fn refresh_keeps_the_agreed_types_and_readings() {
     let refresh =
         |first: &str, chosen: &str| after(&plan(&upload(column(first)), &Options::default()).unwrap(), chosen);
     for (first, second, expected) in [
-        ("1.25", "3|4.500", "decimal(18,2) 3.00 4.50"),
+        ("1.25", "3|4.500", "decimal(19,2) 3.00 4.50"),
         ("007", "12|NA", "text 12 NA"),
         ("2025-01-31", "|NA", "date ~ ~"),
         ("12/31/2025", "01/02/2026", "date 2026-01-02"),
-        ("1,5", "1.234", "decimal(18,1) 1234.0"),
+        ("1,5", "1.234", "decimal(19,1) 1234.0"),
     ] {
         assert_eq!(values(second, &refresh(first, "")), expected);
     }
@@ -360,7 +360,7 @@ fn refresh_keeps_the_agreed_types_and_readings() {
     let file = "c,a\nx,2.5\n";
     assert!(matches!(refusal(file, &after(&first, "")), ImportError::MissingColumn(name) if name == "b"));
     let changed = plan(&upload(file), &after(&first, "a=decimal b=removed")).unwrap();
-    assert_eq!(content(&changed), "a decimal(18,1), c text / 2.5|x");
+    assert_eq!(content(&changed), "a decimal(19,1), c text / 2.5|x");
     assert_eq!(changed.changes().len(), 3);
     assert_ne!(changed.fingerprint(), first.fingerprint());
 
@@ -378,7 +378,7 @@ fn workbook_cells_keep_all_digits() {
     ];
     let book = workbook(&[("Data", "visible", rows)]);
     let found = plan(&upload(&book), &Options::default()).unwrap();
-    let expected = "id text, seen timestamp, share double, price decimal(18,3) / \
+    let expected = "id text, seen timestamp, share double, price decimal(19,3) / \
                     000007|2025-01-31T12:00:00.086|0.30000000000000004|1.234 / A8|2025-02-01T00:00:00|1.0|~";
     assert_eq!(content(&found), expected);
     assert!(counts(&found).contains(&(Code::UnreadableCells, 1)));
@@ -529,4 +529,22 @@ fn d171_values_under_merged_cells_are_not_stored() {
     let found = plan(&upload(workbook(&[("Data", "visible", rows)])), &Options::default()).unwrap();
     assert_eq!(content(&found), "a integer, b integer, c text / 1|~|w / ~|~|x / 2|3|y / ~|4|z");
     assert_eq!(counts(&found), [(Code::MergedCells, 2); 3]);
+}
+
+#[test]
+fn d171_inferred_decimals_leave_room_for_exact_products() {
+    for (file, choice, expected) in [
+        ("1250000.25", "", "decimal(19,2) 1250000.25"),
+        ("0.0003", "", "decimal(19,5) 0.00030"),
+        ("1.0912345678", "", "decimal(19,11) 1.09123456780"),
+        ("7", "v=decimal", "decimal(18,0) 7"),
+    ] {
+        assert_eq!(values(file, &choices(choice)), expected);
+        let first = plan(&upload(column(file)), &choices(choice)).unwrap();
+        assert_eq!(values(file, &after(&first, "v=decimal")), expected);
+    }
+    let previous = plan(&upload(column("0.0003")), &choices("v=decimal(18,4)")).unwrap();
+    for choice in ["", "v=decimal"] {
+        assert_eq!(values("0.0007", &after(&previous, choice)), "decimal(18,4) 0.0007");
+    }
 }

@@ -111,7 +111,7 @@ fn partitions_become_columns_and_parts_keep_their_names() {
         ("month=__HIVE_DEFAULT_PARTITION__/part-0.csv", b"id,note\n"),
     ]);
     let first = plan_folder(&root, &Options::default()).unwrap();
-    assert_eq!(content(&first), "id decimal(18,1), note text, month text / 1.0|C:\\|02 / 2.5|a \"b\" c|10");
+    assert_eq!(content(&first), "id decimal(19,1), note text, month text / 1.0|C:\\|02 / 2.5|a \"b\" c|10");
 
     fs::create_dir(root.path().join("month=01")).unwrap();
     fs::write(root.path().join("month=01/part-0.csv"), "id,note\n3,x\n").unwrap();

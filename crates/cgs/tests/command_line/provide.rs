@@ -117,7 +117,7 @@ fn d120_imported_folder_uploads_changed_parts_and_lists_the_jobs_that_it_stops()
     site.write("claims/year=2026/a.csv", "person,amount\n009,2.5\n");
     let first = provide("--table --allow-trusted-host");
     assert_eq!(first["parts"]["uploaded"], 2);
-    assert_eq!(first["table"]["columns"][1]["type"], "decimal(18,1)");
+    assert_eq!(first["table"]["columns"][1]["type"], "decimal(19,1)");
     let listed = site.owner.online("me", async |service| service.described_inputs("trial").await);
     assert_eq!((&*listed[0].input.format, &listed[0].columns), ("table.parquet.parts", &None));
 

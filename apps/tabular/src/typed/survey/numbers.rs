@@ -360,7 +360,12 @@ impl FormFit {
         let Some(ValueType::Decimal { precision: least_precision, scale: least_scale }) = agreed else {
             return Ok(ValueType::Decimal { precision, scale });
         };
-        match ValueType::decimal_for(self.whole_digits, scale.max(least_scale).into()) {
+        if self.most_places() <= least_scale.into()
+            && self.whole_digits + u32::from(least_scale) <= least_precision.into()
+        {
+            return Ok(ValueType::Decimal { precision: least_precision, scale: least_scale });
+        }
+        match ValueType::decimal_for(self.whole_digits, self.most_places().max(least_scale.into())) {
             Some(ValueType::Decimal { precision, scale }) => {
                 let precision = precision.max(least_precision);
                 Ok(ValueType::Decimal { precision, scale })

@@ -36,8 +36,8 @@ const CASES: [Case; 13] = [
     (Step::Refresh("lungs"), None, Some("lungs lungs"), 1),
     (Step::Withdraw, None, None, 0),
     (Step::Import("1.50 pending", ""), Some("line 3"), None, 0),
-    (Step::Import("1.50 2", ""), None, Some("2 rows of decimal(18,2)"), 1),
-    (Step::Import("1 2 3", ""), None, Some("3 rows of decimal(18,2)"), 2),
+    (Step::Import("1.50 2", ""), None, Some("2 rows of decimal(19,2)"), 1),
+    (Step::Import("1 2 3", ""), None, Some("3 rows of decimal(19,2)"), 2),
     (Step::Import("1 pending", "amount=text"), None, Some("2 rows of text"), 2),
     (Step::Remove, None, None, 0),
 ];
