@@ -37,6 +37,8 @@ pub enum Assumption {
         #[serde(skip)]
         index: usize,
     },
+    /// Such a word is a value, because the column lists it as a choice.
+    KeptWord,
     /// The missing-value code at this index in the column's description is a missing value.
     MissingCode { index: usize },
     /// A value counts as the choice from which it differs only in letter case.
@@ -81,6 +83,11 @@ impl Assumption {
                     Column::Date { .. } | Column::Integer { .. } => "",
                 };
                 format!("written as {word} and treated as missing{fix}")
+            }
+            Self::KeptWord => {
+                "written as a word such as NA or None, and kept. If it means a missing value, remove it from the \
+                 column's choices"
+                    .into()
             }
             Self::MissingCode { index } => {
                 let code = column.missing_codes().get(index).map_or("", String::as_str);

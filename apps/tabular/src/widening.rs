@@ -1,7 +1,7 @@
 //! Wider versions of a description. Analyses that were approved for an earlier version keep running on a file that was
 //! converted with a wider one, so a wider version must preserve every value that the earlier one distinguishes.
 
-use crate::{Column, Table};
+use crate::{Column, Table, values::is_missing};
 
 /// The reason why a description is not a wider version of another.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -69,7 +69,8 @@ impl Column {
             }
             (Self::Text { choices, .. }, Self::Text { choices: more, other, .. }) => {
                 let is_new = |choice: &&String| !choices.contains(choice) && other.as_ref() != Some(choice);
-                let added: Vec<String> = more.iter().filter(is_new).cloned().collect();
+                // Listing a word such as `NA` would turn missing values into present ones.
+                let added: Vec<String> = more.iter().filter(is_new).filter(|word| !is_missing(word)).cloned().collect();
                 choices.extend(added);
             }
             _ => {}
@@ -202,7 +203,7 @@ mod tests {
             ("columns.age", json!({"type": "integer", "least": 20, "most": 200})),
             ("columns.day.least", json!("2020-01-01")),
             ("columns.day.most", json!("2020-12-31")),
-            ("columns.ward.choices", json!(["lungs", "other"])),
+            ("columns.ward.choices", json!(["lungs", "NA", "other"])),
             ("columns.sex", json!({"type": "text", "choices": ["x", "other"], "other": "other"})),
         ]);
         let mut wider = table(&[]);

@@ -123,7 +123,7 @@ impl<'a> ColumnConverter<'a> {
         if let ColumnValues::Text(converter) = &self.values
             && let Some(at) = converter.choices.get_index_of(text)
         {
-            return converter.write_choice(at, None, line);
+            return converter.write_choice(at, MISSING_WORDS.contains(&text).then_some(Assumption::KeptWord), line);
         }
         if let Some(index) = self.missing_codes.iter().position(|code| code == text) {
             return Ok(ConvertedValue::missing(Some(Assumption::MissingCode { index })));

@@ -10,6 +10,7 @@ use crate::{
     description::{MAX_CHOICES, with_other_choice},
     key::is_email,
     tally::Tally,
+    values::is_missing,
 };
 
 /// A column's distinct values, divided into those that a description can list and those that it cannot.
@@ -31,7 +32,9 @@ impl ChoiceProposal {
         for (lower, mut group) in spellings {
             // Some code systems are case-sensitive. For example, `H33` and `h33` are different Read codes.
             let is_code = lower.contains(|c: char| c.is_ascii_digit());
-            if is_code && group.iter().filter(|(_, tally)| is_common(tally)).count() > 1 {
+            // A word such as `None` is missing unless it is listed with that exact spelling.
+            let is_exact = is_code || group.iter().any(|(word, _)| is_missing(word));
+            if is_exact && group.iter().filter(|(_, tally)| is_common(tally)).count() > 1 {
                 groups.extend(group.into_iter().map(|(word, tally)| (word.clone(), tally.clone())));
                 continue;
             }

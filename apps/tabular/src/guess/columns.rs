@@ -11,7 +11,7 @@ use crate::{
     description::{can_be_choice, find_other_choice},
     repeats::Repeats,
     tally::{PersonHash, Tally},
-    values::{is_digits, is_missing},
+    values::{NULL_MARKERS, is_digits, is_missing},
     warning::LeftOut,
 };
 
@@ -36,6 +36,8 @@ pub(super) struct ColumnStatistics {
     /// people. `None` once there are more than `most_words` such strings.
     words: Option<HashMap<String, Tally>>,
     most_words: usize,
+    /// The words such as `NA`, which are values in a text column, but say nothing about the column's type.
+    missing_words: HashMap<String, Tally>,
     /// The distinct people with any value in this column. The next field holds the distinct people whose value cannot
     /// be listed as a choice. Counting stops once `words` is `None`.
     people: Repeats,
@@ -60,6 +62,7 @@ impl ColumnStatistics {
             shortest: usize::MAX,
             words: Some(HashMap::new()),
             most_words: MAX_WORDS_PER_COLUMN.min(MAX_WORDS_TOTAL / columns.max(1)),
+            missing_words: HashMap::new(),
             people: repeats.clone(),
             unlistable_people: repeats.clone(),
             placeholders: Placeholders::default(),
@@ -75,6 +78,9 @@ impl ColumnStatistics {
     /// column's type.
     pub(super) fn add(&mut self, text: &str, person: Option<PersonHash>) {
         if is_missing(text) {
+            if let Some(person) = person.filter(|_| !text.is_empty() && !NULL_MARKERS.contains(&text)) {
+                self.missing_words.entry(text.to_owned()).or_default().add(person);
+            }
             return;
         }
         self.filled += 1;
@@ -172,8 +178,12 @@ impl ColumnStatistics {
 
     /// Returns the choices that the column could have as a text column, whichever type is proposed for it.
     pub(super) fn common_values(&self) -> Vec<String> {
-        let words = self.words.as_ref();
-        words.map(|words| ChoiceProposal::new(words).choices()).unwrap_or_default()
+        let Some(mut words) = self.words.clone() else { return Vec::new() };
+        // As in a table for jobs, `NA` is missing among booleans.
+        if !words.keys().all(|word| word.to_lowercase().parse::<bool>().is_ok()) {
+            words.extend(self.missing_words.clone());
+        }
+        ChoiceProposal::new(&words).choices()
     }
 
     fn has_numeric_ids(&self, name: &str) -> bool {
@@ -202,10 +212,10 @@ impl ColumnStatistics {
         // for most rows.
         let is_mostly_rare = proposal.listed_values() * 2 < self.counted
             && rare_people.distinct_count() * 2 > self.people.distinct_count();
-        let choices = proposal.choices();
-        if choices.is_empty() || is_mostly_rare {
+        if proposal.listed_values() == 0 || is_mostly_rare {
             return Err(LeftOut::RareWords);
         }
+        let choices = self.common_values();
         let other = find_other_choice(&choices);
         Ok(Column::Text { choices, other, from })
     }

@@ -278,3 +278,31 @@ fn conversion_reports_rare_choices_and_excess_rows() {
     assert_eq!(conversion_warnings(&table, &file), [rare, above(2, 10)]);
     assert_eq!(converted(&table, file.as_bytes()).unwrap().lines().count(), 2032);
 }
+
+#[test]
+fn d171_na_and_none_are_choices_of_a_text_column() {
+    let file = file("email,region,plan,visits,paid,tag", 400, |row| {
+        let region = ["NA", "EMEA", "NULL", "\\N"][row % 4];
+        let plan = ["None", "none", "none", "gold"][row % 4];
+        let (visits, paid) = (["NA", "1", "2", "3"][row % 4], ["NA", "TRUE", "FALSE"][row % 3]);
+        // A frequent `NA` must not make a column of mostly rare values publishable.
+        let tag = match row {
+            0..25 => "common".to_owned(),
+            25..100 => format!("rare{row}"),
+            _ => "NA".to_owned(),
+        };
+        format!("p{row}@ada.example,{region},{plan},{visits},{paid},{tag}")
+    });
+    let table = proposed(&file);
+    assert_eq!(column(&table, "region")["choices"], json!(["EMEA", "NA", "other"]));
+    assert_eq!(column(&table, "plan")["choices"], json!(["None", "gold", "none", "other"]));
+    assert_eq!(column(&table, "paid")["choices"], json!(["FALSE", "TRUE", "other"]));
+    assert_eq!((&column(&table, "visits")["type"], column(&table, "tag")), (&json!("integer"), Value::Null));
+    let mut text = Vec::new();
+    let region =
+        convert(&table, file.as_bytes(), &mut text).unwrap().columns.into_iter().find(|own| own.name == "region");
+    assert!(String::from_utf8(text).unwrap().contains("\np0@ada.example\tNA\tNone\t\t\n"));
+    let region = region.unwrap();
+    let kept = &region.assumptions[0];
+    assert_eq!((region.missing, kept.assumption, kept.values), (200, tabular::Assumption::KeptWord, 100));
+}
