@@ -40,6 +40,8 @@ const COMPILE_MODULES: &str =
     "import compileall, re, sys; compileall.compile_dir(sys.prefix, quiet=2, rx=re.compile('site-packages/.*/tests/'))";
 /// The tools that build [`SPARK_PACKAGE`], which has no wheel. No other package is built from source.
 const BUILD_REQUIREMENTS: &str = include_str!("../../../../packages/jobs/requirements-build.txt");
+const NO_WHEEL: &str = "the package index has no wheel of a locked package for this Python. If the lock file is your own, \
+                        create it with `uv pip compile --generate-hashes --only-binary :all:`. Otherwise, check PIP_INDEX_URL";
 /// Time allowed for an abandoned installation to stop pip and delete its files.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -357,6 +359,7 @@ impl Libraries {
             return Ok(());
         }
         let said = fs::read_to_string(&log).unwrap_or_default();
+        let advice = if lacks_wheel(&said) { NO_WHEEL } else { advice };
         let end = said.ceil_char_boundary(said.len().saturating_sub(MAX_ERROR_OUTPUT_BYTES));
         let said = said.get(end..).unwrap_or_default().trim();
         bail!("{program} failed ({status}): {advice}\n{said}")
@@ -391,6 +394,11 @@ pub fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
     let digest = crypto::sha256_hex(content);
     let digest = digest.get(..12).unwrap_or(&digest);
     Ok(base.join("cgs").join(format!("{name}-{digest}")))
+}
+
+/// Returns whether pip's log shows that it reached the package index, but found no wheel for a requirement.
+fn lacks_wheel(log: &str) -> bool {
+    log.contains("No matching distribution found") && !log.contains("Retrying") && !log.contains("Could not fetch URL")
 }
 
 /// Writes `requirements` to the file `name`, and returns the command that installs their wheels in an environment.
@@ -448,6 +456,13 @@ impl Drop for KillOnDrop {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn missing_wheel_is_distinguished_from_a_failed_connection() {
+        let log = "ERROR: No matching distribution found for autograd-gamma==0.5.0\n";
+        assert!(lacks_wheel(log));
+        assert!(!lacks_wheel(&format!("WARNING: Retrying (Retry(total=0)) after connection broken\n{log}")));
+    }
 
     #[test]
     fn progress_follows_the_pip_log() {
