@@ -102,7 +102,7 @@ impl ColumnChoice {
         self.first_year = other.first_year.or(self.first_year);
         for (chosen, opposite) in OPPOSITES.into_iter().flat_map(|[first, second]| [(first, second), (second, first)]) {
             if other.has(chosen) {
-                self.flags &= !Self::from(opposite).flags;
+                self.remove(opposite);
             }
         }
         self.flags |= other.flags;
@@ -120,6 +120,10 @@ impl ColumnChoice {
 
     pub(super) fn has(&self, flag: Flag) -> bool {
         self.flags & (1 << flag as u8) != 0
+    }
+
+    pub(super) fn remove(&mut self, flag: Flag) {
+        self.flags &= !(1 << flag as u8);
     }
 
     pub(super) fn drops_rows(&self) -> bool {

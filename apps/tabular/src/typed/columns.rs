@@ -129,8 +129,8 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
         }
         let known = choices.entry(folded).or_default();
         // Only a type restores a column, so that the answer to another question cannot disclose it.
-        if known.has(Flag::Removed) && choice.kind.is_some() {
-            *known = ColumnChoice::default();
+        if choice.kind.is_some() {
+            known.remove(Flag::Removed);
         }
         *known = known.clone().merged(choice);
     }
@@ -163,7 +163,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
             source: source.clone(),
             agreed: agreed.map(|agreed| agreed.kind),
             is_dispensable: header.is_empty() && agreed.is_none() && choice.is_empty(),
-            survey: Survey::new(&choice, agreed.filter(|_| !choice.has(Flag::Removed))),
+            survey: Survey::new(&choice, agreed),
             choice,
             doubt: None,
             normalisations,

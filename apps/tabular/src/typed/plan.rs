@@ -97,7 +97,7 @@ impl Plan {
             let doubt = column.doubt.take().or_else(|| column.survey.doubt_about_totals());
             schema.removed.remove(&column.name.to_lowercase());
             if column.is_removed() && doubt.is_none() {
-                schema.removed.insert(column.name.to_lowercase(), column.choice);
+                schema.removed.insert(column.name.to_lowercase(), column.survey.reading);
                 removed.push(column.name);
                 continue;
             }

@@ -171,6 +171,7 @@ impl Survey {
         let implies_numbers = choice.number.is_some() || choice.has(Flag::AnyUnit);
         let implies_times = choice.date.is_some() || choice.first_year.is_some();
         let goal = match choice.kind {
+            _ if choice.has(Flag::Removed) => Goal::Exactly(ValueType::Text),
             Some(ChosenType::Exactly(kind)) => Goal::Exactly(kind),
             Some(ChosenType::Decimal) => Goal::Decimal,
             None if choice.has(Flag::Verbatim) => Goal::Exactly(ValueType::Text),

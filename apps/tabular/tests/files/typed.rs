@@ -481,7 +481,12 @@ fn d171_owner_can_leave_out_total_rows() {
     assert!(matches!(refusal(written(&dropped, 0), &after(&dropped, "")), ImportError::ParquetRows(_)));
 
     for (label, choice) in [("", "ward=drop-empty"), ("All", "ward=drop-empty+missing:All")] {
-        assert_eq!(import(file.replace("Total: Account", label), &choices(choice)), expected);
+        let file = file.replace("Total: Account", label).replace("north,Total", "north,b");
+        let first = plan(&upload(&file), &choices(choice)).unwrap();
+        let removed = plan(&upload(&file), &after(&first, "ward=removed")).unwrap();
+        let restored = plan(&upload(&file), &after(&removed, "ward=text")).unwrap();
+        assert_eq!(content(&removed), "kind text, beds integer / b|1 / a|2");
+        assert_eq!((first.report().rows, restored.report().rows), (2, 2));
     }
     assert_eq!(questions(refusal(file, &choices("ward=removed")))[0].kind, Kind::Totals);
     let both = plan(&upload(file), &choices("ward=removed+drop-totals")).unwrap();
