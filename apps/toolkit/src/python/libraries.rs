@@ -40,8 +40,8 @@ const COMPILE_MODULES: &str =
     "import compileall, re, sys; compileall.compile_dir(sys.prefix, quiet=2, rx=re.compile('site-packages/.*/tests/'))";
 /// The tools that build [`SPARK_PACKAGE`], which has no wheel. No other package is built from source.
 const BUILD_REQUIREMENTS: &str = include_str!("../../../../packages/jobs/requirements-build.txt");
-const NO_WHEEL: &str = "the package index has no wheel of a locked package for this Python. If the lock file is your own, \
-                        create it with `uv pip compile --generate-hashes --only-binary :all:`. Otherwise, check PIP_INDEX_URL";
+const NO_WHEEL: &str = "the package index has no wheel of a locked package for this Python. If the lock file is your \
+     own, create it with `uv pip compile --generate-hashes --only-binary :all:`. Otherwise, check PIP_INDEX_URL";
 /// Time allowed for an abandoned installation to stop pip and delete its files.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
