@@ -108,6 +108,25 @@ def check_job(inputs: dict[str, Path], directory: Path, *options: str) -> None:
         assert_values(name, dict(tables[name]))
 
 
+def check_products(directory: Path, *options: str) -> None:
+    (directory / "t.csv").write_text("amount,rate,share\n1250000.25,1.0912345678,0.0003\n")
+    (directory / "products.sql").write_text("SELECT amount * rate AS a, share * share AS b, rate * share AS c FROM t")
+    tools.run([tools.CGS, "job", "try", "products.sql", "--table", "--input=ada/t=t.csv", *options], directory)
+    _, row = csv.reader((directory / "job-output/outputs/result.csv").read_text().splitlines())
+    assert list(map(Decimal, row)) == [Decimal("1364043.48255864195"), Decimal("9e-8"), Decimal("0.00032737037034")]
+
+
+def test_duckdb_multiplies_imported_decimals_exactly(tmp_path: Path) -> None:
+    check_products(tmp_path)
+
+
+@pytest.mark.spark
+@pytest.mark.usefixtures("spark_timeouts")
+def test_spark_multiplies_imported_decimals_exactly(tmp_path: Path) -> None:
+    tools.spark_python()
+    check_products(tmp_path, "--engine", "spark", "--workers", "1")
+
+
 def test_duckdb_reads_what_each_input_means(inputs: dict[str, Path], tmp_path: Path) -> None:
     check_job(inputs, tmp_path)
 
