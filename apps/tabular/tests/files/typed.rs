@@ -101,6 +101,11 @@ fn values(file: &str, options: &Options) -> String {
     content.replace("key text, v ", "").replace(" / k|", " ")
 }
 
+/// Imports the column `v` with confirmed names, which a file of only text needs.
+fn text_plan(file: &str, chosen: &str) -> Plan {
+    plan(&upload(column(file)), &Options { header: Some(vec!["key".into(), "v".into()]), ..choices(chosen) }).unwrap()
+}
+
 pub(super) fn counts(plan: &Plan) -> Vec<(Code, u64)> {
     let of_columns = plan.report().columns.iter().flat_map(|column| &column.normalisations);
     let all = of_columns.chain(&plan.report().normalisations);
@@ -408,7 +413,7 @@ fn d171_unquoted_null_is_missing_in_text_and_other_words_are_values() {
         let first = plan(&upload(column(file)), &choices(choice)).unwrap();
         assert_eq!(values(file, &after(&first, "")), expected, "{choice}");
     }
-    let found = plan(&upload(column(file)), &Options::default()).unwrap();
+    let found = text_plan(file, "");
     assert_eq!(counts(&found), [(Code::MissingWords, 3), (Code::KeptWords, 5), (Code::Padding, 1)]);
     assert_eq!(found.report().columns[1].missing, Some(3));
     assert_eq!(values(r#"1|NULL|"NULL""#, &choices("v=keep-null")), "integer 1 ~ ~");
@@ -438,12 +443,12 @@ fn text_that_resembles_numbers_or_dates_is_noted() {
         ("12B|7A", 0),
         ("12 Main St|1.50 EUR", 0),
     ] {
-        let found = plan(&upload(column(file)), &Options::default()).unwrap();
+        let found = text_plan(file, "");
         assert_eq!(counts(&found), Vec::from_iter((noted > 0).then_some((Code::Lookalikes, noted))), "{file}");
-        assert_eq!(counts(&plan(&upload(column(file)), &choices("v=text")).unwrap()), []);
+        assert_eq!(counts(&text_plan(file, "v=text")), []);
     }
     let long: Vec<String> = (0..20_000).map(|amount| format!("{amount} EUR")).collect();
-    let found = plan(&upload(column(&long.join("|"))), &Options::default()).unwrap();
+    let found = text_plan(&long.join("|"), "");
     assert_eq!(counts(&found), [(Code::Lookalikes, 20_000)]);
 }
 
