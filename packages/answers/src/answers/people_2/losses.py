@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 Code = Literal[
     "Bound", "UnlistedText", "UnlistedGroup", "HiddenGroups", "Range", "RowLimit", "RepeatedPerson", "WithoutPerson"
 ]
-CODES: tuple[Code | settings.Code, ...] = (*get_args(Code), *get_args(settings.Code))
+CODES: tuple[Code | settings.Code, ...] = ("MixedZones", *get_args(Code), *get_args(settings.Code))
 LISTED_ONLY = "listed values only"
 
 
