@@ -17,7 +17,7 @@ const SHIPPED_MODULES: &str = include_str!("../../../../packages/jobs/modules.js
 /// Maximum size of a lock file, in bytes.
 const MAX_LOCK_BYTES: usize = 4 << 20;
 
-const ADVICE: &str = "Create the lock file with `uv pip compile --generate-hashes`, without markers, URLs or options";
+const ADVICE: &str = "Create the lock file with `uv pip compile --generate-hashes --only-binary :all:`, without markers, URLs or options";
 
 static SHIPPED: LazyLock<Vec<(&str, Lock)>> = LazyLock::new(|| {
     let parse = |(name, text): (&'static str, &str)| Some((name, Lock::parse(text.into()).ok()?));

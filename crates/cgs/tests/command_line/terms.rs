@@ -101,8 +101,7 @@ fn renewal_requires_parties_of_both_contracts() {
     let shown = ada.run_line("proposal show two").expect_exit(0);
     assert!(shown.contains("parties:   member0 (only they vote") && shown.contains("ada:  "), "{shown}");
     assert!(
-        shown.contains("- privacy carries over, with 0 already spent")
-            && shown.contains("- Privacy starts from zero"),
+        shown.contains("- privacy carries over, with 0 already spent") && shown.contains("- Privacy starts from zero"),
         "{shown}"
     );
     assert!(!shown.contains("\"parties\"") && shown.contains("--details"), "{shown}");
