@@ -70,6 +70,6 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     founder.run_json("contract propose sealed");
     assert_prints(&founder, "proposal show sealed", "queries, so tables are published");
     founder.run_json(&format!("contract create plain {replace} --for none"));
-    assert_prints(&founder, "contract show plain", "Purpose: queries");
+    assert_prints(&founder, "contract show plain", "purpose:  [-queries-]");
     assert_eq!([&show("plain")["purpose"], &show("plain")["data"]], [&Value::Null, &json!(TEXT)]);
 }
