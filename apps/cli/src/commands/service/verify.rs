@@ -138,7 +138,9 @@ async fn verify(
         build: args.expect_build.as_deref(),
     };
     let assessing = Box::pin(assess_for_activation(session, expectations, &expected.trusted, args.requires_all_shares));
-    let (assessed, founders) = tokio::join!(assessing, workflows::terms::presets::founders(session));
+    let may_be_brief = args.is_step && !context.verbose;
+    let founders = async { if may_be_brief { workflows::terms::presets::founders(session).await } else { Ok(None) } };
+    let (assessed, founders) = tokio::join!(assessing, founders);
     let (mut assessment, protection, report) = assessed?;
     let judged = &assessment.judged;
     if judged.platform != VIRTUAL_PLATFORM
@@ -152,7 +154,7 @@ async fn verify(
     let has_passed = outcome == Verdict::Verified;
     let mut is_quorum_warned =
         assessment.findings.iter().any(|finding| finding.what == QUORUMS && finding.level == Level::Warning);
-    if args.is_step && has_passed && !context.verbose && is_ordinary_without_tee(&assessment) {
+    if may_be_brief && has_passed && is_ordinary_without_tee(&assessment) {
         // A founder that is still alone has nobody else to be warned about.
         let is_implied = needs_founder_to_decrypt(&assessment, &report, &founders?.unwrap_or_default(), session);
         let warnings = further_warnings(&assessment.findings)
