@@ -1,11 +1,12 @@
 //! Tells users where the manual is.
 
-use std::{env, path::Path};
+use std::{env, path::Path, sync::OnceLock};
 
 /// Returns a sentence with the manual's location. It has no full stop after a path, which users copy.
-pub fn location() -> String {
+pub fn location() -> &'static str {
+    static LOCATION: OnceLock<String> = OnceLock::new();
     // On Linux, this is the binary itself, and not a link to it such as pipx and uv install.
-    location_for(&env::current_exe().unwrap_or_default())
+    LOCATION.get_or_init(|| location_for(&env::current_exe().unwrap_or_default()))
 }
 
 fn location_for(program: &Path) -> String {
