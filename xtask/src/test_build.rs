@@ -219,18 +219,44 @@ fn copy_binary(binary: &Path, directory: &str) -> Result<PathBuf> {
     let directory = target().join(directory);
     std::fs::create_dir_all(&directory)?;
     let copy = directory.join(binary.file_name().unwrap_or_default());
-    // Remove the old copy first, because the executable of a running process cannot be overwritten.
-    let _ = std::fs::remove_file(&copy);
-    std::fs::copy(binary, &copy)?;
+    install(binary, &copy)?;
     Ok(copy)
+}
+
+/// Makes `copy` equal to `binary`, without disturbing the tests of another xtask that is running it.
+fn install(binary: &Path, copy: &Path) -> Result<()> {
+    // A running program whose file has been replaced can no longer start itself again.
+    if copy.is_file() && std::fs::read(copy)? == std::fs::read(binary)? {
+        return Ok(());
+    }
+    // A file cannot be executed while it is being written, so it gets its name last.
+    let partial = copy.with_added_extension(std::process::id().to_string());
+    std::fs::copy(binary, &partial)?;
+    Ok(std::fs::rename(partial, copy)?)
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::fs;
+    use std::os::unix::fs::MetadataExt;
 
-    use super::FEATURE_PACKAGES;
+    use super::{FEATURE_PACKAGES, install};
     use crate::places::cargo;
+
+    #[test]
+    fn tested_binary_is_replaced_only_if_it_has_changed() {
+        let directory = tempfile::tempdir().unwrap();
+        let [binary, copy] = ["binary", "copy"].map(|name| directory.path().join(name));
+        let inodes = ["one", "one", "two"].map(|content| {
+            fs::write(&binary, content).unwrap();
+            install(&binary, &copy).unwrap();
+            assert_eq!(fs::read_to_string(&copy).unwrap(), content);
+            fs::metadata(&copy).unwrap().ino()
+        });
+        assert!(inodes[0] == inodes[1] && inodes[1] != inodes[2], "{inodes:?}");
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2);
+    }
 
     /// Returns every package in the dependency tree of `selection`, with its version and enabled features.
     fn features(selection: &[&str]) -> BTreeSet<String> {
