@@ -185,5 +185,6 @@ impl Api {
 pub fn http_client() -> ClientBuilder {
     // Only the first installation in a process succeeds.
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    Client::builder()
+    // A node closes a session after 60 idle seconds, which a client does not notice while its runtime is blocked.
+    Client::builder().pool_idle_timeout(Duration::from_secs(30))
 }
