@@ -365,6 +365,9 @@ impl Endpoint {
         };
         let request = self.build(request);
         if !self.blocks {
+            // The caller may have blocked its runtime, as a prompt does, while the node closed the idle connection.
+            // Yielding lets the runtime notice that, so that the request gets a new connection instead of being lost.
+            tokio::task::yield_now().await;
             return request.send().await.map_err(failed);
         }
         let why = "the request task panicked";

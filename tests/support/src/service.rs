@@ -156,7 +156,8 @@ pub fn validity() -> Validity {
     Validity { from: client::now() - 60, days: 1 }
 }
 
-fn acceptor(keys: &Keys, member: Option<&Certificate>) -> TlsAcceptor {
+/// Returns the TLS server of a node. With `member`, it accepts only that client certificate.
+pub fn acceptor(keys: &Keys, member: Option<&Certificate>) -> TlsAcceptor {
     let chain =
         [&keys.node, &keys.service].map(|certificate| CertificateDer::from(certificate.der().to_vec())).to_vec();
     let key = PrivateKeyDer::Pkcs8(keys.node_key.to_pkcs8_der().unwrap().to_vec().into());

@@ -12,6 +12,7 @@ mod attested_nodes;
 mod custody;
 mod external_key;
 mod follow;
+mod idle;
 mod live;
 mod pin;
 mod precondition;
