@@ -51,21 +51,19 @@ pub(super) struct Approvals {
 impl Workload {
     pub(super) async fn read(service: &Service, contract: &str) -> client::Result<Self> {
         let jobs = async { Catalogue::read(service, contract).await?.jobs().await };
-        let (documents, jobs, granted, has_runner_started, engines, open, last, blocked_runs, newest, pending) = tokio::join!(
+        let (documents, jobs, granted, has_runner_started, engines, requests, last, blocked_runs) = tokio::join!(
             Box::pin(read_documents(service, contract)),
             Box::pin(jobs),
             service.granted_inputs(contract),
             Box::pin(Run::is_runner_announced(service, contract)),
             Box::pin(runner_events::<serde_json::Value>(service, contract, "answers")),
-            service.open_questions(contract),
+            Box::pin(read_requests(service, contract)),
             service.newest_questions(contract, 1, None),
             Box::pin(Run::list_blocked(service, contract)),
-            service.newest_results(contract, 1, None),
-            service.pending_results(contract),
         );
         // Not every caller can list everything, and an older service has no jobs or queries.
         let (documents, approvals) = unless_refused(documents)?.unwrap_or_default();
-        let open = unless_refused(open)?.unwrap_or_default();
+        let (open, results, pending) = requests?;
         let (open_runs, open_queries) = open.into_iter().partition(|question| is_run(contract, question));
         let last = unless_refused(last)?.and_then(|mut page| page.items.pop());
         Ok(Self {
@@ -79,8 +77,8 @@ impl Workload {
             open_runs,
             open_queries,
             blocked_runs: unless_refused(blocked_runs)?.unwrap_or_default(),
-            results: newest?.total,
-            pending: pending?,
+            results,
+            pending,
         })
     }
 
@@ -123,6 +121,18 @@ pub(super) fn is_unattended(open: &[Question], extra_seconds: i64) -> bool {
         question.blocked.is_none() && asked.is_ok_and(|asked| client::now() - asked.0 > START_SECONDS + extra_seconds)
     };
     open.iter().all(|question| question.state == QuestionState::Asked) && open.iter().any(is_late)
+}
+
+/// Returns the open questions, the number of results and the pending results. The results are read last, because a
+/// question that a clean room answers between the two reads would otherwise be in neither list.
+async fn read_requests(
+    service: &Service,
+    contract: &str,
+) -> client::Result<(Vec<Question>, usize, Vec<CleanRoomResult>)> {
+    let open = unless_refused(service.open_questions(contract).await)?.unwrap_or_default();
+    let (newest, pending) =
+        tokio::try_join!(service.newest_results(contract, 1, None), service.pending_results(contract))?;
+    Ok((open, newest.total, pending))
 }
 
 async fn read_documents(service: &Service, contract: &str) -> client::Result<(Vec<UserDocument>, Approvals)> {
@@ -169,9 +179,22 @@ async fn missing_approvers(service: &Service, document: &UserDocument) -> client
 
 #[cfg(test)]
 mod tests {
+    use client::Connection;
     use serde_json::json;
+    use test_support::service::{CannedResponses, Keys, MockServer};
 
     use super::*;
+
+    #[tokio::test]
+    async fn results_are_not_read_before_the_open_questions_have_arrived() {
+        let keys = Keys::generate();
+        let failing = MockServer::start(&keys, CannedResponses::new()).await;
+        let service = Service::without_pin(Connection::new(&failing.url, keys.service.clone(), None).unwrap());
+        assert!(Workload::read(&service, "study").await.is_err());
+        let paths = failing.take_requested_paths();
+        assert!(paths.iter().any(|path| path.ends_with("/questions?state=open")), "{paths:?}");
+        assert!(!paths.iter().any(|path| path.contains("/results")), "{paths:?}");
+    }
 
     #[test]
     fn longest_wait_ignores_new_and_executing_runs() {
