@@ -19,6 +19,7 @@ mod gate;
 mod governance;
 mod guest_image;
 mod help;
+mod idle;
 mod key_files;
 mod manual;
 mod next_steps;
