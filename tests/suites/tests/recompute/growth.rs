@@ -2,7 +2,7 @@
 //! decisions in the ledger.
 //!
 //! `CGS_PROPOSALS` sets the number of proposals, and `CGS_WRITES` sets the number of drafts written before each
-//! proposal. The ledger is left in `target/suites/recompute-growth`.
+//! proposal. `cargo xtask test --keep-files` keeps the ledger.
 
 use std::process::Command;
 
