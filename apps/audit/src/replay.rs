@@ -113,7 +113,11 @@ impl Engine for ReplayEngine<'_> {
         let limit = self.recorded_limit(call);
         let result = match &limit {
             Some(error) => Err(error.clone()),
-            None => self.engine.run(&self.caller, call, tables, budget),
+            None => self.engine.run(&self.caller, call, tables, budget).map_err(|error| match error {
+                // The ledger records no limit, so the node took this for an exception, as versions before 0.4 did.
+                ScriptError::MemoryExhausted { reason, trace } => ScriptError::Threw { reason, trace },
+                other => other,
+            }),
         };
         let mut notes = self.notes.lock();
         notes.limits.extend(self.limited_ballots(call));

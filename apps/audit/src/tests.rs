@@ -131,6 +131,21 @@ fn recorded_limit_failures_are_reported_as_unverified() {
     );
 }
 
+/// Nodes before 0.4 recorded most failed allocations as exceptions, and their ledgers must still replay.
+#[test]
+fn d199_failed_allocation_replays_as_it_was_recorded() {
+    let thrown = ScriptError::Threw { reason: "null".into(), trace: None };
+    let exhausted = ScriptError::MemoryExhausted { reason: "null".into(), trace: None };
+    for function in ["vote", "apply"] {
+        for (recorded, limited) in [(&thrown, 0), (&exhausted, 1)] {
+            let world = world_with_accepted_proposal(&MockConstitution::failing(1, function, recorded));
+            let report = world.audit(&MockConstitution::failing(1, function, &exhausted));
+            let found = (report.verdict, report.recomputed.limited);
+            assert_eq!(found, (Verdict::Agrees, limited), "{function}: {:?}", report.contradictions);
+        }
+    }
+}
+
 /// A script engine that blocks each script until two are running concurrently or a timeout passes.
 #[derive(Default)]
 struct RendezvousEngine {

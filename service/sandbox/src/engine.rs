@@ -128,6 +128,15 @@ pub enum ScriptError {
     /// The script exceeded its memory limit.
     #[error("InternalError: out of memory")]
     MemoryLimit,
+    /// The script exceeded its memory limit, and the engine threw something other than its usual error. Older ledgers
+    /// record this as [`Self::Threw`], so their replay needs the exception.
+    #[error("InternalError: out of memory")]
+    MemoryExhausted {
+        /// The exception converted to a string, such as `null`.
+        reason: String,
+        /// The stack trace.
+        trace: Option<String>,
+    },
     /// The module is not valid JavaScript.
     #[error("{reason}")]
     Compile {
@@ -169,7 +178,7 @@ impl ScriptError {
     /// Returns whether the script was stopped by a time or memory limit, in which case another run may have a different
     /// outcome (D39, D41).
     pub fn is_limit(&self) -> bool {
-        matches!(self, Self::TimeLimit | Self::MemoryLimit | Self::Crashed { .. })
+        matches!(self, Self::TimeLimit | Self::MemoryLimit | Self::MemoryExhausted { .. } | Self::Crashed { .. })
     }
 
     /// Returns the stack trace of an exception, if known.
@@ -188,11 +197,30 @@ impl ScriptError {
 impl From<Failure> for ScriptError {
     fn from(failure: Failure) -> Self {
         match failure {
+            Failure::Threw { reason, trace } if is_failed_allocation(&reason, trace.is_some()) => {
+                Self::MemoryExhausted { reason, trace }
+            }
             Failure::Threw { reason, trace } => Self::Threw { reason, trace },
             Failure::TimeLimit => Self::TimeLimit,
             Failure::MemoryLimit => Self::MemoryLimit,
             Failure::Compile { reason } => Self::Compile { reason },
             Failure::MissingExport { name } => Self::MissingExport { name },
         }
+    }
+}
+
+/// Returns whether an exception is one of QuickJS's other reports of a failed allocation (D199). The engine has no safe
+/// way to ask whether it reached its limit.
+fn is_failed_allocation(reason: &str, has_trace: bool) -> bool {
+    match reason {
+        // There was no memory for the error's message. A script's own error without a message has a trace.
+        "InternalError" | "SyntaxError" => !has_trace,
+        // The engine throws `null` if it has no memory for the error, and nothing if it has none for a property name.
+        // Regular expressions have their own messages.
+        "null"
+        | "[uninitialized]"
+        | "SyntaxError: out of memory"
+        | "InternalError: out of memory in regexp execution" => true,
+        _ => false,
     }
 }

@@ -86,7 +86,7 @@ impl Engine for CountedEngine {
         let ending = match &outcome {
             Ok(_) => ScriptRunStatus::Returned,
             Err(ScriptError::TimeLimit) => ScriptRunStatus::TimeLimit,
-            Err(ScriptError::MemoryLimit | ScriptError::Crashed { .. }) => ScriptRunStatus::MemoryLimit,
+            Err(error) if error.is_limit() => ScriptRunStatus::MemoryLimit,
             Err(ScriptError::Busy { .. } | ScriptError::Starved) => ScriptRunStatus::Busy,
             Err(ScriptError::Host { .. }) => ScriptRunStatus::NotRun,
             Err(_) => ScriptRunStatus::Failed,

@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use sandbox::{Budget, Call, Context, Engine, Pool, PoolOptions, ScriptError, Tables};
 use serde_json::json;
 
-use crate::common::{MemoryTables, body, options, pool, run, threw};
+use crate::common::{MemoryTables, body, options, pool, threw};
 
 /// Runs an abusive script, and checks that the pool still works afterwards.
 fn abuse(text: &str) -> Result<sandbox::ScriptOutcome, ScriptError> {
@@ -42,24 +42,45 @@ fn endless_scripts_hit_time_limit() {
     }
 }
 
+fn assert_memory_limit(pool: &Pool, text: &str) {
+    let error = run_with_ample_time(pool, &body(text)).unwrap_err();
+    assert!(error.is_limit() && error.to_string() == "InternalError: out of memory", "{text}: {error:?}");
+}
+
 #[test]
 fn memory_is_limited() {
+    let pool = pool();
     for text in [
         "const a = []; for (;;) a.push(new Array(1e5).fill(1))",
-        "let s = 'x'; for (;;) s += s",
         "return new ArrayBuffer(1e9).byteLength",
         "let o = {}; for (let i = 0; ; i++) o['k' + i] = i",
         "return 'x'.repeat(5e8).length",
+        "return /^(?:a|b)*$/.test('a'.repeat(2e7))",
     ] {
-        let error = abuse(text).err().unwrap();
-        assert!(
-            matches!(&error, ScriptError::MemoryLimit | ScriptError::TimeLimit | ScriptError::Crashed { .. })
-                || matches!(&error, ScriptError::Threw { reason, .. } if reason.contains("memory") || reason.contains("string too long")),
-            "{text}: {error:?}"
-        );
+        assert_memory_limit(&pool, text);
     }
+    let doubled = "let s = 'x'; for (;;) s += s";
+    assert_eq!(threw(run_with_ample_time(&pool, &body(doubled))), "InternalError: string too long");
     let caught = "try { new ArrayBuffer(1e9) } catch (e) { return String(e) }";
-    assert_eq!(run(&body(caught)).unwrap().value, json!("InternalError: out of memory"));
+    assert_eq!(run_with_ample_time(&pool, &body(caught)).unwrap().value, json!("InternalError: out of memory"));
+}
+
+/// What the engine throws depends on which allocation fails, so each script starts with various amounts of free memory.
+#[test]
+fn d199_every_failed_allocation_is_a_limit() {
+    let pool = pool();
+    for text in [
+        "let l; for (;;) l = { l }",
+        "const o = {}; for (let i = 0; ; i++) o['k' + i] = i",
+        "let l; for (let i = 0; ; i++) l = [l, Symbol.for('k' + i)]",
+        "let l; for (let i = 0; ; i++) l = [l, new RegExp('(a|[b-z]{2,9})+'.repeat(20) + i)]",
+    ] {
+        for step in 0..100 {
+            let taken = (99 << 20) + 700_000 + step * 1056;
+            assert_memory_limit(&pool, &format!("const taken = new ArrayBuffer({taken}); {text}"));
+        }
+    }
+    assert_eq!(threw(run_with_ample_time(&pool, &body("throw new SyntaxError()"))), "SyntaxError");
 }
 
 #[test]

@@ -59,11 +59,12 @@ const KINDS: [(&str, &str); 34] = [
     ),
 ];
 
-/// Ballots that exceed a resource limit. Each takes at least half a second to evaluate.
-const LIMITED: [&str; 3] = [
+/// Ballots that exceed a resource limit. Most take at least half a second to evaluate.
+const LIMITED: [&str; 4] = [
     "export function vote() { for (;;) {} }",
     "export function vote() { const all = []; for (;;) all.push(new ArrayBuffer(1 << 22)) }",
     "for (;;) {} export function vote() {}",
+    "export function vote() { const most = new ArrayBuffer(99 << 20); let list; for (;;) list = { list } }",
 ];
 
 fn module(text: &str) -> String {

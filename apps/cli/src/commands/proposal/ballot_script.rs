@@ -26,10 +26,12 @@ pub(super) fn check(ballot: &str, actions: &[Action], proposer: &str) -> Result 
     let mut tables = NoTables::default();
     let outcome = pool.run("voting", &call, &mut tables, &mut Budget::default());
     match outcome {
-        Err(ScriptError::Threw { reason, .. }) if !tables.were_read => Err(usage!(
-            "nothing was signed: the ballot script fails, so your vote would not count and could not be changed. \
-             {reason}"
-        )),
+        Err(error @ (ScriptError::Threw { .. } | ScriptError::MemoryExhausted { .. })) if !tables.were_read => {
+            Err(usage!(
+                "nothing was signed: the ballot script fails, so your vote would not count and could not be changed. \
+             {error}"
+            ))
+        }
         _ => Ok(()),
     }
 }
