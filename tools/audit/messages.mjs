@@ -23,6 +23,11 @@ const SAME = [
   [/^RangeError: Invalid time value$/, "RangeError: Date value is NaN"],
   [/^RangeError: Maximum call stack size exceeded$/, "InternalError: stack overflow"],
   [/^SyntaxError: .*$/s, /^SyntaxError: .*$/s],
+  // Nodes before 0.4 recorded most failed allocations as exceptions (D199). Here such a script reaches either limit.
+  [
+    /^it (needs too much memory|takes too long) here, /,
+    /^(null|\[uninitialized\]|(Syntax|Internal)Error(: out of memory( in regexp execution)?)?)$/,
+  ],
 ];
 
 // After these words the service quotes messages of its libraries, which this program does not have.

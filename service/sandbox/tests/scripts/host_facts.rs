@@ -93,6 +93,10 @@ fn run_with_ample_time(call: &Call) -> Result<ScriptOutcome, ScriptError> {
     pool().run("member", call, &mut MemoryTables::default(), &mut Budget::new(Duration::from_secs(20)))
 }
 
+fn is_memory_or_stack_failure(error: &ScriptError) -> bool {
+    matches!(error, ScriptError::MemoryLimit | ScriptError::MemoryExhausted { .. } | ScriptError::Threw { .. })
+}
+
 #[test]
 fn voted_memory_limits_apply() {
     let most = json!({"max_heap_bytes": 268_435_456, "max_stack_bytes": 4_194_304, "max_execution_time_ms": 5000});
@@ -103,7 +107,7 @@ fn voted_memory_limits_apply() {
     for (text, value) in [(heap, 150), (stack, 5000)] {
         let mut call = body(text);
         let refused = run_with_ample_time(&call).unwrap_err();
-        assert!(matches!(refused, ScriptError::MemoryLimit | ScriptError::Threw { .. }), "{refused:?}");
+        assert!(is_memory_or_stack_failure(&refused), "{refused:?}");
         call.limits = RuntimeLimits::MAX;
         assert_eq!(run_with_ample_time(&call).unwrap().value, json!(value));
     }
@@ -122,6 +126,6 @@ fn raised_limits_are_enforced() {
         let mut call = body(text);
         call.limits = RuntimeLimits::MAX;
         let refused = run_with_ample_time(&call).unwrap_err();
-        assert!(matches!(refused, ScriptError::MemoryLimit | ScriptError::Threw { .. }), "{text}: {refused:?}");
+        assert!(is_memory_or_stack_failure(&refused), "{text}: {refused:?}");
     }
 }
