@@ -23,11 +23,6 @@ const SAME = [
   [/^RangeError: Invalid time value$/, "RangeError: Date value is NaN"],
   [/^RangeError: Maximum call stack size exceeded$/, "InternalError: stack overflow"],
   [/^SyntaxError: .*$/s, /^SyntaxError: .*$/s],
-  // Nodes before 0.4 recorded most failed allocations as exceptions (D199). Here such a script reaches either limit.
-  [
-    /^it (needs too much memory|takes too long) here, /,
-    /^(null|\[uninitialized\]|(Syntax|Internal)Error(: out of memory( in regexp execution)?)?)$/,
-  ],
 ];
 
 // After these words the service quotes messages of its libraries, which this program does not have.
@@ -50,6 +45,9 @@ const LIMITS = [
   /^InternalError: out of memory$/,
   /^the script ended its interpreter: /,
 ];
+
+// How nodes before 0.4 recorded most failed allocations (D199).
+const FAILED_ALLOCATION = /^(null|\[uninitialized\]|(Syntax|Internal)Error(: out of memory( in regexp execution)?)?)$/;
 
 const APPLY_FAILED = "Failed to apply(): ";
 
@@ -78,7 +76,15 @@ export function saysTheSame(recorded, found) {
 
 // Whether a recorded reason is a limit.
 export function isLimit(reason) {
+  return LIMITS.some((limit) => limit.test(bare(reason)));
+}
+
+// The exception in a recorded reason, if it can stand for a failed allocation.
+export function failedAllocationIn(reason) {
+  return FAILED_ALLOCATION.exec(bare(reason))?.[0];
+}
+
+function bare(reason) {
   const text = String(reason);
-  const bare = text.startsWith(APPLY_FAILED) ? text.slice(APPLY_FAILED.length) : text;
-  return LIMITS.some((limit) => limit.test(bare));
+  return text.startsWith(APPLY_FAILED) ? text.slice(APPLY_FAILED.length) : text;
 }

@@ -20,7 +20,7 @@ import { checkNeeded, followProposals, putProposalInfo } from "./records.mjs";
 import { suspendedVoters } from "./resumes.mjs";
 import { run } from "./script-process.mjs";
 import { ONLY, valueIn } from "./state.mjs";
-import { isLimit, saysTheSame } from "./messages.mjs";
+import { failedAllocationIn, isLimit, saysTheSame } from "./messages.mjs";
 import { followWait, progress } from "./waits.mjs";
 
 const DECISIONS = ["Open", "Accepted", "Rejected"];
@@ -83,18 +83,20 @@ async function countOne({ script, proposal, member, counted, recorded, note }) {
     counted.votes[member] = Boolean(outcome.value);
     return;
   }
-  const reason = reasonOf(outcome, "The ballot ");
-  counted.failures[member] = adopted(recorded?.vote_failures?.[member], reason);
+  const failure = recorded?.vote_failures?.[member];
+  const reason = reasonOf(outcome, "The ballot ", failure, (text) => note.limited(`the ballot of ${member}: ${text}`));
+  counted.failures[member] = adopted(failure, reason);
 }
 
-function reasonOf({ threw, unusable, late, ended }, subject) {
-  if (ended) {
-    return "it needs too much memory here, and the ledger does not say that it hit a limit";
+// A limit that only the replay reaches goes to `list`, because the recorded outcome is then unconfirmed.
+function reasonOf({ threw, unusable, late, ended }, subject, failure, list) {
+  if (!late && !ended) {
+    return threw ?? `${subject}${unusable}`;
   }
-  if (late) {
-    return "it takes too long here, and the ledger does not say that it hit a limit";
-  }
-  return threw ?? `${subject}${unusable}`;
+  const cause = ended ? "needs too much memory" : "takes too long";
+  const limit = `it ${cause} here, and the ledger does not say that it hit a limit`;
+  list?.(limit);
+  return failedAllocationIn(failure?.reason) ?? limit;
 }
 
 // The recorded failure, if it is equivalent: traces and engine messages differ between engines.
@@ -139,7 +141,7 @@ async function apply({ script, entry, proposal, recorded, note, taken, certify }
       draft.put(table, key, valueIn(entry, table, key) ?? null);
     }
   };
-  const reason = await tryApply({ script: { ...script, certify }, entry, proposal, taken: takeLater });
+  const reason = await tryApply({ script: { ...script, certify }, entry, proposal, recorded, note, taken: takeLater });
   if (reason === undefined) {
     wanted.forEach((value) => taken(...value));
     takePolicyVotes({ draft, entry, taken }, proposal);
@@ -156,7 +158,7 @@ function fail(draft, id, info, failure) {
 }
 
 // The reason of a failure, or undefined.
-async function tryApply({ script, entry, proposal, taken }) {
+async function tryApply({ script, entry, proposal, recorded, note, taken }) {
   const { draft } = script;
   if (hasPolicyChanged(draft, proposal.text)) {
     return "Error: The attestation policy has changed since this was proposed. Propose it again.";
@@ -164,7 +166,7 @@ async function tryApply({ script, entry, proposal, taken }) {
   const parameters = [proposal.text, proposal.id];
   const outcome = await run({ ...script, text: constitution(draft), name: "apply", parameters, applies: true });
   if (outcome.value === undefined) {
-    return reasonOf(outcome, "the constitution ");
+    return reasonOf(outcome, "the constitution ", recorded?.failure, (text) => note.limited(`apply: ${text}`));
   }
   try {
     const membership = readMembership(draft, entry);
