@@ -62,3 +62,8 @@ test("no global of a call is left for the next one", async () => {
   const { value } = await vote("return [typeof left, [].left === undefined]");
   assert.deepEqual(value, ["undefined", true]);
 });
+
+test("a module cannot pretend that it has run out of time", async () => {
+  const text = `throw { code: "ERR_SCRIPT_EXECUTION_TIMEOUT" }; export function vote() {}`;
+  assert.deepEqual(await run({ text, name: "vote", parameters: [], draft, request }), { threw: "[object Object]" });
+});

@@ -127,7 +127,8 @@ async function load(realm, text, then) {
     return { failure: { unusable: `does not compile: ${error.message}` } };
   }
   let late;
-  module.evaluate({ timeout: TIMEOUT_MS }).catch((error) => (late = latenessOf(error)));
+  const start = performance.now();
+  module.evaluate({ timeout: TIMEOUT_MS }).catch(() => (late = latenessSince(start)));
   await new Promise((resolve) => setImmediate(resolve));
   return { namespace: module.namespace, failure: failureAfter(realm, module, isAtEnd, late) };
 }
@@ -158,8 +159,9 @@ function failureAfter(realm, module, isAtEnd, late) {
   return late ?? (isAtEnd ? undefined : { threw: "the module waits for a promise that nobody keeps" });
 }
 
-function latenessOf(error) {
-  return error?.code === "ERR_SCRIPT_EXECUTION_TIMEOUT" ? { late: true } : undefined;
+// A module can throw a copy of the timeout's error, so the clock decides. The timer can fire slightly early.
+function latenessSince(start) {
+  return performance.now() - start > 0.99 * TIMEOUT_MS ? { late: true } : undefined;
 }
 
 // An exception is an object of the realm, and converted to text there.
