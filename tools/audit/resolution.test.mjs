@@ -30,7 +30,9 @@ async function replay({ vote = "return true", decision = "Rejected", apply = "",
     proposal: { id: "ab".repeat(32), text: '{"actions":[]}', info },
     request: { createdAt: 1_700_000_000n },
     recorded,
+    now: 1_700_000_000,
     taken: assert.fail,
+    certify: assert.fail,
     note: { ballot: () => {}, limited: (text) => listed.push(text.split(": ")[0]), difference: assert.fail },
   });
   return { info, listed };
