@@ -291,7 +291,7 @@ impl Charge {
         }
         let budgets = spending::spend(tx, &lineage, &self.amounts)?;
         if let Some(request) = request {
-            idempotency::remember(tx, Effect::Charge, contract, request, &now);
+            idempotency::remember(tx, Effect::Charge, contract, request, &now)?;
         }
         Ok(ChargeOutcome { budgets, earlier: None, time })
     }

@@ -192,7 +192,7 @@ fn record_event(
                 return Ok(Some(earlier));
             }
         }
-        idempotency::remember(tx, Effect::Event, contract, &digest, &now);
+        idempotency::remember(tx, Effect::Event, contract, &digest, &now)?;
     }
     let (field, data) = match sealing {
         Some(keys) => (SEALED, seal(context, contract, &keys, &data)?),

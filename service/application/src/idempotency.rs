@@ -7,9 +7,10 @@ use protocol::json_record;
 use serde_json::Map;
 
 use crate::{
+    format_level::has_level,
     records::{self, BUDGETS},
     terms::Moment,
-    uptime::Instant,
+    uptime::{self, Instant},
 };
 
 /// Table that remembers recent reports, so that a repeated report is not written to the ledger twice. It covers the
@@ -20,6 +21,9 @@ pub(crate) const LAST_REPORTS: &str = "public:cgs.last_consents";
 /// How long a request can be retried without counting again, in seconds. The window is limited because a retry can have
 /// a new effect, such as issuing another certificate.
 const RETRY_WINDOW_SECONDS: i64 = 600;
+
+/// The number of slots that can hold a given request. It must be a power of two.
+const GROUP_SIZE: u16 = 16;
 
 /// The side effect that a retried request must not repeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,22 +46,52 @@ json_record! {
     }
 }
 
-impl Effect {
-    /// Returns the table and key of the slot that remembers a request.
+/// The slot that remembers a request, or else the slot in which to remember it.
+struct Slot {
+    table: Table,
+    key: Vec<u8>,
+    /// Whether the request has taken effect within the retry window.
+    is_repeat: bool,
+}
+
+impl Slot {
+    /// Searches the group of slots that the request's first digits select. A new request takes an unused slot, or else
+    /// the group's oldest, so it displaces a recent request only if the whole group is recent (D200).
     ///
-    /// The number of slots is limited. If two requests collide, the first is forgotten and a retry of it would take
-    /// effect again. Each contract has 256 slots for key releases. Charges and events have 4096, because many workloads
-    /// share one budget, and a duplicate charge or event cannot be undone.
-    fn slot(self, contract: &str, request: &str) -> (Table, Vec<u8>) {
+    /// Each contract has 256 slots for key releases. Charges and events have 4096, because many workloads share one
+    /// budget, and a duplicate charge or event cannot be undone.
+    fn find(tx: &mut Tx, effect: Effect, contract: &str, request: &str, now: &Instant) -> Result<Self> {
         // The `BUDGETS` table also holds the counters for limits and budget totals. Their keys use JSON arrays, so they
         // cannot collide with these slot keys.
-        let (table, name, digits) = match self {
-            Self::Release => (BUDGETS, "request", 2),
-            Self::Charge => (BUDGETS, "charge", 3),
-            Self::Event => (LAST_REPORTS, "event", 3),
+        let (table, name, digits) = match effect {
+            Effect::Release => (BUDGETS, "request", 2),
+            Effect::Charge => (BUDGETS, "charge", 3),
+            Effect::Event => (LAST_REPORTS, "event", 3),
         };
-        let slot = format!("{name} {}", request.get(..digits).unwrap_or_default());
-        (Table::new(table), records::composite_key(contract, &slot))
+        let table = Table::new(table);
+        // Older nodes use only the first slot, and an audit must replay their records exactly.
+        let size = if has_level(tx, uptime::LEVEL) { GROUP_SIZE } else { 1 };
+        let first = u16::from_str_radix(request.get(..digits).unwrap_or_default(), 16).unwrap_or_default();
+        let (mut oldest, mut oldest_age) = (Vec::new(), -1);
+        for step in 0..size {
+            let key = records::composite_key(contract, &format!("{name} {:0digits$x}", first ^ step));
+            // Slots are never deleted, so the request cannot be in a later one.
+            let Some(record) = table.get(tx, &key)? else {
+                return Ok(Self { table, key, is_repeat: false });
+            };
+            let stored = RememberedRequest::new(&record);
+            let age = stored.since.and_then(|since| now.seconds_since(&Instant::from_record(Moment(since), &record)));
+            let age = age.unwrap_or(i64::MAX);
+            if stored.request == Some(request) {
+                // Without its time, the earlier attempt would look too old, and the request would take effect twice.
+                stored.since.ok_or_else(|| table.invalid("since is missing"))?;
+                return Ok(Self { table, key, is_repeat: age < RETRY_WINDOW_SECONDS });
+            }
+            if age > oldest_age {
+                (oldest, oldest_age) = (key, age);
+            }
+        }
+        Ok(Self { table, key: oldest, is_repeat: false })
     }
 }
 
@@ -70,27 +104,17 @@ pub(crate) fn find_earlier(
     request: &str,
     now: &Instant,
 ) -> Result<Option<TxId>> {
-    let (table, slot) = effect.slot(contract, request);
-    let Some(record) = table.get(tx, &slot)? else {
-        return Ok(None);
-    };
-    let stored = RememberedRequest::new(&record);
-    if stored.request != Some(request) {
-        return Ok(None);
-    }
-    // Without its time, the earlier attempt would look too old, and the request would take effect twice.
-    let since = stored.since.ok_or_else(|| table.invalid("since is missing"))?;
-    let passed = now.seconds_since(&Instant::from_record(Moment(since), &record));
-    let is_recent = passed.is_some_and(|passed| passed < RETRY_WINDOW_SECONDS);
-    if is_recent { Ok(table.written(tx, &slot)) } else { Ok(None) }
+    let slot = Slot::find(tx, effect, contract, request, now)?;
+    Ok(slot.table.written(tx, &slot.key).filter(|_| slot.is_repeat))
 }
 
 /// Records that a request takes effect in this transaction, so that a retry can be recognised.
-pub(crate) fn remember(tx: &mut Tx, effect: Effect, contract: &str, request: &str, now: &Instant) {
-    let (table, slot) = effect.slot(contract, request);
+pub(crate) fn remember(tx: &mut Tx, effect: Effect, contract: &str, request: &str, now: &Instant) -> Result {
+    let slot = Slot::find(tx, effect, contract, request, now)?;
     let mut record = Map::from_iter([("request".to_owned(), request.into()), ("since".to_owned(), now.date.0.into())]);
     now.add_uptime_to(&mut record);
-    table.put(tx, &slot, &record.into());
+    slot.table.put(tx, &slot.key, &record.into());
+    Ok(())
 }
 
 #[cfg(test)]
@@ -98,17 +122,88 @@ mod tests {
     use super::*;
     use crate::testing::{commit, refused, world};
 
+    const EFFECTS: [Effect; 3] = [Effect::Release, Effect::Charge, Effect::Event];
+
+    fn at(seconds: i64) -> Instant {
+        Instant { date: Moment(1_800_000_000 + seconds), uptime: None }
+    }
+
+    fn at_level(level: &'static str) -> Tx {
+        let mut tx = world();
+        tx.put(protocol::tables::FORMAT, kv::UNIT_KEY.to_vec(), level);
+        tx
+    }
+
+    /// Returns one of many requests that start at the same slot.
+    fn colliding(number: i64) -> String {
+        format!("0bc{number}")
+    }
+
+    /// Commits the colliding requests with these numbers, each as many seconds after the start as its number.
+    fn remember_all(tx: Tx, effect: Effect, numbers: impl IntoIterator<Item = i64>) -> Tx {
+        numbers.into_iter().fold(tx, |mut tx, number| {
+            remember(&mut tx, effect, "c", &colliding(number), &at(number)).unwrap();
+            commit(tx)
+        })
+    }
+
+    fn find(tx: &mut Tx, effect: Effect, number: i64, seconds: i64) -> Option<TxId> {
+        find_earlier(tx, effect, "c", &colliding(number), &at(seconds)).unwrap()
+    }
+
+    #[test]
+    fn d200_colliding_requests_are_all_recognised() {
+        for effect in EFFECTS {
+            let mut tx = remember_all(at_level("8"), effect, 0..16);
+            for (number, seqno) in (0..16).zip(2..) {
+                assert_eq!(find(&mut tx, effect, number, 599), Some(TxId::new(2, seqno)), "{effect:?} {number}");
+            }
+            assert_eq!(find(&mut tx, effect, 16, 599), None);
+            assert_eq!(find(&mut tx, effect, 1, 601), None, "the window has ended");
+        }
+    }
+
+    #[test]
+    fn full_group_forgets_its_oldest_requests() {
+        for effect in EFFECTS {
+            let mut tx = remember_all(at_level("8"), effect, 0..40);
+            let known: Vec<_> = (0..40).filter(|number| find(&mut tx, effect, *number, 40).is_some()).collect();
+            assert_eq!(known, Vec::from_iter(24..40), "{effect:?}");
+        }
+    }
+
+    #[test]
+    fn request_that_takes_effect_again_keeps_its_slot() {
+        let mut tx = remember_all(at_level("8"), Effect::Charge, 0..3);
+        remember(&mut tx, Effect::Charge, "c", &colliding(1), &at(700)).unwrap();
+        let mut tx = commit(tx);
+        assert_eq!(find(&mut tx, Effect::Charge, 1, 701), Some(TxId::new(2, 5)));
+        assert_eq!(find(&mut tx, Effect::Charge, 1, 2), None, "an earlier clock does not revive the first charge");
+    }
+
+    #[test]
+    fn colliding_request_replaces_the_earlier_one_below_level_8() {
+        for effect in EFFECTS {
+            let mut tx = remember_all(at_level("7"), effect, 0..2);
+            assert_eq!([0, 1].map(|number| find(&mut tx, effect, number, 2)), [None, Some(TxId::new(2, 3))]);
+        }
+    }
+
+    #[test]
+    fn slots_of_older_nodes_are_read() {
+        let slots = [(BUDGETS, "request 0b"), (BUDGETS, "charge 0bc"), (LAST_REPORTS, "event 0bc")];
+        for (effect, (table, slot)) in EFFECTS.into_iter().zip(slots) {
+            let mut tx = at_level("8");
+            tx.put(table, records::composite_key("c", slot), r#"{"request":"0bc1","since":1800000000}"#);
+            assert_eq!(find(&mut commit(tx), effect, 1, 5), Some(TxId::new(2, 2)), "{effect:?}");
+        }
+    }
+
     #[test]
     fn retry_fails_if_earlier_attempt_has_no_time() {
-        let now = Instant { date: Moment(1_800_000_000), uptime: None };
-        let find = |tx: &mut Tx, request: &str| find_earlier(tx, Effect::Charge, "c", request, &now);
         let mut tx = world();
-        remember(&mut tx, Effect::Charge, "c", "abc1", &now);
-        let mut tx = commit(tx);
-        assert_eq!(find(&mut tx, "abc1").unwrap(), Some(TxId::new(2, 2)));
-        let (table, slot) = Effect::Charge.slot("c", "abc1");
-        tx.put(table.name, slot, r#"{"request":"abc1"}"#);
-        assert_eq!(refused(find(&mut tx, "abc1")), (500, "InternalError"));
-        assert_eq!(find(&mut tx, "abc2").unwrap(), None, "another request can reuse the slot");
+        tx.put(BUDGETS, records::composite_key("c", "charge 0bc"), r#"{"request":"0bc1"}"#);
+        assert_eq!(refused(find_earlier(&mut tx, Effect::Charge, "c", "0bc1", &at(0))), (500, "InternalError"));
+        assert_eq!(find(&mut tx, Effect::Charge, 2, 0), None, "other requests are unaffected");
     }
 }

@@ -11,7 +11,8 @@ use crate::terms::Moment;
 
 const FIELD: &str = "uptime";
 
-/// The format level from which rate limits have an allowance, and postdated tickets are voided (D178).
+/// The format level from which rate limits have an allowance, postdated tickets are voided (D178), and a request can be
+/// remembered in any slot of its group (D200).
 pub(crate) const LEVEL: u64 = 8;
 
 /// The difference between two clocks beyond which one of them is wrong, in seconds.

@@ -44,6 +44,7 @@ use crate::{
 ///
 /// At level 8, nodes record the removal of a data key, which closes the results that were computed with the key.
 /// Rate limits have an overall allowance, and postdated requests are voided.
+/// A request whose retry must be recognised is stored in any of 16 slots, instead of one.
 /// A proposal fails if the [policy that it requires](protocol::consent::has_policy_changed) has changed.
 /// A countersigner can move or leave, and each new countersigner extends the custody chain.
 pub const FORMAT_LEVEL: u64 = protocol::results::REMOVAL_LEVEL;

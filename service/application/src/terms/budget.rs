@@ -117,7 +117,7 @@ pub(crate) fn charge(
         USAGE.put(tx, &limit_key(contract, limit), &spent.record(limit));
     }
     if let Some(request) = request {
-        idempotency::remember(tx, Effect::Release, contract, request, &now);
+        idempotency::remember(tx, Effect::Release, contract, request, &now)?;
     }
     Ok(charge)
 }
