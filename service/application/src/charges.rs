@@ -27,7 +27,7 @@ use crate::{
     history::{
         HistoryError, Keys, LedgerHistory, Search, encode_url_component, page_size, parse_or_null, query_number,
     },
-    idempotency::{self, Effect},
+    idempotency::{Effect, Slot},
     option_status::{NOT_ACCEPTED, require_consent},
     records::{ACCEPTED_CONTRACTS, CHARGES, RecordedCharge, add_some, invalid},
     terms::{
@@ -282,16 +282,15 @@ impl Charge {
             run.approved.analysis.check_units(tx, terms)?;
             run.approved.analysis.check_run(time, run.question.is_some())?;
         }
-        if let Some(request) = request
-            && let Some(earlier) = idempotency::find_earlier(tx, Effect::Charge, contract, request, &now)?
-        {
+        let slot = request.map(|request| Slot::find(tx, Effect::Charge, contract, request, &now)).transpose()?;
+        if let Some(Slot { earlier: Some(earlier), .. }) = slot {
             let mut budgets = spending::status(tx, &lineage)?;
             budgets.retain(|budget| self.amounts.contains_key(&budget.name));
             return Ok(ChargeOutcome { budgets, earlier: Some(earlier.to_string()), time });
         }
         let budgets = spending::spend(tx, &lineage, &self.amounts)?;
-        if let Some(request) = request {
-            idempotency::remember(tx, Effect::Charge, contract, request, &now)?;
+        if let Some(slot) = slot {
+            slot.remember(tx);
         }
         Ok(ChargeOutcome { budgets, earlier: None, time })
     }

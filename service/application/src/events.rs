@@ -3,7 +3,7 @@
 mod encrypted;
 mod page;
 
-use std::{borrow::Cow, iter};
+use std::borrow::Cow;
 
 use attestation::{Claims, policy::Kind};
 use crypto::{hmac_sha256, sha256};
@@ -24,7 +24,7 @@ use crate::{
     },
     authorisation::authorise,
     history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode_url_component, read_page},
-    idempotency::{self, Effect},
+    idempotency::{Effect, Slot},
     records, terms, trusted_host,
 };
 use encrypted::{EventReader, SealingKeys, seal, sealing_keys};
@@ -184,15 +184,17 @@ fn record_event(
     if let Some(id) = request.id()? {
         let now = context.instant(terms::moment_from_clock(context.now()));
         let digest_with = |secret: &[u8]| request_digest([id.as_bytes(), table.as_bytes(), &key], &data, secret);
-        let digest = digest_with(sealing.as_ref().map(SealingKeys::current).unwrap_or_default());
+        let mut find = |secret| Slot::find(tx, Effect::Event, contract, &digest_with(secret), &now);
+        let slot = find(sealing.as_ref().map(SealingKeys::current).unwrap_or_default())?;
+        let mut earlier = slot.earlier;
         // The first attempt may have preceded a replacement of the key.
-        let replaced = sealing.iter().flat_map(SealingKeys::replaced);
-        for digest in iter::once(digest.clone()).chain(replaced.map(digest_with)) {
-            if let Some(earlier) = idempotency::find_earlier(tx, Effect::Event, contract, &digest, &now)? {
-                return Ok(Some(earlier));
-            }
+        for secret in sealing.iter().flat_map(SealingKeys::replaced) {
+            earlier = earlier.or(find(secret)?.earlier);
         }
-        idempotency::remember(tx, Effect::Event, contract, &digest, &now)?;
+        if earlier.is_some() {
+            return Ok(earlier);
+        }
+        slot.remember(tx);
     }
     let (field, data) = match sealing {
         Some(keys) => (SEALED, seal(context, contract, &keys, &data)?),

@@ -4,7 +4,7 @@
 use handler::{Result, Table};
 use kv::{Tx, TxId};
 use protocol::json_record;
-use serde_json::Map;
+use serde_json::{Map, Value};
 
 use crate::{
     format_level::has_level,
@@ -47,20 +47,22 @@ json_record! {
 }
 
 /// The slot that remembers a request, or else the slot in which to remember it.
-struct Slot {
+pub(crate) struct Slot {
     table: Table,
     key: Vec<u8>,
-    /// Whether the request has taken effect within the retry window.
-    is_repeat: bool,
+    /// What to store if the request takes effect now.
+    record: Map<String, Value>,
+    /// The transaction in which the same request took effect, if that was within the retry window.
+    pub(crate) earlier: Option<TxId>,
 }
 
 impl Slot {
-    /// Searches the group of slots that the request's first digits select. A new request takes an unused slot, or else
-    /// the group's oldest, so it displaces a recent request only if the whole group is recent (D200).
+    /// Searches the group of slots that the digest `request` selects. A new request takes an unused slot, or else the
+    /// group's oldest, so it displaces a recent request only if the whole group is recent (D200).
     ///
     /// Each contract has 256 slots for key releases. Charges and events have 4096, because many workloads share one
     /// budget, and a duplicate charge or event cannot be undone.
-    fn find(tx: &mut Tx, effect: Effect, contract: &str, request: &str, now: &Instant) -> Result<Self> {
+    pub(crate) fn find(tx: &mut Tx, effect: Effect, contract: &str, request: &str, now: &Instant) -> Result<Self> {
         // The `BUDGETS` table also holds the counters for limits and budget totals. Their keys use JSON arrays, so they
         // cannot collide with these slot keys.
         let (table, name, digits) = match effect {
@@ -69,6 +71,8 @@ impl Slot {
             Effect::Event => (LAST_REPORTS, "event", 3),
         };
         let table = Table::new(table);
+        let mut record = Map::from_iter([("request".into(), request.into()), ("since".into(), now.date.0.into())]);
+        now.add_uptime_to(&mut record);
         // Older nodes use only the first slot, and an audit must replay their records exactly.
         let size = if has_level(tx, uptime::LEVEL) { GROUP_SIZE } else { 1 };
         let first = u16::from_str_radix(request.get(..digits).unwrap_or_default(), 16).unwrap_or_default();
@@ -76,45 +80,29 @@ impl Slot {
         for step in 0..size {
             let key = records::composite_key(contract, &format!("{name} {:0digits$x}", first ^ step));
             // Slots are never deleted, so the request cannot be in a later one.
-            let Some(record) = table.get(tx, &key)? else {
-                return Ok(Self { table, key, is_repeat: false });
+            let Some(value) = table.get(tx, &key)? else {
+                return Ok(Self { table, key, record, earlier: None });
             };
-            let stored = RememberedRequest::new(&record);
-            let age = stored.since.and_then(|since| now.seconds_since(&Instant::from_record(Moment(since), &record)));
+            let stored = RememberedRequest::new(&value);
+            let age = stored.since.and_then(|since| now.seconds_since(&Instant::from_record(Moment(since), &value)));
             let age = age.unwrap_or(i64::MAX);
             if stored.request == Some(request) {
                 // Without its time, the earlier attempt would look too old, and the request would take effect twice.
                 stored.since.ok_or_else(|| table.invalid("since is missing"))?;
-                return Ok(Self { table, key, is_repeat: age < RETRY_WINDOW_SECONDS });
+                let earlier = table.written(tx, &key).filter(|_| age < RETRY_WINDOW_SECONDS);
+                return Ok(Self { table, key, record, earlier });
             }
             if age > oldest_age {
                 (oldest, oldest_age) = (key, age);
             }
         }
-        Ok(Self { table, key: oldest, is_repeat: false })
+        Ok(Self { table, key: oldest, record, earlier: None })
     }
-}
 
-/// Returns the transaction in which the same request took effect, if that was within the retry window. `request` is the
-/// digest that identifies the request.
-pub(crate) fn find_earlier(
-    tx: &mut Tx,
-    effect: Effect,
-    contract: &str,
-    request: &str,
-    now: &Instant,
-) -> Result<Option<TxId>> {
-    let slot = Slot::find(tx, effect, contract, request, now)?;
-    Ok(slot.table.written(tx, &slot.key).filter(|_| slot.is_repeat))
-}
-
-/// Records that a request takes effect in this transaction, so that a retry can be recognised.
-pub(crate) fn remember(tx: &mut Tx, effect: Effect, contract: &str, request: &str, now: &Instant) -> Result {
-    let slot = Slot::find(tx, effect, contract, request, now)?;
-    let mut record = Map::from_iter([("request".to_owned(), request.into()), ("since".to_owned(), now.date.0.into())]);
-    now.add_uptime_to(&mut record);
-    slot.table.put(tx, &slot.key, &record.into());
-    Ok(())
+    /// Records that the request takes effect in this transaction, so that a retry can be recognised.
+    pub(crate) fn remember(self, tx: &mut Tx) {
+        self.table.put(tx, &self.key, &self.record.into());
+    }
 }
 
 #[cfg(test)]
@@ -124,31 +112,28 @@ mod tests {
 
     const EFFECTS: [Effect; 3] = [Effect::Release, Effect::Charge, Effect::Event];
 
-    fn at(seconds: i64) -> Instant {
-        Instant { date: Moment(1_800_000_000 + seconds), uptime: None }
-    }
-
     fn at_level(level: &'static str) -> Tx {
         let mut tx = world();
         tx.put(protocol::tables::FORMAT, kv::UNIT_KEY.to_vec(), level);
         tx
     }
 
-    /// Returns one of many requests that start at the same slot.
-    fn colliding(number: i64) -> String {
-        format!("0bc{number}")
+    /// Finds the slot for one of many requests whose digests start alike, some seconds after the start.
+    fn slot(tx: &mut Tx, effect: Effect, number: i64, seconds: i64) -> Result<Slot> {
+        let now = Instant { date: Moment(1_800_000_000 + seconds), uptime: None };
+        Slot::find(tx, effect, "c", &format!("0bc{number}"), &now)
     }
 
     /// Commits the colliding requests with these numbers, each as many seconds after the start as its number.
     fn remember_all(tx: Tx, effect: Effect, numbers: impl IntoIterator<Item = i64>) -> Tx {
         numbers.into_iter().fold(tx, |mut tx, number| {
-            remember(&mut tx, effect, "c", &colliding(number), &at(number)).unwrap();
+            slot(&mut tx, effect, number, number).unwrap().remember(&mut tx);
             commit(tx)
         })
     }
 
     fn find(tx: &mut Tx, effect: Effect, number: i64, seconds: i64) -> Option<TxId> {
-        find_earlier(tx, effect, "c", &colliding(number), &at(seconds)).unwrap()
+        slot(tx, effect, number, seconds).unwrap().earlier
     }
 
     #[test]
@@ -175,7 +160,7 @@ mod tests {
     #[test]
     fn request_that_takes_effect_again_keeps_its_slot() {
         let mut tx = remember_all(at_level("8"), Effect::Charge, 0..3);
-        remember(&mut tx, Effect::Charge, "c", &colliding(1), &at(700)).unwrap();
+        slot(&mut tx, Effect::Charge, 1, 700).unwrap().remember(&mut tx);
         let mut tx = commit(tx);
         assert_eq!(find(&mut tx, Effect::Charge, 1, 701), Some(TxId::new(2, 5)));
         assert_eq!(find(&mut tx, Effect::Charge, 1, 2), None, "an earlier clock does not revive the first charge");
@@ -203,7 +188,7 @@ mod tests {
     fn retry_fails_if_earlier_attempt_has_no_time() {
         let mut tx = world();
         tx.put(BUDGETS, records::composite_key("c", "charge 0bc"), r#"{"request":"0bc1"}"#);
-        assert_eq!(refused(find_earlier(&mut tx, Effect::Charge, "c", "0bc1", &at(0))), (500, "InternalError"));
+        assert_eq!(refused(slot(&mut tx, Effect::Charge, 1, 0).map(drop)), (500, "InternalError"));
         assert_eq!(find(&mut tx, Effect::Charge, 2, 0), None, "other requests are unaffected");
     }
 }

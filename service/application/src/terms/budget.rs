@@ -13,7 +13,7 @@ use super::{
 use crate::{
     attested::{hold::is_countersigned, matching::NEXT_POLICIES},
     format_level::has_level,
-    idempotency::{self, Effect},
+    idempotency::{Effect, Slot},
     records::{self, RELEASES, USAGE},
     uptime::{Instant, LEVEL, MAX_SKEW, Uptime},
 };
@@ -102,9 +102,8 @@ pub(crate) fn charge(
     let is_limited = is_limited(lineage, item);
     let charge = CountedRelease { judged_at: Some(date), is_limited, is_repeat: false };
     let request = request.filter(|_| is_limited);
-    if let Some(request) = request
-        && idempotency::find_earlier(tx, Effect::Release, contract, request, &now)?.is_some()
-    {
+    let slot = request.map(|request| Slot::find(tx, Effect::Release, contract, request, &now)).transpose()?;
+    if let Some(Slot { earlier: Some(_), .. }) = slot {
         return Ok(CountedRelease { is_repeat: true, ..charge });
     }
     for (at, limit) in terms.limits.iter().enumerate().filter(|(_, limit)| counts(limit, item)) {
@@ -116,8 +115,8 @@ pub(crate) fn charge(
         let spent = LimitUsage { total: spent.total + 1, in_window: spent.in_window + 1, allowance, ..spent };
         USAGE.put(tx, &limit_key(contract, limit), &spent.record(limit));
     }
-    if let Some(request) = request {
-        idempotency::remember(tx, Effect::Release, contract, request, &now)?;
+    if let Some(slot) = slot {
+        slot.remember(tx);
     }
     Ok(charge)
 }
