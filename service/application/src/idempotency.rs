@@ -76,27 +76,27 @@ impl Slot {
         // Older nodes use only the first slot, and an audit must replay their records exactly.
         let size = if has_level(tx, uptime::LEVEL) { GROUP_SIZE } else { 1 };
         let first = u16::from_str_radix(request.get(..digits).unwrap_or_default(), 16).unwrap_or_default();
-        let (mut oldest, mut oldest_age) = (Vec::new(), -1);
+        let mut taken = Vec::new();
         for step in 0..size {
             let key = records::composite_key(contract, &format!("{name} {:0digits$x}", first ^ step));
             // Slots are never deleted, so the request cannot be in a later one.
             let Some(value) = table.get(tx, &key)? else {
                 return Ok(Self { table, key, record, earlier: None });
             };
+            let written = table.written(tx, &key);
             let stored = RememberedRequest::new(&value);
-            let age = stored.since.and_then(|since| now.seconds_since(&Instant::from_record(Moment(since), &value)));
-            let age = age.unwrap_or(i64::MAX);
             if stored.request == Some(request) {
                 // Without its time, the earlier attempt would look too old, and the request would take effect twice.
-                stored.since.ok_or_else(|| table.invalid("since is missing"))?;
-                let earlier = table.written(tx, &key).filter(|_| age < RETRY_WINDOW_SECONDS);
-                return Ok(Self { table, key, record, earlier });
+                let since = stored.since.ok_or_else(|| table.invalid("since is missing"))?;
+                let passed = now.seconds_since(&Instant::from_record(Moment(since), &value));
+                let is_recent = passed.is_some_and(|passed| passed < RETRY_WINDOW_SECONDS);
+                return Ok(Self { table, key, record, earlier: written.filter(|_| is_recent) });
             }
-            if age > oldest_age {
-                (oldest, oldest_age) = (key, age);
-            }
+            taken.push((written, key));
         }
-        Ok(Self { table, key: oldest, record, earlier: None })
+        // Use the ledger's order, because the clocks of successive primaries can differ.
+        let (_, key) = taken.into_iter().min().unwrap_or_default();
+        Ok(Self { table, key, record, earlier: None })
     }
 
     /// Records that the request takes effect in this transaction, so that a retry can be recognised.
@@ -155,6 +155,13 @@ mod tests {
             let known: Vec<_> = (0..40).filter(|number| find(&mut tx, effect, *number, 40).is_some()).collect();
             assert_eq!(known, Vec::from_iter(24..40), "{effect:?}");
         }
+    }
+
+    #[test]
+    fn slow_clock_does_not_displace_the_newest_request() {
+        let mut tx = remember_all(at_level("8"), Effect::Release, (0..15).chain([900, 897]));
+        assert!(find(&mut tx, Effect::Release, 900, 901).is_some());
+        assert!(find(&mut tx, Effect::Release, 897, 901).is_some());
     }
 
     #[test]

@@ -23,6 +23,7 @@ mod providing;
 mod proxy;
 mod reading;
 mod records;
+mod repeats;
 mod scene;
 mod scripts;
 mod service;

@@ -193,7 +193,7 @@ impl Service {
         Ok(())
     }
 
-    fn api(&self) -> Result<Api> {
+    pub fn api(&self) -> Result<Api> {
         self.node.api(Some(self.consortium.first()))
     }
 }
