@@ -49,3 +49,6 @@ pub use rehearsal::{REHEARSAL_DAYS, Rehearsal};
 pub use secret_id::SecretId;
 pub use terms::results::{INLINE_LOCATION, MAX_INLINE_BYTES, MAX_READERS, ResultTerms};
 pub use terms::{Parties, parties_in};
+
+/// The format level of version 0.5, whose rules `replication::FORMAT_LEVEL` lists.
+pub const LEVEL_9: u64 = 9;

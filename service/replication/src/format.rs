@@ -22,7 +22,7 @@ use crate::{
 /// | Level | Formats |
 /// |---|---|
 /// | 1 | Version 1 of batches, messages and the Raft log; ledger and snapshots as in CCF |
-/// | 2 to 8 | The same formats, with the additional records and rules below |
+/// | 2 to 9 | The same formats, with the additional records and rules below |
 ///
 /// At level 2, token subjects that start with `urn:cgs:` are reserved for owner tokens and trusted hosts. Budgets can
 /// have a unit, analyses can use `title`, `tables` and the language `people_2`, ballots on user documents can be
@@ -47,7 +47,7 @@ use crate::{
 /// A request whose retry must be recognised is stored in any of 16 slots, instead of one.
 /// A proposal fails if the [policy that it requires](protocol::consent::has_policy_changed) has changed.
 /// A countersigner can move or leave, and each new countersigner extends the custody chain.
-pub const FORMAT_LEVEL: u64 = protocol::results::REMOVAL_LEVEL;
+pub const FORMAT_LEVEL: u64 = protocol::LEVEL_9;
 
 /// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops
 /// instead of dropping the rules of later levels.
@@ -118,12 +118,12 @@ mod tests {
 
     #[test]
     fn format_level_rises_once_all_trusted_nodes_support_it() {
-        let next = r#"{"status":"Trusted","format_level":9}"#;
+        let next = r#"{"status":"Trusted","format_level":10}"#;
         let old = r#"{"status":"Trusted"}"#;
         let retired = r#"{"status":"Retired"}"#;
         let mut tx = Tx::new(state(&[("a", next)]));
         assert!(raise_format(&mut tx));
-        assert_eq!(tx.get(FORMAT, &UNIT_KEY).unwrap(), "8", "this release supports no more");
+        assert_eq!(tx.get(FORMAT, &UNIT_KEY).unwrap(), "9", "this release supports no more");
         failpoints::enable(Failpoint::NextRelease);
         for (other, rises) in [(old, false), ("{", false), (retired, true), (next, true)] {
             let mut tx = Tx::new(state(&[("a", next), ("b", other)]));

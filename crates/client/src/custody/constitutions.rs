@@ -3,13 +3,14 @@
 use std::sync::LazyLock;
 
 /// The SHA-256 digests of the default constitutions of the previous releases, oldest first.
-pub(super) const RELEASED: [&str; 6] = [
+pub(super) const RELEASED: [&str; 7] = [
     "35458b64d628e48a09e7ec0f6081c8bd7759e9ef2bf24cca536f301e6a09556a",
     "8a122c2bdef1c2d52bcb020639081b06bc60a35d8c0c67452bcec0728322104f",
     "b2d55fb8ea574c243680fdfe3923126d32a956b2889ea20ce28fbc4b5c47ce88",
     "15391202d99b47c9cade3010569c8061b3b1473e071c6cd53392f3586ac84781",
     "a3dc6239502b79f55f15282e9097c6cd5e0dbd7e5354c81006c93bcd09f99c53",
     "d5ccd750f7f056a270fa8179e7963a89552fbdbbc4ba979fe9cd409ca45552b6",
+    "80f35ebc363251422ed295a93d83dcd587d40d4cea9e15dd4d1b2ab63446d8c9",
 ];
 
 macro_rules! concatenate {

@@ -375,7 +375,7 @@ async fn record(service: &Service, number: u64, json: &str) {
     // The test has signing keys only for the first node, so find that node's record, which was written at genesis, and
     // give it the next format level.
     let genesis = tx.entries(tables::NODES_INFO).into_iter().map(|(id, _)| id).next().unwrap();
-    tx.put(tables::NODES_INFO, genesis, r#"{"status":"Trusted","format_level":9}"#);
+    tx.put(tables::NODES_INFO, genesis, r#"{"status":"Trusted","format_level":10}"#);
     tx.put(tables::NODES_INFO, name(number), json.to_owned());
     service.first.submit(PendingTransaction::new(tx, [0; 32])).await.unwrap();
 }
