@@ -86,6 +86,7 @@ pub const INVITATION_CLAIMS_MISSING: &str = "InvitationClaimsMissing";
 pub const INVITATION_NOT_FOUND: &str = "InvitationNotFound";
 pub const INVITATION_NOT_OPEN: &str = "InvitationNotOpen";
 pub const ISSUER_URL_NOT_SET: &str = "IssuerUrlNotSet";
+pub const JOBS_NOT_ALLOWED: &str = "JobsNotAllowed";
 pub const JOB_TERMS_CHANGED: &str = "JobTermsChanged";
 pub const KEY_BEING_REPLACED: &str = "KeyBeingReplaced";
 pub const KEY_CHANGE_MISMATCH: &str = "KeyChangeMismatch";
