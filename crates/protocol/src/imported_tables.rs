@@ -19,6 +19,19 @@ pub const COLUMNS_LINE: &str = "# cgs-columns: ";
 /// [`COLUMNS_LINE`], in which nodes of 0.3 accept only pairs.
 pub const COMPLETE_LINE: &str = "# cgs-complete: ";
 
+/// Prefix of the text with which an owner ends a grant, after a line break, to record what it has left out of a table.
+/// From format level 9, the node stores both apart.
+pub const EXCLUSIONS_LINE: &str = "# cgs-exclusions: ";
+
+/// What an owner has left out of a table.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct StoredExclusions {
+    /// The text that the owner last sent with a grant, if any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
+}
+
 /// A column of an imported table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
