@@ -44,7 +44,7 @@ pub(super) async fn details(args: &TermsArgs, session: &Session, context: &Conte
 /// Propose a contract to its parties
 ///
 /// With --file, the terms follow from the owners. You and they are the parties and receive the results.
-/// Every owner must approve each result, and the member that hosts the service's nodes reads it last.
+/// Every owner must approve each result, and the owner that requested it reads it last.
 /// A contract for queries also gets a privacy budget. The parties then decide with `cgs review`.
 ///
 ///   cgs contract propose study --file study.md --for jobs --owner ada --owner birch --host-here --vote
