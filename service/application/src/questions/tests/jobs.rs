@@ -5,6 +5,7 @@ mod groups;
 mod leased_runs;
 mod projects;
 mod rejections;
+mod removed_inputs;
 
 use protocol::{
     DocumentBallot,

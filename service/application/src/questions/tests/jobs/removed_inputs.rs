@@ -1,0 +1,1 @@
+//! Tests that removing an input ends a job's approval (D212).
