@@ -1,20 +1,19 @@
 //! Decides which requests may reach the agent, which holds a key and signs without asking for confirmation.
 //!
-//! Local programs need no token, because existing clients of cgs-client send none. Other websites can also send
-//! requests from this machine through a browser. Those requests are detected by the `Host` (DNS rebinding), `Origin`
-//! and `Sec-Fetch-Site` headers. Requests from other machines need the token. If the profile is strict, so do requests
-//! from other users of this machine (D79).
+//! Local programs need no token, because existing clients of cgs-client send none. [`sidecar::callers`] detects the
+//! requests that other websites send through a browser. Requests from other machines need the token. If the profile is
+//! strict, so do requests from other users of this machine (D79).
 
 use std::net::IpAddr;
 
 use crypto::{Digest, sha256};
-use http::{HeaderMap, Method, Uri, header, uri::Authority};
+use http::{HeaderMap, Method, Uri, header};
+use sidecar::callers::{Refusal, is_first_party, own_host};
 
 use crate::reply::Failure;
 
 /// Alternative header for the agent's token, for requests whose `Authorization` header is meant for the service.
 const TOKEN_HEADER: &str = "x-cgs-agent-token";
-const FETCH_SITE: &str = "sec-fetch-site";
 const FETCH_MODE: &str = "sec-fetch-mode";
 const FETCH_DEST: &str = "sec-fetch-dest";
 
@@ -111,7 +110,7 @@ impl Guard {
         }
         require_local(peer)?;
         let host = own_host(uri, headers)?;
-        if is_first_party(&host, headers) { Ok(()) } else { Err(cross_site_error()) }
+        if is_first_party(&host, headers) { Ok(()) } else { Err(Refusal::Origin.into()) }
     }
 
     /// Checks whether a web UI request is allowed, without checking its cookie. Other sites may only link to a page.
@@ -139,7 +138,7 @@ impl Guard {
             && !headers.contains_key(header::ORIGIN)
             && is(FETCH_MODE, "navigate")
             && is(FETCH_DEST, "document");
-        if is_link { Ok(Origin::Link) } else { Err(cross_site_error()) }
+        if is_link { Ok(Origin::Link) } else { Err(Refusal::Origin.into()) }
     }
 
     fn is_authenticated(&self, headers: &HeaderMap) -> bool {
@@ -170,39 +169,10 @@ fn token_missing() -> Failure {
     Failure::new(401, "AgentTokenMissing", message)
 }
 
-/// Returns the request's host if it is `localhost` or a loopback address. Any other name could be a DNS rebinding
-/// attack.
-fn own_host(uri: &Uri, headers: &HeaderMap) -> Result<Authority, Failure> {
-    let hosts: Vec<_> = headers.get_all(header::HOST).iter().collect();
-    let host = match hosts.as_slice() {
-        [host] => host.to_str().ok().and_then(|host| host.parse::<Authority>().ok()),
-        _ => None,
-    };
-    host.filter(|host| is_local(host) && uri.authority().is_none_or(is_local)).ok_or_else(|| {
-        let message = "The Host header must be localhost or a loopback address.";
-        Failure::new(403, "HostNotAllowed", message)
-    })
-}
-
-/// Returns `true` if the request comes from a non-browser program, from direct navigation, or from one of the agent's
-/// own pages.
-fn is_first_party(host: &Authority, headers: &HeaderMap) -> bool {
-    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or("?").to_ascii_lowercase());
-    let is_same_origin = |origin: String| origin == format!("http://{}", host.as_str().to_ascii_lowercase());
-    let is_own_page = |site: String| site == "same-origin" || site == "none";
-    text("origin").is_none_or(is_same_origin) && text(FETCH_SITE).is_none_or(is_own_page)
-}
-
-fn cross_site_error() -> Failure {
-    let message =
-        "The agent does not accept cross-site requests from browsers (see the Origin and Sec-Fetch-Site headers).";
-    Failure::new(403, "OriginNotAllowed", message)
-}
-
-/// Returns `true` if the host is `localhost` or a loopback address. No DNS lookup is performed.
-fn is_local(host: &Authority) -> bool {
-    let name = host.host().trim_start_matches('[').trim_end_matches(']');
-    name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
+impl From<Refusal> for Failure {
+    fn from(why: Refusal) -> Self {
+        Self::new(403, why.code(), why.to_string())
+    }
 }
 
 #[cfg(test)]

@@ -53,7 +53,6 @@ mod metrics;
 mod notes;
 mod onboarding;
 mod pages;
-mod peer_user;
 mod private_files;
 mod random_id;
 mod reply;

@@ -10,6 +10,7 @@ use axum::{
 use client::ClientError;
 use http::{HeaderMap, Method, Request, Uri, header, request::Parts};
 use limiter::{Limit, Limiter};
+use sidecar::callers::Client;
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt as _;
 
@@ -21,7 +22,6 @@ use crate::{
     control_socket::LoginSocket,
     endpoints,
     guard::{Origin, Peer},
-    peer_user::Client,
     reply::{Failure, Reply},
 };
 
@@ -113,7 +113,7 @@ async fn serve_login_links(entrance: Option<&LoginSocket>, browsers: &Browsers) 
 }
 
 async fn serve_connection(stream: TcpStream, client: SocketAddr, connection: Connection, server: Server) {
-    let client = Arc::new(Client::new(client, stream.local_addr().ok()));
+    let client = Client::new(client, stream.local_addr().ok());
     let answer = move |request| {
         let server = server.clone();
         let client = client.clone();

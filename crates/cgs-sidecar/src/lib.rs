@@ -44,8 +44,8 @@ const PRINT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Serve secrets, tokens, certificates and audit events to a clean room's workloads
 ///
 /// The sidecar runs alongside a workload and listens on a local port. It sends attestation evidence to
-/// the service and forwards the released secrets, tokens and certificates to the workload. The port has
-/// no authentication, so it must be reachable only from inside the clean room.
+/// the service and forwards the released secrets, tokens and certificates to the workload. In a TEE,
+/// it serves every program that can reach the port. Elsewhere, it serves only the user who started it.
 ///
 /// Configure the sidecar with flags or with the same environment variables as Azure's ccr-governance
 /// sidecar. Evidence comes from the hardware or, for testing, from a file that contains both the
@@ -77,7 +77,8 @@ pub struct SidecarArgs {
     /// Port for the local API to listen on
     #[arg(long, env = "GOVERNANCE_PORT", default_value_t = PORT)]
     port: u16,
-    /// Address for the local API to listen on. Any address other than the default exposes the API to other machines
+    /// Address for the local API to listen on. In a TEE or with --any-user, any other address exposes the API to other
+    /// machines
     #[arg(long, default_value = "127.0.0.1", value_name = "IP")]
     address: IpAddr,
     #[command(flatten)]

@@ -2,11 +2,12 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
+use clap::builder::BoolishValueParser;
 use cli_support::{
     argument,
     error::{CommandError, Result},
 };
-use sidecar::{CleanRoom, DataPlace, TokenFile, keep_fresh};
+use sidecar::{CleanRoom, DataPlace, TokenFile, callers::Callers, keep_fresh};
 use tokio::net::TcpSocket;
 
 use crate::{machine, unless_empty};
@@ -27,6 +28,10 @@ pub struct LocalApiArgs {
     /// appended to the path if there is no placeholder
     #[arg(long, env = "ccrgovDataUrl", value_name = "URL", hide_env_values = true)]
     data_url: Vec<String>,
+    /// Outside a TEE, also serve other users and their containers. Every program that can reach the port then obtains
+    /// the data and secrets
+    #[arg(long, env = "ccrgovAnyUser", value_parser = BoolishValueParser::new())]
+    any_user: bool,
 }
 
 /// A local API whose port is bound, but does not accept connections yet.
@@ -36,6 +41,7 @@ pub struct LocalApi {
     address: SocketAddr,
     files: Vec<TokenFile>,
     places: Vec<DataPlace>,
+    callers: Callers,
 }
 
 impl LocalApi {
@@ -54,7 +60,8 @@ impl LocalApi {
         // the port.
         socket.set_reuseaddr(true)?;
         socket.bind(address).map_err(|why| cannot_listen(address, &why))?;
-        Ok(Self { room: room.clone(), address: socket.local_addr()?, socket, files, places })
+        let callers = if args.any_user { Callers::AnyUser } else { Callers::OwnUser }.unless_in_tee(room);
+        Ok(Self { room: room.clone(), address: socket.local_addr()?, socket, files, places, callers })
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -79,15 +86,15 @@ impl LocalApi {
     /// Opens the port immediately, and returns a future that serves requests. Once `stop` completes, the future drains
     /// in-flight responses.
     pub fn listen(self, stop: impl Future<Output = ()> + Send + 'static) -> Result<impl Future<Output = Result>> {
-        let Self { room, socket, address, files, places } = self;
+        let Self { room, socket, address, files, places, callers } = self;
         let listener = socket.listen(BACKLOG).map_err(|why| cannot_listen(address, &why))?;
-        if !address.ip().is_loopback() {
+        if !address.ip().is_loopback() && callers != Callers::OwnUser {
             tracing::warn!(%address, "anyone who can reach this address can obtain the clean room's secrets");
         }
         tracing::info!("the local API is at http://{address}");
         Ok(async move {
             tokio::select! {
-                served = sidecar::serve_data_from(listener, room.clone(), places, stop) => Ok(served?),
+                served = sidecar::serve_data_from(listener, room.clone(), places, callers, stop) => Ok(served?),
                 never = keep_fresh(files, &room) => match never {},
             }
         })

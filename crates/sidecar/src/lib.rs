@@ -30,6 +30,7 @@
 //!
 //! # Invariants
 //!
+//! - Outside a TEE, the local API serves no web page, and by default only its own user (D204).
 //! - If a service's ledger lacks the pinned receipt, the sidecar sends it no requests except to repeat the check.
 //! - A response is used only if the service's custody chain extends the last chain that the sidecar saw.
 //! - In a TEE, the sidecar follows the configured certificate's bound key only to keys that its binding admits (D122).
@@ -37,6 +38,7 @@
 
 #![warn(missing_docs)]
 
+pub mod callers;
 mod clean_room;
 mod committed;
 mod credentials;
@@ -63,7 +65,7 @@ pub use link::{Link, Trust};
 pub use requests::{AnalysisRun, AnalysisText, Charged};
 pub use requests::{Announced, Consent, NewResult, TokenAlgorithm, TokenOptions, TokenRequest};
 pub use secret::Secret;
-pub use server::{serve, serve_data_from, serve_with_data};
+pub use server::{serve, serve_data_from};
 pub use token_file::{TokenFile, keep_fresh};
 
 /// Deprecated name of [`Committed`].

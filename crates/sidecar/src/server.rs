@@ -1,7 +1,6 @@
 //! The sidecar's local REST API for the workloads in a clean room.
 //!
-//! The API has no authentication: any process that can reach the port can obtain everything that is released to the
-//! clean room. It should therefore listen only on the loopback address of a machine with no other tenants.
+//! The API needs no credential: each of its [`Callers`] can obtain everything that is released to the clean room.
 
 mod data_routes;
 mod encryption_routes;
@@ -10,13 +9,15 @@ mod output_routes;
 mod question_routes;
 mod routes;
 
-use std::{future::Future, io, ops::Deref, path::PathBuf, sync::Arc, time::Duration};
+use std::{future::Future, io, ops::Deref, sync::Arc, time::Duration};
 
 use axum::{
     body::Bytes,
-    extract::{FromRequest, FromRequestParts, MatchedPath, Query, Request, State, rejection::QueryRejection},
+    extract::{
+        ConnectInfo, FromRequest, FromRequestParts, MatchedPath, Query, Request, State, rejection::QueryRejection,
+    },
     http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
-    middleware::Next,
+    middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
 use client::{ClientError, TxId};
@@ -36,6 +37,7 @@ use tokio::{net::TcpListener, sync::Notify};
 
 use crate::{
     CleanRoom, Committed, Secret, SidecarError,
+    callers::{Callers, Client},
     data::{self, DataPlace, DataPlaces},
 };
 
@@ -73,20 +75,11 @@ pub async fn serve(
     room: CleanRoom,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
-    serve_with_data(listener, room, None, stop).await
+    let callers = Callers::OwnUser.unless_in_tee(&room);
+    serve_data_from(listener, room, Vec::new(), callers, stop).await
 }
 
-/// Like [`serve`], but also serves the encrypted files in `data_folder`, decrypted, at `GET /data/{owner}/{name}`.
-pub async fn serve_with_data(
-    listener: TcpListener,
-    room: CleanRoom,
-    data_folder: Option<PathBuf>,
-    stop: impl Future<Output = ()> + Send + 'static,
-) -> io::Result<()> {
-    serve_data_from(listener, room, data_folder.map(DataPlace::Folder).into_iter().collect(), stop).await
-}
-
-/// Like [`serve_with_data`], but reads encrypted files from several locations.
+/// Like [`serve`], but serves `callers`, and also decrypts the files in `places` at `GET /data/{owner}/{name}`.
 ///
 /// # Errors
 /// Fails if the listener fails, or with [`io::ErrorKind::InvalidInput`] if a location is invalid.
@@ -94,6 +87,7 @@ pub async fn serve_data_from(
     listener: TcpListener,
     room: CleanRoom,
     places: Vec<DataPlace>,
+    callers: Callers,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> io::Result<()> {
     let places = DataPlaces::new(places).map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, why))?;
@@ -104,6 +98,7 @@ pub async fn serve_data_from(
         stopped.notify_one();
     };
     let app = routes::router(room.clone(), places, Arc::new(RequestGuard::default()));
+    let app = app.layer(from_fn_with_state(callers, admit)).into_make_service_with_connect_info::<Client>();
     let grace = async {
         stopping.notified().await;
         tokio::time::sleep(SHUTDOWN_GRACE).await;
@@ -133,6 +128,20 @@ async fn keep_ready(room: &CleanRoom) {
             tracing::warn!(%why, "failed to update the pinned receipt");
         }
         let _ = tokio::time::timeout(PIN_INTERVAL, room.link().restarted()).await;
+    }
+}
+
+/// Checks the caller first, so that other users cannot take the workload's request slots.
+async fn admit(
+    State(callers): State<Callers>,
+    ConnectInfo(client): ConnectInfo<Client>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let (parts, body) = request.into_parts();
+    match callers.check(&client, &parts.uri, &parts.headers).await {
+        Ok(()) => next.run(Request::from_parts(parts, body)).await,
+        Err(why) => refuse(StatusCode::FORBIDDEN, why.code(), &why.to_string()),
     }
 }
 
@@ -413,7 +422,7 @@ fn bearer(headers: &HeaderMap) -> Result<Secret, SidecarError> {
 
 #[cfg(test)]
 mod tests {
-    use axum::{Router, middleware::from_fn_with_state, routing::get};
+    use axum::{Router, routing::get};
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
         net::{TcpListener, TcpStream},

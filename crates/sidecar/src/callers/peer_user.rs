@@ -4,9 +4,11 @@ use std::{
     fs::File,
     io::{BufRead as _, BufReader},
     net::{IpAddr, SocketAddr},
+    sync::Arc,
 };
 
-use tokio::sync::OnceCell;
+use axum::{extract::connect_info::Connected, serve::IncomingStream};
+use tokio::{net::TcpListener, sync::OnceCell};
 
 /// The kernel's TCP socket tables, in the format described in proc(5).
 const SOCKET_TABLES: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
@@ -20,36 +22,40 @@ const ATTEMPTS: usize = 3;
 const ROOT: u32 = 0;
 
 /// The client of a connection, whose user is looked up at most once.
-#[derive(Debug)]
-pub(crate) struct Client {
+#[derive(Debug, Clone)]
+pub struct Client {
     address: SocketAddr,
     server: Option<SocketAddr>,
-    is_own_user: OnceCell<bool>,
+    is_own_user: Arc<OnceCell<bool>>,
 }
 
 impl Client {
-    pub(crate) fn new(address: SocketAddr, server: Option<SocketAddr>) -> Self {
-        Self { address, server, is_own_user: OnceCell::new() }
+    /// Describes the connection from `address` to the local address `server`.
+    pub fn new(address: SocketAddr, server: Option<SocketAddr>) -> Self {
+        Self { address, server, is_own_user: Arc::default() }
     }
 
-    pub(crate) fn ip(&self) -> IpAddr {
+    /// Returns the client's IP address.
+    pub fn ip(&self) -> IpAddr {
         self.address.ip()
     }
 
-    pub(crate) async fn is_own_user(&self) -> bool {
+    /// Returns `true` if the client is known to run as the same user as this process, or as root.
+    pub async fn is_own_user(&self) -> bool {
         let Some(server) = self.server else { return false };
         *self.is_own_user.get_or_init(|| is_own_user(self.address, server)).await
     }
 }
 
-/// Returns `true` if the connection's client runs as the same user as this process, or as root. Also returns `true` on
-/// systems without socket tables, where the user cannot be determined.
+impl Connected<IncomingStream<'_, TcpListener>> for Client {
+    fn connect_info(stream: IncomingStream<'_, TcpListener>) -> Self {
+        Self::new(*stream.remote_addr(), stream.io().local_addr().ok())
+    }
+}
+
 async fn is_own_user(client: SocketAddr, server: SocketAddr) -> bool {
     let user = rustix::process::geteuid().as_raw();
     let look = move || {
-        if !SOCKET_TABLES.iter().any(|list| File::open(list).is_ok()) {
-            return true;
-        }
         let found = (0..ATTEMPTS)
             .find_map(|_| SOCKET_TABLES.iter().find_map(|list| socket_owner(&File::open(list).ok()?, client, server)));
         found.is_some_and(|owner| owner == user || owner == ROOT)
@@ -93,7 +99,7 @@ fn kernel_format_mapped(address: SocketAddr) -> String {
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::{TcpListener, TcpStream};
+    use tokio::net::TcpStream;
 
     use super::*;
 
