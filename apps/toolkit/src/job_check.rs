@@ -95,7 +95,7 @@ async fn find_problems(
     choice: &EnvironmentChoice,
     installer: Option<&Reporter>,
 ) -> Result<Vec<Problem>> {
-    let directory = tempfile::Builder::new().prefix("cgs-check-").tempdir()?;
+    let directory = crate::new_file::temporary_directory("cgs-check-")?;
     let mut modules = prepared.modules.clone();
     if modules.is_none() && prepared.job.definition.job.environment.is_some() {
         let listed = match (choice, installer) {
@@ -145,7 +145,7 @@ async fn check(
         project.insert("parameters".into(), json!(bindings.values));
         project.insert("duckdbVersion".into(), json!(duckdb));
     }
-    let directory = tempfile::Builder::new().prefix("cgs-check-").tempdir()?;
+    let directory = crate::new_file::temporary_directory("cgs-check-")?;
     let runner = JOB_RUNNER.write(python, directory.path())?;
     ask(&runner, &[JOB_RUNNER.module, "check"], &project.into()).await
 }

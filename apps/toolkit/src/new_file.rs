@@ -19,7 +19,7 @@ use rustix::{
     fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with, syncfs},
     io::Errno,
 };
-use tempfile::NamedTempFile;
+use tempfile::{NamedTempFile, TempDir};
 use tokio::sync::oneshot;
 
 use crate::error::{CliError, Result, bail};
@@ -72,6 +72,11 @@ pub fn directory(file: &Path) -> &Path {
 
 pub fn make_directory(directory: &Path) -> Result {
     fs::create_dir_all(directory).map_err(CliError::file(directory))
+}
+
+/// Creates a temporary directory that only its owner can access.
+pub fn temporary_directory(prefix: &str) -> Result<TempDir> {
+    Ok(tempfile::Builder::new().prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir()?)
 }
 
 /// Creates the temporary file that will become `file`, with permissions no wider than `mode`.
@@ -214,6 +219,12 @@ mod tests {
         assert_eq!(fs::read(&to).unwrap(), b"whole");
         assert_eq!(to.metadata().unwrap().permissions().mode() & 0o777, 0o600);
         assert!(refuse_existing(&to).is_err() && write_new(&to, |_| Ok(())).is_err());
+    }
+
+    #[test]
+    fn temporary_directory_is_private() {
+        let directory = temporary_directory("cgs-test-").unwrap();
+        assert_eq!(directory.path().metadata().unwrap().permissions().mode() & 0o777, 0o700);
     }
 
     #[test]

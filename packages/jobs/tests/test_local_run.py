@@ -30,7 +30,7 @@ def test_try_prints_a_harmless_log_and_replaces_only_an_earlier_run(capsys):
     assert try_script("first.txt") == 0
     printed = capsys.readouterr()
     assert printed.out == "\\x1b[2J<b>é</b>\\r\\u202e\\x9b\n"
-    assert "train.py succeeded" in printed.err and "WITHOUT" not in printed.err
+    assert "train.py succeeded" in printed.err
     assert Path("job-output/outputs/first.txt").read_text() == "patients.csv.gz"
 
     assert try_script("missing/second.txt", "--json") == 1
@@ -49,17 +49,20 @@ def test_try_points_out_that_files_outside_the_output_directory_are_lost(capsys)
     assert "wrote no output files. Only files in cgs_job.outputs are kept" in capsys.readouterr().err
 
 
-def test_try_without_a_sandbox_says_so_and_applies_the_limits(capsys, monkeypatch):
+def test_d206_try_without_a_sandbox_needs_the_option_and_applies_the_limits(capsys, monkeypatch):
     def fail():
         raise SandboxError("bwrap was not found")
 
     monkeypatch.setattr(local_run, "open_sandbox", fail)
-    assert try_script("first.txt") == 0
-    assert "WITHOUT A SANDBOX: bwrap was not found" in capsys.readouterr().err
+    with pytest.raises(SystemExit, match="2"):
+        try_script("first.txt")
+    assert "sandbox is unavailable: bwrap was not found" in capsys.readouterr().err
+    assert not Path("job-output").exists()
+    assert try_script("first.txt", "--no-sandbox") == 0
     assert Path("job-output/outputs/first.txt").read_text() == "patients.csv.gz"
     for code, reason in (("data = b'x' * (100 << 20)", "memory"), ("open('f', 'wb').write(bytes(2 << 20))", "scratch")):
         Path("train.py").write_text(f"import time\n{code}\ntime.sleep(30)")
-        assert try_script("", "--limits", '{"memoryMiB": 64, "scratchMiB": 1}') == 1
+        assert try_script("", "--no-sandbox", "--limits", '{"memoryMiB": 64, "scratchMiB": 1}') == 1
         assert capsys.readouterr().err.endswith(f": {reason} limit\n")
 
 

@@ -43,7 +43,7 @@ MAX_LOCAL_WORKERS = 2
 
 
 def main(argv: Sequence[str]) -> int:
-    """Returns 0 if the script succeeded and 1 if it did not. Exits with 2 if the arguments are invalid."""
+    """Returns 0 if the script succeeded and 1 if it did not. Exits with 2 if the script cannot be run."""
     parser = _parser()
     arguments = parser.parse_args(argv)
     is_project = arguments.script.suffix == ".json"
@@ -58,12 +58,12 @@ def main(argv: Sequence[str]) -> int:
             inputs = _read_inputs(arguments.input, Path(unpacked), is_project)
             script = replace(script, tables=_imported_tables(arguments.input), shows_errors=True)
             engine = find_engine(resources) if workers else None
+            sandbox = None if arguments.no_sandbox else _require_sandbox()
             _clear_directory(arguments.to)
         except (OSError, ValueError, SparkError) as error:
             # The usage text would confuse users of `cgs job try`, which has other options.
             parser.exit(2, f"error: {make_printable(str(error))}\n")
 
-        sandbox = _sandbox_if_available()
         try:
             with tempfile.TemporaryFile() as file:
                 archive = cast(BinaryIO, file)
@@ -143,6 +143,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--parameters", default="{}", metavar="JSON", help="the parameter values, as an object")
     parser.add_argument("--limits", default="{}", metavar="JSON", help="limits to change, as in a job document")
     parser.add_argument("--to", type=Path, default=Path("job-output"), metavar="DIR", help="where to unpack the run")
+    parser.add_argument("--no-sandbox", action="store_true", help="run your own code with your files and network")
     parser.add_argument("--json", action="store_true", help="print the run's record as JSON instead of its logs")
     return parser
 
@@ -215,15 +216,14 @@ def _imported_tables(options: Sequence[str]) -> frozenset[str]:
     return frozenset(identifier for identifier, _, file_format in names if file_format in TABLE_FORMATS)
 
 
-def _sandbox_if_available() -> Sandbox | None:
+def _require_sandbox() -> Sandbox:
     try:
         return open_sandbox()
     except SandboxError as error:
-        _report(
-            f"warning: running WITHOUT A SANDBOX: {error}\n"
-            "The script can use your files and your network here. In a real run it can use neither."
-        )
-        return None
+        raise ValueError(
+            f"the sandbox is unavailable: {error}\n"
+            "Without it, a script can use your files, keys and network. If all the code is your own, pass --no-sandbox"
+        ) from error
 
 
 def _clear_directory(directory: Path) -> None:

@@ -490,12 +490,12 @@ class AsyncMember:
         private_outputs: Sequence[str] = (),
         engine: str | None = None,
         workers: int | None = None,
+        sandbox: bool = True,
     ) -> ScriptOutput:
         """See `Member.try_job`. Cancelling the task does not stop the script."""
         project = {"main": main, "include": include, "environment": environment, "private_outputs": private_outputs}
-        return await self._threads.run(
-            self._member.try_job, script, inputs, parameters, limits=limits, engine=engine, workers=workers, **project
-        )
+        options = {"limits": limits, "engine": engine, "workers": workers, "sandbox": sandbox}
+        return await self._threads.run(self._member.try_job, script, inputs, parameters, **options, **project)
 
     async def propose_job(
         self,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import logging
 import os
 import shutil
 import subprocess
@@ -22,8 +21,6 @@ if TYPE_CHECKING:
     from .budgets import Parameter
     from .clean_room import FilePath
     from .jobs import JobLimits
-
-log = logging.getLogger("cgs")
 
 
 def project_options(
@@ -62,8 +59,6 @@ def try_script(
         if not (directory / "run.json").exists():
             message = done.stderr.decode(errors="replace").strip()
             raise Refused("JobNotTried", message or f"`cgs job try` exited with status {done.returncode}")
-        if not get(json.loads(done.stdout), "sandboxed", bool):
-            log.warning("the script ran without the sandbox, which this machine does not support")
         return read_output(directory)
 
 

@@ -431,14 +431,17 @@ class Member:
         private_outputs: Sequence[str] = (),
         engine: str | None = None,
         workers: int | None = None,
+        sandbox: bool = True,
     ) -> ScriptOutput:
         """Runs a script on sample files on this machine, such as `{"ada/patients": "sample.csv"}`.
 
         This runs `cgs job try`, and needs neither an agent nor a service. A script that fails raises no error, so check
-        the output's `succeeded`. The other arguments are as for `propose_job`.
+        the output's `succeeded`. Pass `sandbox=False` only for your own code, which can then use your files, keys and
+        network. The other arguments are as for `propose_job`.
         """
         project = project_options(main, include, environment, private_outputs)
         project += [f"--{option}={value}" for option, value in engine_fields(engine, workers).items()]
+        project += [] if sandbox else ["--no-sandbox"]
         return try_script(script, inputs, parameters or {}, limits or JobLimits(), project)
 
     def propose_job(

@@ -16,6 +16,7 @@ use toolkit::{
     error::{CliError, Result, argument},
     job_check::{self, Bindings},
     job_runner::{self, JOB_RUNNER},
+    new_file::temporary_directory,
     output::one_line,
     program::Program,
 };
@@ -41,8 +42,7 @@ use crate::context::Context;
 /// no service, and every input needs a sample.
 ///
 /// This requires Python 3.11 or later. The libraries are installed automatically if they are missing.
-/// If the sandbox is unavailable, for example without bubblewrap, cgs warns and runs the script
-/// without it.
+/// The sandbox requires bubblewrap and user namespaces.
 ///
 ///   cgs job try wards.sql --contract study
 ///   cgs job try wards.sql --table --input ada/patients=sample.csv
@@ -79,6 +79,9 @@ pub(crate) struct TryArgs {
     /// Directory for the output files and logs. The files of a previous try are replaced
     #[arg(long, value_name = "DIR", default_value = "job-output")]
     to: PathBuf,
+    /// Run with your files, keys and network, on a machine without the sandbox. Use this only for your own code
+    #[arg(long)]
+    no_sandbox: bool,
     #[command(flatten)]
     limits: LimitArgs,
 }
@@ -98,7 +101,7 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     for note in notes(&script, &samples, keeps_archives) {
         context.note(format!("note: {}", one_line(&note)));
     }
-    let directory = tempfile::Builder::new().prefix("cgs-job-").tempdir()?;
+    let directory = temporary_directory("cgs-job-")?;
     let tables = directory.path().join("tables");
     fs::create_dir(&tables).map_err(CliError::file(&tables))?;
     samples.generate(&tables, context.reporter()).await?;
@@ -126,6 +129,7 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     let mut command = runner.command();
     command.arg("try").arg(&copy).args(options).stdin(Stdio::null());
     command.args(context.output.is_json().then_some("--json"));
+    command.args(args.no_sandbox.then_some("--no-sandbox"));
     let mut program = Program::spawn(JOB_RUNNER.title.to_owned(), command)?;
     let status = tokio::select! {
         status = program.wait() => Some(status?),
