@@ -2,8 +2,9 @@
 //! sample from all of them.
 
 use std::{
-    fs::File,
+    fs::{File, Permissions},
     io::{self, BufWriter, Write as _},
+    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
     path::Path,
 };
 
@@ -22,9 +23,14 @@ pub(crate) struct TimelineExport {
 }
 
 impl TimelineExport {
-    /// Creates the output file, replacing any existing file.
+    /// Creates the output file, which only its owner can read, replacing any existing file.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
-        Ok(Self { file: BufWriter::new(File::create(path)?), pending: Vec::new(), failure: None })
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+        if file.metadata()?.is_file() {
+            // An existing file has kept its mode. Removable disks and network shares can lack permissions.
+            let _ = file.set_permissions(Permissions::from_mode(0o600));
+        }
+        Ok(Self { file: BufWriter::new(file), pending: Vec::new(), failure: None })
     }
 
     pub(crate) fn push(&mut self, entry: &TimelineEntry) {

@@ -55,7 +55,7 @@ impl WorkingDirectory {
     /// Uses the chosen directory, which must be empty or not exist yet, or creates a temporary directory.
     pub fn new(chosen: Option<&Path>, prefix: &str) -> Result<Self> {
         let Some(directory) = chosen else {
-            let temporary = tempfile::Builder::new().prefix(prefix).tempdir()?;
+            let temporary = toolkit::new_file::temporary_directory(prefix)?;
             return Ok(Self { path: temporary.path().to_path_buf(), temporary: Some(temporary) });
         };
         make_directory(directory)?;

@@ -253,7 +253,7 @@ impl Drop for EntriesFile<'_> {
 fn save(file: &Path, report: &Report, options: &PageOptions) -> Result {
     let text =
         if has_extension(file, &["json"]) { audit_report::json(report)? } else { audit_report::html(report, options)? };
-    files::save(file, &text)
+    files::save_private(file, &text)
 }
 
 fn summary(report: &Report, args: &ReportArgs) -> serde_json::Value {

@@ -2,8 +2,9 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File, OpenOptions, TryLockError},
+    fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError},
     io::{ErrorKind, Read, Seek as _, SeekFrom, Write as _},
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
@@ -57,12 +58,12 @@ pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send 
 
 impl BackupDirectory {
     pub(super) fn open(path: &Path) -> Result<Self, BackupError> {
-        fs::create_dir_all(path).map_err(BackupError::file(path))?;
+        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(BackupError::file(path))?;
         let lock = path.join(LOCK_FILE);
         if !lock.exists() && has_files(path)? {
             return Err(BackupError::NoBackup { directory: path.to_owned() });
         }
-        let file = OpenOptions::new().write(true).create(true).truncate(false).open(&lock);
+        let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&lock);
         let file = file.map_err(BackupError::file(&lock))?;
         match file.try_lock() {
             Ok(()) => {}
@@ -82,6 +83,8 @@ impl BackupDirectory {
         let directory = Self { path: path.to_owned(), _lock: file };
         for part in [directory.ledger(), directory.snapshot_dir(), directory.path.join("incoming")] {
             fs::create_dir_all(&part).map_err(BackupError::file(&part))?;
+            // This also closes an existing backup. Removable disks and network shares can lack permissions.
+            let _ = fs::set_permissions(&part, Permissions::from_mode(0o700));
         }
         Ok(directory)
     }
@@ -390,6 +393,18 @@ mod tests {
         let again = BackupDirectory::open(&copy).unwrap();
         let verified = again.verify_chunks(Continuation::default()).unwrap();
         assert_eq!((verified.last, verified.damaged), (None, None));
+    }
+
+    #[test]
+    fn d205_new_and_existing_backups_are_private() {
+        let base = tempfile::tempdir().unwrap();
+        let path = base.path().join("backup");
+        let mode = |name: &str| path.join(name).metadata().unwrap().permissions().mode() & 0o777;
+        drop(BackupDirectory::open(&path).unwrap());
+        assert_eq!(mode(""), 0o700);
+        fs::set_permissions(path.join(LEDGER_DIR), Permissions::from_mode(0o755)).unwrap();
+        BackupDirectory::open(&path).unwrap();
+        assert_eq!([LEDGER_DIR, "snapshots", "incoming"].map(mode), [0o700; 3]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::{
     fs::OpenOptions,
     io::{Seek as _, SeekFrom, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
     path::Path,
     time::Duration,
 };
@@ -48,7 +49,7 @@ pub(super) async fn fetch(
         return Err(ClientError::malformed("the file size", format!("{total} bytes")).into());
     }
     let failed = || BackupError::file(to);
-    let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(to).map_err(failed())?;
+    let mut file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(to).map_err(failed())?;
     let mut done = file.seek(SeekFrom::End(0)).map_err(failed())?;
     if done > total {
         file.set_len(0).map_err(failed())?;
