@@ -23,8 +23,7 @@ ROWS = "patient,ward\nP-1041,cardiology\nP-1042,oncology\nP-1043,cardiology\n"
 # Its arguments are the cgs program, a directory to work in, and the encrypted file.
 WORKLOAD = """set -e
 cd "$2"
-"$1" data open ada/visits "$3" --to opened.csv
-grep -c cardiology opened.csv > count.txt
+"$1" data open ada/visits "$3" --to - | grep -c cardiology > count.txt
 "$1" result submit count.txt --summary "visits in cardiology" --inline
 """
 

@@ -48,5 +48,5 @@ def type_command(command: str, who: str, partners: Partners) -> str:
     for parts in list(partners.directory.glob("*/*.parts")):
         if not (home / parts.name).exists():
             shutil.copytree(parts, home / parts.name)
-    _, log = partners[who].start(command.replace("/dev/shm", str(home)), "ready for")
+    _, log = partners[who].start(command, "ready for")
     return log.read_text()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import signal
@@ -104,3 +105,46 @@ def test_d187_only_the_host_of_a_contract_that_it_voted_for_runs_it(tmp_path: Pa
         assert ada.json("cgs contract show other")["state"] == "Accepted"
         hosted = host.json("cgs room start")["hostedRooms"]
         assert (hosted["rooms"], hosted["skipped"]) == ({}, ["other"])
+
+
+def test_d207_host_runs_only_under_a_policy_that_it_voted_for(tmp_path: Path) -> None:
+    with partners(tmp_path) as everybody:
+        everybody.found(*OWNERS)
+        host, ada = everybody[HOST], everybody["ada"]
+        everybody.propose("study", "queries")
+        agree(everybody, "study")
+        # The host votes for a replacement to which it is no party, so Ada alone decides on its policy.
+        (ada.home / "text.md").write_text("Helio is no party to this contract.\n")
+        roles = "--party ada --reviewer ada --recipient ada"
+        ada.run(f"cgs contract create study-2 --file text.md --replaces study {roles} --for queries")
+        ada.type("cgs contract propose study-2 --vote")
+        for name in (HOST, "birch"):
+            everybody[name].type("cgs review study-2")
+        (ada.home / "policy.json").write_text(json.dumps(ada.json("cgs policy show study")["policy"]))
+        ada.type("cgs policy propose study-2 --file policy.json --kind trusted-host --vote")
+        assert ada.json("cgs policy show study-2")["policy"]
+        hosted = host.json("cgs room start")["hostedRooms"]
+        assert (hosted["rooms"], hosted["skipped"]) == ({}, ["study", "study-2"])
+
+
+def test_d205_rows_stay_in_memory_and_are_swept_after_a_crash(tmp_path: Path) -> None:
+    with partners(tmp_path) as everybody:
+        everybody.found(*OWNERS)
+        host = everybody[HOST]
+        everybody.propose("study", "queries")
+        agree(everybody, "study")
+        assert "is on a disk" in host.run(f"cgs data open ada/patients --to {tools.REPOSITORY}/rows", code=1)
+        script = "echo rows > $CGS_WORK_DIR/table; echo $CGS_WORK_DIR > where; kill -KILL $PPID"
+        host.run(f"cgs room run study -- sh -c '{script}'", code=-signal.SIGKILL)
+        rows = Path((host.home / "where").read_text().strip())
+        assert rows.is_relative_to("/dev/shm")
+
+        # cgs 0.4 kept its work directories on the disk.
+        old = tools.DATA_HOME / "cgs" / f"room-{tmp_path.name}"
+        (old / "jobs-room/run").mkdir(parents=True)
+        (old / "jobs-room/run/patients.table.parquet").write_text("rows")
+        (old / "jobs-room.lock").touch()
+        host.run("cgs room start")
+        assert not rows.exists()
+        assert not (old / "jobs-room/run").exists()
+        shutil.rmtree(old)

@@ -33,7 +33,6 @@ pub static JOB_RUNNER: EmbeddedPackage = EmbeddedPackage {
         download_mb: None,
         is_exact: true,
     },
-    plaintext_directory: "jobs-room/run",
 };
 
 /// Installs the runner for a clean room. A missing bubblewrap is reported before the libraries are downloaded.

@@ -46,8 +46,6 @@ pub struct EmbeddedPackage {
     /// The argument of `python3 -m`.
     pub module: &'static str,
     pub libraries: Libraries,
-    /// The subdirectory of the working directory in which the workload keeps unencrypted data.
-    pub plaintext_directory: &'static str,
 }
 
 /// An embedded package that is ready to run.

@@ -15,7 +15,6 @@ pub static QUERY_ENGINE: EmbeddedPackage = EmbeddedPackage {
         download_mb: Some(100),
         is_exact: false,
     },
-    plaintext_directory: "answers-room/rows",
 };
 
 #[cfg(test)]

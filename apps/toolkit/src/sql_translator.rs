@@ -34,7 +34,6 @@ static PACKAGE: EmbeddedPackage = EmbeddedPackage {
         is_exact: false,
     },
     // The translator reads only synthetic rows.
-    plaintext_directory: "",
 };
 
 /// Takes the folders to import from as arguments, because `PYTHONPATH` cannot hold a path with a colon.

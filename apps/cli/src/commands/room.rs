@@ -11,11 +11,15 @@ mod on_demand;
 mod run;
 mod signals;
 mod supervisor;
+mod work_directory;
 mod workload;
 
 use toolkit::error::Result;
 
 use crate::context::Context;
+
+/// The environment variable with the directory in which a custom workload can keep unencrypted rows.
+pub(crate) const WORK_DIR_VARIABLE: &str = "CGS_WORK_DIR";
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -21,11 +21,14 @@ pub(crate) const STATE_FILE: &str = "state.json";
 
 /// The clean rooms that one profile hosts on this machine.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct HostedRooms {
     /// Whether the supervisor is running.
     pub(crate) running: bool,
     /// The options of `cgs room start`, each after a space. Without them, a restart could put rows on another disk.
     pub(crate) options: String,
+    /// The directory from `--work-dir`, which must be swept after a crash.
+    pub(crate) work_dir: Option<PathBuf>,
     /// Why the supervisor could not look for contracts, or start a clean room.
     pub(crate) error: Option<String>,
     pub(crate) rooms: BTreeMap<String, HostedRoom>,
@@ -64,11 +67,16 @@ impl HostedRooms {
     pub(crate) fn read(context: &Context) -> Option<Self> {
         let supervisor = supervisor(context).ok()?;
         let running = supervisor.running().is_some();
-        let saved: Self = serde_json::from_slice(&fs::read(supervisor.directory.join(STATE_FILE)).ok()?).ok()?;
+        let saved = Self::saved(&supervisor)?;
         match running {
             true => Some(Self { running, ..saved }),
             false => (!saved.rooms.is_empty()).then(|| Self { options: saved.options, ..Self::default() }),
         }
+    }
+
+    /// Returns the state that the supervisor wrote last.
+    pub(crate) fn saved(supervisor: &Background) -> Option<Self> {
+        serde_json::from_slice(&fs::read(supervisor.directory.join(STATE_FILE)).ok()?).ok()
     }
 
     pub(crate) fn is_running(&self, contract: &str) -> bool {

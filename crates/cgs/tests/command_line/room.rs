@@ -162,17 +162,21 @@ fn execution_is_recorded_before_the_workload_starts(person: &TestUser, skip: &st
 fn workload_reads_data_with_one_key_release(person: &TestUser, skip: &str) {
     let left = || person.online("me", async |service| service.contract_terms("trial").await).left[0];
     let before = left();
-    let script = format!("{CGS} data open member0/claims claims.age --to opened && env; exit 7");
+    let script = format!(
+        "{CGS} data open member0/claims claims.age --to \"$CGS_WORK_DIR/opened\" && cp \"$CGS_WORK_DIR/opened\" . && \
+         env; exit 7"
+    );
     let mut command = room(person, &format!("{skip} --keep-env AWS_REGION"), &script);
     let withheld = ["AWS_SECRET_ACCESS_KEY", "VAULT_TOKEN", "CGS_PASSPHRASE_FILE"];
     command.envs(withheld.map(|name| (name, "withheld")));
     command.env("CGS_PROFILE", "me").envs([("AWS_REGION", "r"), ("EPOCHS", "3")]);
     let output = command.output().unwrap();
     assert_eq!(output.status.code(), Some(7), "{output:?}");
-    assert_contains(&String::from_utf8_lossy(&output.stderr), &["has no authentication"]);
     let environment = String::from_utf8_lossy(&output.stdout);
     assert_contains(&environment, &["GOVERNANCE_PORT=", "AWS_REGION=r", "EPOCHS=3"]);
     assert!(!environment.contains("=withheld") && !environment.contains("CGS_PROFILE="));
+    let work = environment.lines().find_map(|line| line.strip_prefix("CGS_WORK_DIR=")).unwrap();
+    assert!(work.starts_with("/dev/shm/") && !fs::exists(work).unwrap(), "{work}");
     let opened = fs::read_to_string(person.directory.join("opened")).unwrap();
     assert_eq!(opened, "rows of claims\n");
 

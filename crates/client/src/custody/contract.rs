@@ -73,7 +73,7 @@ impl Service {
 
     /// Returns whether the caller has voted for every proposal that has shaped a contract's policy. Call this after
     /// reading the policy, so that none of these proposals is missed.
-    async fn has_voted_for_policy(&self, contract: &str) -> Result<bool> {
+    pub async fn has_voted_for_policy(&self, contract: &str) -> Result<bool> {
         let Some(member) = self.calling_member() else {
             return Ok(false);
         };

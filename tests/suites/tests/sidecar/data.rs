@@ -49,7 +49,8 @@ async fn clean_room_opens_member_data_by_name() -> Result<()> {
     for (at, name) in [format!("{owner}/patients"), id.to_owned(), format!("{owner}/encoded")].iter().enumerate() {
         let to = path(&format!("opened-{at}"));
         let opened = ["data", "open", name, &encrypted, "--to", &to, "--sidecar", &address];
-        cgs(Path::new("none"), &opened)?.expect_success("cgs data open")?;
+        let mut command = Command::new(suites::cgs_binary());
+        run(command.args(opened).env("CGS_WORK_DIR", &home))?.expect_success("cgs data open")?;
         run(Command::new("diff").args(["-r", &folder, &to]))?.expect_success("diff")?;
     }
     // Workloads can read the data as a plain HTTP stream, without any cgs library.

@@ -18,16 +18,20 @@ use operations::{
     },
     local_api,
 };
+use process::environment::variable;
 use protocol::owner_access::code::NEEDS_KEY_SERVICE;
 use serde_json::json;
 use toolkit::{
-    error::{CliError, Result, argument},
+    error::{CliError, Result, argument, bail},
     members::MemberDirectory,
     new_file::{InterruptibleWork, directory, is_in_memory, refuse_existing},
 };
 
 use super::key_option::KeyOption;
-use crate::{commands::result::ask_sidecar, context::Context};
+use crate::{
+    commands::{result::ask_sidecar, room::WORK_DIR_VARIABLE},
+    context::Context,
+};
 
 /// Number of leading decrypted bytes needed to distinguish a folder archive from a file.
 const SNIFF_BYTES: u64 = 1024;
@@ -53,7 +57,7 @@ pub(crate) struct OpenArgs {
     /// File to decrypt; use `-` to read from standard input [default: the file that the sidecar finds]
     file: Option<PathBuf>,
 
-    /// Output file or directory, which must not already exist; use `-` for standard output
+    /// New file or directory on a tmpfs or in $CGS_WORK_DIR; use `-` for standard output
     #[arg(long, value_name = "PATH")]
     pub(super) to: PathBuf,
     /// Address of the sidecar's local API [default: localhost, with the port in GOVERNANCE_PORT or 8300]
@@ -85,10 +89,7 @@ pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
     let OpenArgs { name, file, to, sidecar } = &args;
     if to != Path::new("-") {
         refuse_existing(to)?;
-        if !is_in_memory(directory(to)) {
-            let to = to.display();
-            context.note(format!("warning: {to} is on a disk that the host may be able to read. Use a tmpfs instead"));
-        }
+        refuse_disk(to, variable(WORK_DIR_VARIABLE).as_deref().map(Path::new))?;
     }
     let path: Vec<String> = name.splitn(2, '/').map(encode_segment).collect();
     let path = path.join("/");
@@ -112,6 +113,20 @@ pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
     let length = data.length();
     let done = InterruptibleWork::run(move |work| write_plaintext((data, length), &from, &to, work)).await?;
     show(done, context)
+}
+
+/// Refuses a destination where rows would outlast a crash, unless the host has `named` a directory there (D205).
+fn refuse_disk(to: &Path, named: Option<&Path>) -> Result {
+    let parent = directory(to).canonicalize().map_err(CliError::file(directory(to)))?;
+    let named = named.and_then(|named| named.canonicalize().ok());
+    if !is_in_memory(&parent) && !named.is_some_and(|named| parent.starts_with(named)) {
+        bail!(
+            "{} is on a disk. Decrypt to a tmpfs, or into ${WORK_DIR_VARIABLE}, which `cgs room run` sets. Elsewhere, \
+             you can set that variable to a directory on an encrypted disk",
+            to.display()
+        );
+    }
+    Ok(())
 }
 
 /// Has the sidecar find and decrypt the data.
@@ -205,4 +220,19 @@ fn write_plaintext(
     };
     progress.end();
     Ok(Some((path, size)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn d205_rows_reach_a_disk_only_in_the_named_directory() {
+        let disk = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let named = disk.join("src");
+        refuse_disk(Path::new("/dev/shm/rows"), None).unwrap();
+        refuse_disk(&named.join("commands/rows"), Some(&named)).unwrap();
+        assert!(refuse_disk(&named.join("rows"), None).is_err());
+        assert!(refuse_disk(&named.join("../rows"), Some(&named)).is_err());
+    }
 }

@@ -19,7 +19,10 @@ use toolkit::{
     new_file::make_directory,
 };
 
-use super::supervisor::{ROOM_STOP_TIMEOUT, Supervisor};
+use super::{
+    supervisor::{ROOM_STOP_TIMEOUT, Supervisor},
+    work_directory,
+};
 use crate::{
     context::Context,
     support::hosted_rooms::{self, HostedRooms, STATE_FILE},
@@ -33,28 +36,25 @@ const NONE_HOSTED: &str = "this machine hosts no contract yet. A clean room star
 
 /// Run all clean rooms that this machine hosts, in the background
 ///
-/// Starts a clean room for each contract for jobs or queries that you have voted for, and that
-/// admits this machine through `cgs contract propose --host-here`. That includes contracts and
-/// amendments that are accepted later. For any other contract, use `cgs room run`.
+/// Starts a clean room for each contract for jobs or queries that admits this machine through
+/// `cgs contract propose --host-here`, including later contracts and amendments. You must have voted
+/// for the contract and for every change to its policy. For any other contract, use `cgs room run`.
 ///
 /// A clean room that fails starts again after a growing delay, or when you repeat this command.
 /// `cgs status` shows each clean room's state and last error.
 ///
 ///   cgs room start
-///   cgs room start --work-dir /dev/shm/cgs-rooms
-///
-/// The sidecars listen on 127.0.0.1 without authentication. Every user and program on this machine can
-/// obtain the clean rooms' data and secrets, so do not use a shared machine.
+///   cgs room start --work-dir /mnt/encrypted/rooms
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct StartArgs {
     /// Directory of the encrypted files that owners send you themselves [default: the current directory]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Directory for the clean rooms' work directories, which can include unencrypted rows [default:
-    /// $XDG_DATA_HOME/cgs or ~/.local/share/cgs]
+    /// Directory for unencrypted rows that do not fit into memory. Use an encrypted disk [default: a private directory
+    /// in /dev/shm]
     #[arg(long, value_name = "DIR")]
-    work_dir: Option<PathBuf>,
+    pub(super) work_dir: Option<PathBuf>,
     /// Stay in the foreground until Ctrl-C or SIGTERM, for a service manager
     #[arg(long)]
     foreground: bool,
@@ -98,6 +98,7 @@ pub(super) async fn start(args: &StartArgs, context: &Context) -> Result {
     if context.profiles()?.load(&context.profile()?)?.member_key_file.is_none() {
         bail!("this profile has no member key, so it has voted for no contract. Use `cgs room run CONTRACT`");
     }
+    args.work_dir.as_deref().map(work_directory::create).transpose()?;
     let supervisor = hosted_rooms::supervisor(context)?;
     make_directory(&supervisor.directory)?;
     if args.foreground {
@@ -128,7 +129,6 @@ pub(super) async fn start(args: &StartArgs, context: &Context) -> Result {
         tokio::time::sleep(POLL_INTERVAL).await;
     };
     process.detach();
-    context.note("warning: the sidecars have no authentication, so every user of this machine can obtain the data");
     context.show(&json!({ "started": true, "hostedRooms": hosted }), || {
         let rooms = hosted.as_ref().map(|hosted| hosted.text(None, context));
         let rooms = rooms.map(|text| if text.is_empty() { NONE_HOSTED.to_owned() } else { text });
@@ -140,6 +140,7 @@ pub(super) async fn stop(context: &Context) -> Result {
     let profile = context.profile()?;
     let supervisor = hosted_rooms::supervisor(context)?;
     let was_running = supervisor.stop(ROOM_STOP_TIMEOUT + Duration::from_secs(10)).await?;
+    work_directory::sweep(HostedRooms::saved(&supervisor).and_then(|saved| saved.work_dir).as_deref());
     // Without this file, `cgs status` no longer asks for a restart. It is missing if nothing was started.
     let _ = fs::remove_file(supervisor.directory.join(STATE_FILE));
     context.show(&json!({ "stopped": was_running }), || match was_running {

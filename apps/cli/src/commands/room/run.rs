@@ -29,6 +29,7 @@ use super::{
     exchange::Exchange,
     execution::Execution,
     signals::Signals,
+    work_directory,
     workload::{Workload, WorkloadArgs},
 };
 use crate::{
@@ -59,8 +60,9 @@ const LOG_FILTER: &str = "warn";
 /// tells the parties which other files it lacks.
 ///
 /// Starts the sidecar, and then the built-in query engine, the built-in job runner or your own
-/// command. The command finds the sidecar's port in GOVERNANCE_PORT, and cgs returns the command's
-/// exit code. The profile specifies the service and keeps the pinned receipt between runs.
+/// command. The command finds the sidecar's port in GOVERNANCE_PORT, and a private directory for
+/// unencrypted rows in CGS_WORK_DIR. cgs returns the command's exit code. The profile specifies the
+/// service and keeps the pinned receipt between runs.
 ///
 /// Before it starts the workload, cgs checks that this machine's evidence meets the attestation policy,
 /// that all parties consent, and that every granted data set can be opened. It lists everything that is
@@ -69,7 +71,7 @@ const LOG_FILTER: &str = "warn";
 ///
 ///   cgs room run trial -- python3 train.py
 ///   cgs room run study --answers --data-dir tables
-///   cgs room run study --jobs --data-dir data --work-dir /dev/shm/study
+///   cgs room run study --jobs --data-dir data
 ///
 /// A Spark job with N workers needs N + 1 runners that can reach each other, and Java 17 or 21. Run
 /// this command once for each runner. Runners on the same machine need different ports.
@@ -79,9 +81,6 @@ const LOG_FILTER: &str = "warn";
 /// On a machine without a TEE, the parties must first vote to trust its operator:
 ///
 ///   cgs room run study --answers --trusted-host-key operator.key
-///
-/// The sidecar listens on 127.0.0.1 without authentication. Every user and program on this machine can
-/// obtain the clean room's data and secrets while it runs, so do not use a shared machine.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment, override_usage = "cgs room run [OPTIONS] <CONTRACT> [-- <PROGRAM>...]")]
 pub(crate) struct RunArgs {
@@ -110,6 +109,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
         false => LogFormat::Text,
     };
     logging::start(format, logging::from_environment_or(LOG_FILTER));
+    work_directory::sweep(None);
     let own_key = OperatorKey::find(&context.profile()?, context)?;
     // Without a key of the profile's, nothing depends on the service, so a mistake is reported before it is contacted.
     let credentials = own_key.is_none().then(|| args.evidence.credentials()).transpose()?;
@@ -250,10 +250,6 @@ async fn serve(
     let address = api.address();
     let (stop, stopped) = oneshot::channel::<()>();
     let mut serving = pin!(api.listen(async { stopped.await.unwrap_or_default() })?);
-    context.note(format!(
-        "warning: the sidecar at {address} has no authentication, so every user of this machine can obtain the data and \
-         secrets"
-    ));
     let saving = async {
         loop {
             tokio::time::sleep(SAVE_INTERVAL).await;

@@ -23,7 +23,7 @@ use toolkit::{
 };
 use workflows::{check::unless_refused, purpose::Purpose, versions::has_voted_for};
 
-use super::lifecycle::StartArgs;
+use super::{lifecycle::StartArgs, work_directory::sweep};
 use crate::{
     context::Context,
     support::{
@@ -38,7 +38,7 @@ pub(super) const ROOM_STOP_TIMEOUT: Duration = Duration::from_secs(50);
 /// Interval at which the supervisor looks for exits and new contracts.
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Number of intervals after which skipped contracts are examined again, because a policy or an expiry can change.
+/// Number of intervals after which all contracts are examined again, because a policy or an expiry can change.
 const SKIPPED_INTERVALS: u32 = 30;
 
 const FIRST_DELAY_SECONDS: i64 = 5;
@@ -67,17 +67,20 @@ impl<'a> Supervisor<'a> {
         }
         // Other commands trust the state and signal the recorded process as soon as the PID file is locked.
         let retries = unix::signal(SignalKind::user_defined1())?;
+        sweep(HostedRooms::saved(background).and_then(|previous| previous.work_dir).as_deref());
         let _ = fs::remove_file(background.directory.join(STATE_FILE));
         background.record(std::process::id())?;
         let alive = File::open(background.pid_file())?;
         alive.lock()?;
-        let state = HostedRooms { options: args.options()?, ..HostedRooms::default() };
+        let work_dir = args.work_dir.as_deref().map(std::path::absolute).transpose()?;
+        let state = HostedRooms { options: args.options()?, work_dir, ..HostedRooms::default() };
         let mut supervisor = Self { args, background, context, state, processes: BTreeMap::new() };
         let outcome = tokio::select! {
             stopped = stop_requested() => stopped.map_err(CliError::from),
             failed = supervisor.supervise(retries) => failed,
         };
         join_all(supervisor.processes.values_mut().map(|process| process.stop_within(ROOM_STOP_TIMEOUT))).await;
+        sweep(args.work_dir.as_deref());
         outcome
     }
 
@@ -94,7 +97,8 @@ impl<'a> Supervisor<'a> {
                 self.state.skipped.clear();
             }
             self.note_exits()?;
-            let error = Box::pin(self.start_rooms(&live)).await.err().map(|why| why.to_string());
+            sweep(self.args.work_dir.as_deref());
+            let error = Box::pin(self.start_rooms(&live, interval == 0)).await.err().map(|why| why.to_string());
             if let Some(why) = error.as_ref().filter(|_| error != self.state.error) {
                 self.log(&format!("cannot start clean rooms: {why}"));
             }
@@ -131,8 +135,9 @@ impl<'a> Supervisor<'a> {
         Ok(())
     }
 
-    /// Starts the clean rooms that are due. A clean room stops by itself when its contract is replaced.
-    async fn start_rooms(&mut self, live: &LiveService<ProfileSource>) -> Result {
+    /// Starts the clean rooms that are due. If `rechecks`, also stops those whose policy has changed without the
+    /// member's vote. A clean room stops by itself when its contract is replaced.
+    async fn start_rooms(&mut self, live: &LiveService<ProfileSource>, rechecks: bool) -> Result {
         let service = live.service().await?;
         let contracts = service.contracts(Some(ContractState::Accepted)).await?;
         let key = OperatorKey::find(&self.context.profile()?, self.context)?;
@@ -140,6 +145,13 @@ impl<'a> Supervisor<'a> {
         self.state.rooms.retain(|contract, room| room.retry_at.is_none() || contracts.contains(contract));
         let mut outcome = Ok(());
         for contract in contracts {
+            if let Some(process) = self.processes.get_mut(&contract).filter(|_| rechecks)
+                && matches!(service.has_voted_for_policy(&contract).await, Ok(false))
+            {
+                process.stop_within(ROOM_STOP_TIMEOUT).await;
+                self.processes.remove(&contract);
+                self.log(&format!("stopped the clean room for {contract}, whose policy changed without your vote"));
+            }
             if self.processes.contains_key(&contract) || self.state.skipped.contains(&contract) {
                 continue;
             }
@@ -179,7 +191,7 @@ impl<'a> Supervisor<'a> {
 }
 
 /// Returns whether this machine must run the contract's clean room. Anybody can put the public operator key in a policy,
-/// so the member's own vote is required too.
+/// so the member must have voted for both the contract and its policy (D207).
 async fn is_hosted(contract: &str, key: Option<&OperatorKey>, service: &Service) -> client::Result<bool> {
     // Such an ID would become an option of `cgs room run`.
     let Some(key) = key.filter(|_| !contract.starts_with('-')) else { return Ok(false) };
@@ -189,6 +201,7 @@ async fn is_hosted(contract: &str, key: Option<&OperatorKey>, service: &Service)
         && !has_ended
         && has_voted_for(service, &service.contract(contract).await?)
         && key.is_needed(contract, service).await?
+        && service.has_voted_for_policy(contract).await?
         && Purpose::read(service, contract).await?.is_some())
 }
 

@@ -3,21 +3,15 @@
 use std::{
     env,
     ffi::{OsStr, OsString},
-    fs::{self, DirBuilder, File, TryLockError},
     io::{self, IsTerminal as _},
     net::{SocketAddr, TcpListener},
     num::NonZeroU16,
-    os::unix::{
-        fs::{DirBuilderExt as _, MetadataExt as _},
-        process::CommandExt as _,
-    },
+    os::unix::process::CommandExt as _,
     path::{self, Path, PathBuf},
     process::{Command, Stdio},
     time::Duration,
 };
 
-use cli_support::files::is_in_memory;
-use crypto::shell_path;
 use protocol::jobs::ScriptKind;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use toolkit::{
@@ -25,7 +19,7 @@ use toolkit::{
     job_runner,
     new_file::make_directory,
     program::{self, Program},
-    python::{PythonWorkload, data_folder},
+    python::PythonWorkload,
     query_engine::QUERY_ENGINE,
 };
 use workflows::{
@@ -33,7 +27,12 @@ use workflows::{
     purpose::Purpose,
 };
 
-use super::{on_demand::Installer, signals::Signals};
+use super::{
+    WORK_DIR_VARIABLE,
+    on_demand::Installer,
+    signals::Signals,
+    work_directory::{self, WorkDirectory},
+};
 use crate::context::{Context, Session};
 
 /// Time allowed for the workload to exit after a signal, which is also the default in Kubernetes.
@@ -41,9 +40,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Interval at which a built-in workload's directory is checked for its deletion.
 const DELETION_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Maximum number of job runners for one contract that can use the default work directories.
-const MAX_DEFAULT_RUNNERS: usize = 256;
 
 /// The environment that a job runner with default options installs when a job under a contract for jobs needs it.
 const ON_DEMAND: &str = "standard";
@@ -101,9 +97,9 @@ pub(super) struct WorkloadArgs {
     /// the service's machine, if it keeps files]
     #[arg(long, value_name = "DIR", conflicts_with_all = ["answers", "program"])]
     output_dir: Option<PathBuf>,
-    /// Directory for the files of the query engine or the job runner, which can include unencrypted rows [default: a
-    /// directory in $XDG_DATA_HOME/cgs or ~/.local/share/cgs]
-    #[arg(long, value_name = "DIR", conflicts_with = "program")]
+    /// Directory for unencrypted rows that do not fit into memory. Use an encrypted disk [default: a private directory
+    /// in /dev/shm]
+    #[arg(long, value_name = "DIR")]
     work_dir: Option<PathBuf>,
     /// Pass this environment variable to the workload although it can hold a credential; can be repeated
     #[arg(long, value_name = "NAME")]
@@ -156,6 +152,7 @@ impl WorkloadArgs {
 /// A workload that is ready to start.
 pub(super) struct Workload {
     kind: WorkloadKind,
+    directory: WorkDirectory,
     /// Variables that the workload inherits despite [`WITHHELD_PREFIXES`].
     kept: Vec<OsString>,
     data_dir: Option<PathBuf>,
@@ -166,11 +163,8 @@ enum WorkloadKind {
     BuiltIn {
         workload: PythonWorkload,
         arguments: Vec<OsString>,
-        directory: PathBuf,
         /// The libraries that are installed when the job runner asks for them.
         on_demand: Option<Lock>,
-        /// A second instance in the same directory would delete this instance's rows.
-        lock: File,
     },
 }
 
@@ -184,13 +178,21 @@ impl Workload {
         session: &Session,
         context: &Context,
     ) -> Result<Self> {
+        let layout = match (args.jobs, args.answers) {
+            (true, _) => work_directory::JOBS,
+            (_, true) => work_directory::QUERIES,
+            _ => work_directory::PROGRAM,
+        };
+        let url = context.profiles()?.load(&session.profile)?.url;
+        let directory = WorkDirectory::open(args.work_dir.as_deref(), &format!("{url} {contract}"), layout)?;
         let kind = if args.answers || args.jobs {
-            WorkloadKind::built_in(args, contract, session, context).await?
+            WorkloadKind::built_in(args, contract, &directory, session, context).await?
         } else {
             program::require_runnable(&args.program)?;
+            work_directory::create(&directory.rows())?;
             WorkloadKind::Command(args.program.clone())
         };
-        Ok(Self { kind, kept: args.keep_env.clone(), data_dir: data_dir.map(path::absolute).transpose()? })
+        Ok(Self { kind, directory, kept: args.keep_env.clone(), data_dir: data_dir.map(path::absolute).transpose()? })
     }
 
     /// Returns the workload's name for the ledger. It omits the directory and the arguments, which can be confidential.
@@ -210,7 +212,7 @@ impl Workload {
         // Only the foreground process group can read from a terminal. Any other workload gets its own group, so that
         // signals also reach the processes that it starts.
         let shares_terminal = !is_built_in && io::stdin().is_terminal();
-        let (name, mut command) = self.command(port, context)?;
+        let (name, mut command) = self.command(port)?;
         if !shares_terminal {
             command.process_group(0);
         }
@@ -234,7 +236,7 @@ impl Workload {
         let mut is_stopping = false;
         let stop = async {
             let deleted = async {
-                while !self.has_lost_directory() {
+                while !(is_built_in && self.directory.is_deleted()) {
                     tokio::time::sleep(DELETION_INTERVAL).await;
                 }
             };
@@ -263,11 +265,9 @@ impl Workload {
             never = stop => never,
             never = install => never,
         };
-        if let WorkloadKind::BuiltIn { workload, directory, .. } = &self.kind {
-            // A workload that was killed has left its unencrypted rows behind.
-            let _ = fs::remove_dir_all(directory.join(workload.package.plaintext_directory));
-            if self.has_lost_directory() {
-                bail!("the work directory {} was deleted. Start the clean room again", directory.display());
+        if is_built_in {
+            if self.directory.is_deleted() {
+                bail!("the work directory {} was deleted. Start the clean room again", self.directory.path.display());
             }
             if is_stopping {
                 return Ok(());
@@ -276,39 +276,33 @@ impl Workload {
         program.outcome(status)
     }
 
-    fn has_lost_directory(&self) -> bool {
-        matches!(&self.kind, WorkloadKind::BuiltIn { lock, .. } if lock.metadata().is_ok_and(|file| file.nlink() == 0))
-    }
-
     /// Returns the workload's name for messages, and its command.
-    fn command(&self, port: u16, context: &Context) -> Result<(String, Command)> {
+    fn command(&self, port: u16) -> Result<(String, Command)> {
         let (name, mut command) = match &self.kind {
             WorkloadKind::Command(words) => (program::require_runnable(words)?, program::command(words)),
-            WorkloadKind::BuiltIn { workload, arguments, directory, .. } => {
-                // The job runner gives this warning itself.
-                if workload.package.module == QUERY_ENGINE.module && !is_in_memory(directory) {
-                    context.note(format!(
-                        "warning: the query engine can write unencrypted rows to {}. Unless that disk is encrypted, \
-                         choose a tmpfs with --work-dir",
-                        shell_path(directory)
-                    ));
-                }
+            WorkloadKind::BuiltIn { workload, arguments, .. } => {
                 let mut command = workload.command();
-                command.args(arguments).current_dir(directory).stdin(Stdio::null());
+                command.args(arguments).current_dir(&self.directory.path).stdin(Stdio::null());
                 (workload.package.title.to_owned(), command)
             }
         };
         for (name, _) in env::vars_os().filter(|(name, _)| is_withheld(name) && !self.kept.contains(name)) {
             command.env_remove(name);
         }
-        command.env("GOVERNANCE_PORT", port.to_string());
+        command.env("GOVERNANCE_PORT", port.to_string()).env(WORK_DIR_VARIABLE, self.directory.rows());
         command.envs(self.data_dir.iter().map(|directory| ("CGS_DATA_DIR", directory)));
         Ok((name, command))
     }
 }
 
 impl WorkloadKind {
-    async fn built_in(args: &WorkloadArgs, contract: &str, session: &Session, context: &Context) -> Result<Self> {
+    async fn built_in(
+        args: &WorkloadArgs,
+        contract: &str,
+        directory: &WorkDirectory,
+        session: &Session,
+        context: &Context,
+    ) -> Result<Self> {
         let purpose = match args.jobs && args.environment.is_none() {
             // The checks explain why a contract cannot be read, and `standard` suits any contract.
             true => Purpose::read(session, contract).await.unwrap_or_default(),
@@ -316,8 +310,7 @@ impl WorkloadKind {
         };
         let environment = args.lock(purpose)?;
         args.group_address.map(check_group_address).transpose()?;
-        let (directory, lock) = lock_work_directory(args, contract, context)?;
-        let sources = directory.join("jobs-runner");
+        let sources = directory.sources();
         let mut arguments: Vec<OsString> = Vec::new();
         if let Some(address) = args.group_address {
             job_runner::require_java(&sources).await?;
@@ -335,12 +328,12 @@ impl WorkloadKind {
         }
         let workload = match args.jobs {
             true => job_runner::install(&environment, &sources, context.reporter()).await?,
-            false => QUERY_ENGINE.install(&directory.join("answers-engine"), context.reporter()).await?,
+            false => QUERY_ENGINE.install(&sources, context.reporter()).await?,
         };
         if args.jobs {
-            job_runner::require_sandbox(&workload, &directory).await?;
+            job_runner::require_sandbox(&workload, &directory.path).await?;
         }
-        Ok(Self::BuiltIn { workload, arguments, directory, on_demand, lock })
+        Ok(Self::BuiltIn { workload, arguments, on_demand })
     }
 }
 
@@ -359,45 +352,6 @@ fn check_group_address(address: SocketAddr) -> Result {
     TcpListener::bind(address).map(drop).map_err(|why| {
         usage!("cannot listen on {address}: {why}. --group-address needs an address of this machine and a free port")
     })
-}
-
-/// Creates and locks a built-in workload's directory. It outlasts the run, because the workload keeps its identity and
-/// counts its attempts there. Each further job runner takes the first free default directory.
-fn lock_work_directory(args: &WorkloadArgs, contract: &str, context: &Context) -> Result<(PathBuf, File)> {
-    let first = match &args.work_dir {
-        Some(directory) => path::absolute(directory)?,
-        None => {
-            let profile = context.profiles()?.load(&context.profile()?)?;
-            data_folder("room", &format!("{} {contract}", profile.url))?
-        }
-    };
-    let (package, name) = match args.jobs {
-        true => (&job_runner::JOB_RUNNER, "jobs-room.lock"),
-        false => (&QUERY_ENGINE, "answers-room.lock"),
-    };
-    let numbers = (2..=MAX_DEFAULT_RUNNERS).filter(|_| args.jobs && args.work_dir.is_none());
-    let further = numbers.map(|number| first.with_extension(number.to_string()));
-    for directory in [first.clone()].into_iter().chain(further) {
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
-        created.map_err(CliError::file(&directory))?;
-        let file = directory.join(name);
-        let lock = File::create(&file).map_err(CliError::file(&file))?;
-        match lock.try_lock() {
-            Ok(()) if !(args.jobs && has_live_runner(&directory)) => return Ok((directory, lock)),
-            Ok(()) | Err(TryLockError::WouldBlock) => {}
-            Err(TryLockError::Error(why)) => return Err(CliError::file(&file)(why)),
-        }
-    }
-    Err(usage!(
-        "cannot lock {}. Stop {} that uses this directory, or choose a different --work-dir",
-        first.display(),
-        package.title
-    ))
-}
-
-/// A job runner finishes its script even if the `cgs room run` that started it was killed.
-fn has_live_runner(directory: &Path) -> bool {
-    File::open(directory.join("jobs-room/lock")).is_ok_and(|lock| lock.try_lock().is_err())
 }
 
 fn is_withheld(name: &OsStr) -> bool {
