@@ -22,8 +22,7 @@ use crate::{
 
 /// What every front end says about an offer.
 pub const CARRY_OVER_NOTE: &str = "You signed these items before. Each gets its own signature once the replacement is \
-    accepted, unless it has been paused, withdrawn or changed by then. Clean rooms still receive the key of a declined \
-    table until you remove its data.";
+    accepted, unless it has been paused, withdrawn or changed by then.";
 
 /// The choices that have not been signed yet: for each proposal's ID, whether the item with each digest is approved.
 pub type CarryChoices = BTreeMap<String, BTreeMap<String, bool>>;

@@ -93,7 +93,7 @@ impl CarriedItem {
             (_, Some(table)) => {
                 let remove = format!("data remove {} {}", shell_word(&self.contract), shell_word(&table.name));
                 format!(
-                    "Clean rooms still receive the table's key. To delete it and close the earlier answers, run: {}",
+                    "Queries cannot use the table. To delete its key and close the earlier answers, run: {}",
                     context.command(&remove)
                 )
             }
