@@ -5500,16 +5500,6 @@ const _: () = {
     fn serve(a0: tokio::net::TcpListener, a1: sidecar::CleanRoom, a2: impl Send + Sync + Future<Output = ()> + Send + 'static) -> impl Future<Output = std::io::Result<()>> + Send { sidecar::serve(a0, a1, a2) }
 };
 const _: () = {
-    use sidecar::serve_data_from as _;
-    fn serve_data_from_without_send(a0: tokio::net::TcpListener, a1: sidecar::CleanRoom, a2: Vec<sidecar::DataPlace>, a3: impl Future<Output = ()> + Send + 'static) -> impl Future<Output = std::io::Result<()>> { sidecar::serve_data_from(a0, a1, a2, a3) }
-    fn serve_data_from(a0: tokio::net::TcpListener, a1: sidecar::CleanRoom, a2: Vec<sidecar::DataPlace>, a3: impl Send + Sync + Future<Output = ()> + Send + 'static) -> impl Future<Output = std::io::Result<()>> + Send { sidecar::serve_data_from(a0, a1, a2, a3) }
-};
-const _: () = {
-    use sidecar::serve_with_data as _;
-    fn serve_with_data_without_send(a0: tokio::net::TcpListener, a1: sidecar::CleanRoom, a2: Option<std::path::PathBuf>, a3: impl Future<Output = ()> + Send + 'static) -> impl Future<Output = std::io::Result<()>> { sidecar::serve_with_data(a0, a1, a2, a3) }
-    fn serve_with_data(a0: tokio::net::TcpListener, a1: sidecar::CleanRoom, a2: Option<std::path::PathBuf>, a3: impl Send + Sync + Future<Output = ()> + Send + 'static) -> impl Future<Output = std::io::Result<()>> + Send { sidecar::serve_with_data(a0, a1, a2, a3) }
-};
-const _: () = {
     use signer::Result as _;
     fn _same_0<T, E>(value: *const signer::Result<T, E>) -> *const std::result::Result<T, E> { value }
 };

@@ -206,8 +206,8 @@ pub(crate) enum DataCommand {
     /// Decrypt data inside a clean room, using a key from the sidecar
     ///
     /// Specify the data as OWNER/NAME, where OWNER is the member that granted access and NAME is the name
-    /// passed to `cgs data grant`. The key is never written to disk. To keep the data off the disk as well,
-    /// write it to a tmpfs or to standard output. Without FILE, or if the owner's key service holds the
+    /// passed to `cgs data grant`. The key is never written to disk, and the data goes only to a tmpfs,
+    /// into $CGS_WORK_DIR or to standard output. Without FILE, or if the owner's key service holds the
     /// key, the sidecar finds the file in the owner's storage or in its own --data-dir.
     ///
     ///   cgs data open hospital/patients --to /run/patients

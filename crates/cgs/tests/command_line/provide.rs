@@ -56,7 +56,7 @@ impl Site {
 
     /// Returns the columns and the number of rows of an imported table as a workload reads it.
     pub(crate) fn read_table(&self, contract: &str, name: &str) -> Option<typed::Plan> {
-        let script = format!("rm -rf read.parquet; {CGS} data open member0/{name} --to read.parquet");
+        let script = format!("{CGS} data open member0/{name} --to - > read.parquet");
         self.run(contract, &script).ok()?;
         let input = typed::Input::path(&self.path("read.parquet"), false);
         let plan = typed::inspect(&input, &typed::Options::default(), &mut |_| Ok(())).unwrap();
@@ -77,7 +77,7 @@ fn d94_host_cannot_omit_swap_or_roll_back_a_part() {
     let site = Site::new(&["trial"]);
     let provide = || site.owner.run_json("data provide trial claims --allow-trusted-host")["parts"]["uploaded"].take();
     let compare =
-        || site.run("trial", &format!("rm -rf copy; {CGS} data open member0/claims --to copy; diff -r claims copy"));
+        || site.run("trial", &format!("C=$CGS_WORK_DIR/c; {CGS} data open member0/claims --to $C; diff -r claims $C"));
     let long = format!("claims/year=2026/{} ü#.csv", "x".repeat(150));
     for (name, content) in [("claims/_SUCCESS", ""), ("claims/a.csv", "first"), (&long, "other")] {
         site.write(name, content);
