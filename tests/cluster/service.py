@@ -146,6 +146,8 @@ class Service:
                 }
                 for member in self.members
             ]
+            # The faults restart the service at any time, and the workload must continue without the members.
+            settings["command"]["start"]["resume"] = "auto"
             self.settings(settings)
 
         node.program = self.program
@@ -156,10 +158,7 @@ class Service:
         shutil.copy(node.directory / "service_cert.pem", self.certificate)
         self.wait_until_answering(node)
         for member in self.members:
-            who = self.identity(member)
-            login: list[str | Path] = ["login", member, "--url", self.url(node)]
-            login += ["--service-cert", self.certificate, "--member-cert", who.certificate, "--member-key", who.key]
-            self.run(*login, "--profile-dir", self.directory / "profiles").succeeded()
+            self.log_in(member, node)
             # On the platform `virtual` nothing proves the program, which exit code 12 says.
             verified = self.run("service", "verify", member=member)
             assert verified.status == 12, verified.output
@@ -169,6 +168,13 @@ class Service:
                 self.cgs(member, "service", "open")
         wait_until("an open service", lambda: self.network_status(node) == "Open", START_LIMIT)
         self.agree()
+
+    def log_in(self, member: str, node: Node) -> None:
+        """Creates a member's profile."""
+        who = self.identity(member)
+        login: list[str | Path] = ["login", member, "--url", self.url(node)]
+        login += ["--service-cert", self.certificate, "--member-cert", who.certificate, "--member-key", who.key]
+        self.run(*login, "--profile-dir", self.directory / "profiles").succeeded()
 
     def charge(self, amount: int, request: str) -> dict[str, Any]:
         """Returns the request of the clean room to charge thousandths of the budget."""

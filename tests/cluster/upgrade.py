@@ -152,6 +152,11 @@ def start_stored(service: Service, file: Path) -> list[str]:
         node.start()
         service.nodes.append(node)
     service.wait_until_back(service.nodes)
+    # The archive has no profiles, so the members cannot check the restart.
+    for member in service.members:
+        service.log_in(member, service.leader())
+        confirmed = service.cgs(member, "member", "confirm-restart", "--accept-rollback", "--output", "json")
+        assert json.loads(confirmed)["hasSigned"], confirmed
     write(service, "after")
     return [*lost(service, "before"), *lost(service, "after")]
 

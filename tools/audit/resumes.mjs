@@ -9,12 +9,16 @@ import { isDeepStrictEqual } from "node:util";
 
 import { hasContinuityLevel } from "./continuity.mjs";
 import { isQuorum, latestEpoch } from "./custody-chain.mjs";
+import { formatLevel } from "./lookups.mjs";
 import { readRequest } from "./requests.mjs";
-import { ONLY, binaryOf, byKey, jsonOf, textOf, writesTo } from "./state.mjs";
+import { ONLY, binaryOf, byKey, jsonOf, textOf, valueIn, writesTo } from "./state.mjs";
 import {
-  ACCEPTED_ROLLBACKS, CHARGES, MEMBERS_ACKS, MEMBERS_INFO, PROPOSALS, RELEASES, RESUMES, RESUME_MODE, RESUME_WITNESSES,
+  ACCEPTED_ROLLBACKS, CHARGES, FORMAT, MEMBERS_ACKS, MEMBERS_INFO, PROPOSALS, RELEASES, RESUMES, RESUME_MODE, RESUME_WITNESSES,
 } from "./tables.mjs";
 import { leavingMembers } from "./waits.mjs";
+
+// The transaction that raises a service to this format level also changes the mode `auto` to `witnessed`.
+const SWITCH_LEVEL = 9;
 
 export class Resumes {
   // The statement about each restart, by its counter.
@@ -28,6 +32,11 @@ export class Resumes {
     if (!isDeepStrictEqual(found, expected)) {
       const [wanted, given] = [expected, found].map((rows) => rows.map(([id, row]) => `${textOf(id)}: ${row}`).join());
       differ(RESUME_WITNESSES, wanted, given);
+    }
+    const modes = writesTo(entry, RESUME_MODE);
+    const switched = awaitsSwitch(state) && Number(valueIn(entry, FORMAT, ONLY)) >= SWITCH_LEVEL ? [[ONLY, '"witnessed"']] : [];
+    if (!isDeepStrictEqual(modes, switched)) {
+      differ(RESUME_MODE, ...[switched, modes].map((rows) => rows.map(([, mode]) => `${mode}`).join() || "no change"));
     }
     if ((entry.tables.has(RELEASES) || entry.tables.has(CHARGES)) && isHeldBack(state)) {
       differ("release to a clean room", "none before the members have confirmed the restart", "one");
@@ -48,11 +57,13 @@ export class Resumes {
     return found.filter(([id, row]) => this.#isConfirmed(id, row, state, differ));
   }
 
-  #restarted({ view, seqno }, state, counter, { nonce, previousRoot, previousTransactionId }) {
+  #restarted({ view, seqno, tables }, state, counter, { nonce, previousRoot, previousTransactionId }) {
     const transactionId = `${view}.${seqno}`;
     const statement = { counter: Number(counter), nonce, previousRoot, previousTransactionId, transactionId };
     this.#statements.set(Number(counter), statement);
-    if (state.record(RESUME_MODE, ONLY) !== "witnessed") {
+    // Until a service has switched, only the nodes that support the switch ask for confirmations.
+    const isEarly = awaitsSwitch(state) && tables.has(RESUME_WITNESSES);
+    if (!isEarly && state.record(RESUME_MODE, ONLY) !== "witnessed") {
       return [];
     }
     const rows = new Map(state.entries(RESUME_WITNESSES).map(([id]) => [id, null]));
@@ -81,6 +92,10 @@ export class Resumes {
     const isStated = isDeepStrictEqual(JSON.parse(request.payload), this.#statements.get(counter));
     return request.type === "resume" && counter === before.counter && isKept && isStated;
   }
+}
+
+function awaitsSwitch(state) {
+  return state.record(RESUME_MODE, ONLY) === "auto" && formatLevel(state) < SWITCH_LEVEL;
 }
 
 function isHeldBack(state) {

@@ -11,9 +11,9 @@ import { stop } from "./script-process.mjs";
 import { commit, differencesOf, entryOf, entryWithEvents, serviceAt, signApproval } from "./service-keys.fixture.mjs";
 import { ONLY, sortedJson } from "./state.mjs";
 import {
-  ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONSTITUTION, CONTRACT_TERMS, COSE_HISTORY, MEMBERS_INFO, OPEN_PROPOSALS,
-  PROPOSALS, PROPOSALS_INFO, RECOVERIES, RELEASES, RESULT_STEPS, RESUMES, RESUME_MODE, RESUME_WITNESSES, SERVICE_INFO,
-  UNCONFIRMED_RECOVERY, WAITS,
+  ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONSTITUTION, CONTRACT_TERMS, COSE_HISTORY, FORMAT, MEMBERS_INFO,
+  OPEN_PROPOSALS, PROPOSALS, PROPOSALS_INFO, RECOVERIES, RELEASES, RESULT_STEPS, RESUMES, RESUME_MODE, RESUME_WITNESSES,
+  SERVICE_INFO, UNCONFIRMED_RECOVERY, WAITS,
 } from "./tables.mjs";
 
 const ID = "ab".repeat(32);
@@ -58,6 +58,27 @@ test("a restart and its confirmation keep the first restart that a member has mi
   const request = signApproval("ada", { counter: 3, ...record, transactionId: "2.9" }, { type: "resume" });
   const isAccepted = (since) => audit([[RESUME_WITNESSES, "ada", { counter: 3, request, since }]], state, resumes) === "";
   assert.deepEqual([1, 2, undefined].map(isAccepted), [true, false, false]);
+});
+
+test("the mode changes only from auto to witnessed, and exactly when the level rises to 9", () => {
+  const mode = (name) => [RESUME_MODE, ONLY, `"${name}"`];
+  const level = (number) => [FORMAT, ONLY, number];
+  assert.equal(audit([level(9), mode("witnessed")], serviceAt(8, [mode("auto")])), "");
+  assert.equal(audit([level(10)], serviceAt(9, [mode("auto")])), "");
+  assert.equal(audit([level(9)], serviceAt(8, [mode("recovery")])), "");
+  for (const rows of [[level(9)], [mode("witnessed")], [level(9), mode("recovery")]]) {
+    assert.match(audit(rows, serviceAt(8, [mode("auto")])), /resume_mode/);
+  }
+  assert.match(audit([level(9), mode("auto")], serviceAt(8, [mode("witnessed")])), /resume_mode/);
+});
+
+test("a restart before the switch waits for all voters or for none", () => {
+  const restart = (...members) => [[RESUMES, "1", {}], ...members.map((member) => absent(member))];
+  const auto = (level) => serviceAt(level, [[RESUME_MODE, ONLY, '"auto"']]);
+  assert.equal(audit(restart(), auto(8)), "");
+  assert.equal(audit(restart("ada", "birch"), auto(8)), "");
+  assert.match(audit(restart("ada"), auto(8)), /resume_witnesses/);
+  assert.match(audit(restart("ada", "birch"), auto(9)), /resume_witnesses/);
 });
 
 test("nothing that belongs to an absent voter is released", () => {

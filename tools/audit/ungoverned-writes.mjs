@@ -21,7 +21,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import {
   APPLICATION, BUDGETS, CHARGES, MEMBERS_ACKS, MEMBERS_INFO, MEMBER_CERTIFICATES, NODES_CERTIFICATES, NODES_CLAIMS, NODES_INFO,
-  MEMBERS_KEYS, OPEN_PROPOSALS, OPEN_SUBJECTS, RECENT_PROPOSERS, RECOVERY_REQUESTS, RELEASES, RESUME_MODE, RESUME_WITNESSES,
+  MEMBERS_KEYS, OPEN_PROPOSALS, OPEN_SUBJECTS, RECENT_PROPOSERS, RECOVERY_REQUESTS, RELEASES, RESUME_WITNESSES,
   SERVICE_CONFIG, SIGNATURES, SIGNED_TIME, THRESHOLD_FOLLOWS, UNCONFIRMED_RECOVERY, WAITS, ACCEPTED_ROLLBACKS, POLICY_VOTES,
 } from "./tables.mjs";
 import { hasCustodyLevel } from "./custody-chain.mjs";
@@ -37,7 +37,6 @@ import { faultOfWait } from "./waits.mjs";
 
 const GOVERNANCE = "public:ccf.gov.";
 const LISTS = [OPEN_PROPOSALS, OPEN_SUBJECTS, RECENT_PROPOSERS, RECOVERY_REQUESTS, MEMBER_CERTIFICATES];
-const SETTINGS = [APPLICATION, RESUME_MODE];
 const OF_NODES = [NODES_INFO, NODES_CERTIFICATES, NODES_CLAIMS];
 
 export class Outside {
@@ -66,7 +65,7 @@ export class Outside {
     checkTrustedNodes(entry, state, report);
     this.#resumes.check(entry, state, report);
     for (const [table, writes] of entry.tables) {
-      const isGoverned = [GOVERNANCE, POLICY_VOTES].some((prefix) => table.startsWith(prefix)) || [...LISTS, ...SETTINGS].includes(table);
+      const isGoverned = [GOVERNANCE, POLICY_VOTES].some((prefix) => table.startsWith(prefix)) || [...LISTS, APPLICATION].includes(table);
       if (!isGoverned || [...OF_NODES, UNCONFIRMED_RECOVERY, ACCEPTED_ROLLBACKS].includes(table)) {
         continue;
       }

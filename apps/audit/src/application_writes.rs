@@ -170,6 +170,9 @@ fn describe_record(
     let document = DOCUMENTS.iter().find(|(documents, _)| *documents == table);
     match table {
         RESUMES => Some(resumes::describe_restart(base, entry, key, value)),
+        governance::RESUME_MODE => {
+            Some(Description::new(Kind::Restart, "Restarts now need the members' confirmation."))
+        }
         CONTRACTS if scope.has(&id) => Some(describe_contract_draft(base, entry, members, &id, value)),
         RELEASES if scope.has(&id) => Some(describe_release(base, entry, &id, value)),
         CHARGES if scope.has(&id) => Some(charges::describe(base, entry, &id, value)),

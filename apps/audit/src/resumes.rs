@@ -4,16 +4,17 @@ use governance::{
     RESUME_MODE,
     envelope::MessageType,
     genesis::ResumeMode,
-    resume::{self, RESUME_WITNESSES, RESUMES, Witness},
+    resume::{self, RESUME_WITNESSES, RESUMES, Witness, mode},
 };
 use kv::UNIT_KEY;
 use ledger::entry::Entry;
+use protocol::tables::FORMAT;
 
 use crate::{
     compare::{Difference, differences, key_text},
     decision::{self, ReplayBase},
     narrative::{Members, signed_at},
-    records::{json, select_tables, single_record, text, writes_to},
+    records::{json, select_tables, single_record, text, writes_to, written_value},
     report::{Fact, Kind},
     request::RecordedRequest,
     timeline::Description,
@@ -64,8 +65,9 @@ pub(crate) fn describe_restart(base: ReplayBase<'_>, entry: &Entry<'_>, counter:
 /// Checks that the members required to confirm a restart are exactly the voting members at the time.
 fn check_required_witnesses(base: ReplayBase<'_>, entry: &Entry<'_>, counter: &str) -> Vec<Difference> {
     let mut tx = base.tx();
-    let mode = base.state.get(RESUME_MODE, &UNIT_KEY);
-    if mode.and_then(|mode| serde_json::from_slice(&mode.value).ok()) == Some(ResumeMode::Witnessed) {
+    // Until a service has switched, only the nodes that support the switch ask for confirmations.
+    let is_early = matches!(mode::awaits_switch(&mut tx), Ok(true)) && writes_to(entry, RESUME_WITNESSES);
+    if is_early || matches!(mode::recorded(&mut tx), Ok(Some(ResumeMode::Witnessed))) {
         let noted = counter.parse().map_err(|_| "an invalid counter".to_owned());
         let noted = noted.and_then(|counter| resume::begin(&mut tx, counter).map_err(|why| why.to_string()));
         if let Err(why) = noted {
@@ -73,6 +75,19 @@ fn check_required_witnesses(base: ReplayBase<'_>, entry: &Entry<'_>, counter: &s
         }
     }
     differences(tx.writes(), &select_tables(&entry.public, |table| table == RESUME_WITNESSES))
+}
+
+/// Checks that the resume mode changes exactly if a stored service reaches format level 9 (D215).
+pub(crate) fn check_mode(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> {
+    let mut tx = base.tx();
+    if let Some(level) = written_value(entry, FORMAT, &UNIT_KEY) {
+        tx.put(FORMAT, UNIT_KEY.to_vec(), level.clone());
+        if let Err(why) = mode::switch(&mut tx) {
+            return vec![Difference::new("format level and resume mode", "valid records", why.to_string())];
+        }
+    }
+    let of_mode = |writes| select_tables(writes, |table| table == RESUME_MODE);
+    differences(&of_mode(tx.writes()), &of_mode(&entry.public))
 }
 
 /// Checks a transaction that writes restart confirmations. It must contain exactly one member's signed confirmation.

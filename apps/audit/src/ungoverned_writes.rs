@@ -9,7 +9,7 @@
 //! - `members.acks` and the resulting changes (see [`crate::acknowledgement`]).
 //! - Approvals of a new service key, and handovers (see [`crate::service_keys`]).
 //! - Recovery steps (see [`crate::recovery`]).
-//! - Members' confirmations of a restart (see [`crate::resumes`]).
+//! - Members' confirmations of a restart, and the switch of the resume mode (see [`crate::resumes`]).
 //! - Certificates and keys that members renew themselves (see [`crate::acknowledgement`]).
 //! - The custody chain's entries for a restart, an upgrade or a rekey after a recovery (see [`crate::custody`]).
 
@@ -19,7 +19,7 @@ use application::{
 };
 use bytes::Bytes;
 use governance::{
-    APPLICATION, OPEN_PROPOSALS, OPEN_SUBJECTS, RECENT_PROPOSERS, RESUME_MODE,
+    APPLICATION, OPEN_PROPOSALS, OPEN_SUBJECTS, RECENT_PROPOSERS,
     join::{self, Claims},
     member_keys::{MEMBER_CERTIFICATES, MEMBER_KEYS},
     proposals::WAITS,
@@ -72,8 +72,6 @@ const PROPOSAL_RECORDS: [&str; 19] = [
     RETIREMENT_DUE,
     RENEWALS,
 ];
-/// Settings that never change after the first transaction.
-const SETTINGS: [&str; 2] = [APPLICATION, RESUME_MODE];
 const NODE_TABLES: [&str; 3] = [tables::NODES_INFO, tables::NODES_ENDORSED_CERTIFICATES, join::CLAIMS];
 
 /// Returns a difference for each write that would have required a governance decision.
@@ -84,6 +82,7 @@ pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> 
         found.push(Difference::new(BUDGETS, "a key release or charge that accounts for the change", "none"));
     }
     found.extend(custody::check_restart(base, entry));
+    found.extend(resumes::check_mode(base, entry));
     found.extend(consent_changes::check_voteless_withdrawals(base, entry));
     found.extend(check_running_time(base, entry));
     found.extend(statements::check(base, entry));
@@ -97,7 +96,7 @@ pub(crate) fn check(base: ReplayBase<'_>, entry: &Entry<'_>) -> Vec<Difference> 
         }
     }
     for (table, writes) in entry.public.maps() {
-        let is_kept = PROPOSAL_RECORDS.contains(&table) || SETTINGS.contains(&table);
+        let is_kept = PROPOSAL_RECORDS.contains(&table) || table == APPLICATION;
         let needs_decision = table.starts_with(GOVERNANCE) || table.starts_with(POLICY_VOTES) || is_kept;
         if !needs_decision || NODE_TABLES.contains(&table) {
             continue;

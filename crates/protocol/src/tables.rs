@@ -72,8 +72,11 @@ pub const RECOVERY_REHEARSALS: &str = "public:cgs.recovery_rehearsals";
 /// Maps a restart's sequence number to its record, which members and auditors use as proof of the restart.
 pub const RESTARTS: &str = "public:cgs.resumes";
 
+/// The resume mode (D31), as a single JSON string. It changes only if a stored service reaches format level 9 (D215).
+pub const RESUME_MODE: &str = "public:cgs.resume_mode";
+
 /// Members that must confirm the latest service restart. Maps a member ID to `{counter, request?}`, where `request` is
-/// the member's signed confirmation. Empty unless the resume mode is `witnessed`.
+/// the member's signed confirmation.
 pub const RESUME_WITNESSES: &str = "public:cgs.resume_witnesses";
 
 /// Maps a recovery's sequence number to `{createTransactionId, lastTransactionId, …}`. The record holds the service

@@ -44,12 +44,13 @@ pub struct GenesisNode {
 }
 
 /// Determines who must confirm a restart of the service (D31).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ResumeMode {
-    /// The service resumes automatically.
+    /// The service resumes without the members, so a restored disk can undo a withdrawal.
     Auto,
-    /// The service resumes once member agents have signed a confirmation of the restart.
+    /// The service resumes once the members have signed a confirmation of the restart.
+    #[default]
     Witnessed,
     /// The service can resume only through disaster recovery.
     Recovery,

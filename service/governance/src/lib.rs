@@ -62,12 +62,9 @@ mod wait_counters;
 
 pub use context::{Issuer, NodeEffect, PlaceholderIssuer, ServiceContext};
 pub use error::{GovernanceError, Result};
-pub use protocol::tables::{OPEN_PROPOSALS, SERVICE_OPTIONS as OPTIONS_OF_SERVICE};
+pub use protocol::tables::{OPEN_PROPOSALS, RESUME_MODE, SERVICE_OPTIONS as OPTIONS_OF_SERVICE};
 pub use rekey::{rekey_at_restart, send_to_nodes};
 pub use scripts::{Scripts, features, limits as script_limits, script_budget};
-
-/// Table that holds the resume mode (D31) as a single JSON string. It is set when the service is created.
-pub const RESUME_MODE: &str = "public:cgs.resume_mode";
 
 /// Name of the service option that limits unauthenticated callers to the information that they need to assess and
 /// verify the service.

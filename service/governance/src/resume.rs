@@ -10,6 +10,8 @@
 //! consent, so the application releases nothing that belongs to the member until it has signed or left. None of this
 //! depends on a clock.
 
+pub mod mode;
+
 use base64::prelude::*;
 use crypto::AesKey;
 use handler::{ApiError, Output};

@@ -79,7 +79,7 @@ pub struct NodeInfo {
     /// The current service and node certificates.
     pub certificates: Arc<Certificates>,
     pub quote: Quote,
-    /// How the service resumes after a restart, as configured when it was created (D31).
+    /// The resume mode (D31) when the node started. The ledger's mode can since have switched from `auto` (D215).
     pub resume: ResumeMode,
     /// The hex-encoded SHA-256 hash of the running binary.
     pub build_digest: String,

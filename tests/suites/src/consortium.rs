@@ -130,6 +130,21 @@ impl Consortium {
         self.activate(&node.api(None)?).await?;
         self.open(node).await
     }
+
+    /// Signs the last restart as every member that it awaits, without checking the ledger.
+    ///
+    /// # Errors
+    /// If no restart awaits a member, or a request fails.
+    pub async fn confirm_restart(&self, api: &Api) -> Result<()> {
+        let status = api.get("/node/service/resume").await?.expect_status(200)?.json()?;
+        let awaited = status["resume"]["awaited"].as_array().ok_or("no restart awaits the members")?;
+        for member in self.members.iter().filter(|member| awaited.contains(&json!(member.id))) {
+            let request = member.sign("resume", None, status["resume"]["statement"].to_string().as_bytes())?;
+            let path = format!("/gov/resume/members/{}:witness?{API_VERSION}", member.id);
+            api.post_signed(&path, request).await?.expect_status(200)?;
+        }
+        Ok(())
+    }
 }
 
 async fn wait_until_open(api: &Api) -> Result<()> {

@@ -25,7 +25,8 @@ pub struct Settings {
     pub attestation: Option<Value>,
     /// The `command.start.service_configuration.recovery_threshold` setting.
     pub recovery_threshold: u64,
-    /// `command.start.resume`, if not the default.
+    /// `command.start.resume`. Most suites restart nodes without testing confirmations, so a node without
+    /// `attestation` settings defaults to `auto`.
     pub resume: Option<&'static str>,
     /// The `command.recover` section. If set, the node recovers a service instead of creating one.
     pub recover: Option<Value>,
@@ -94,7 +95,7 @@ impl Settings {
             },
             "ledger": {"directory": "ledger", "chunk_size": self.chunk_size},
         });
-        if let Some(resume) = self.resume {
+        if let Some(resume) = self.resume.or(self.attestation.is_none().then_some("auto")) {
             settings["command"]["start"]["resume"] = resume.into();
         }
         if let Some(recover) = &self.recover {

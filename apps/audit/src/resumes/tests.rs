@@ -122,3 +122,33 @@ fn key_release_before_restart_confirmation_is_reported() {
     world.write_application(&release);
     assert_eq!(named(&world), 1);
 }
+
+#[test]
+fn d215_mode_switches_exactly_when_the_level_rises_to_9() {
+    for (level, mode, agrees) in [
+        (Some("9"), Some(r#""witnessed""#), true),
+        (Some("9"), None, false),
+        (Some("9"), Some(r#""recovery""#), false),
+        (None, Some(r#""witnessed""#), false),
+    ] {
+        let mut world = TestConsortium::with_genesis(&|_, _| {}).activated();
+        let mut writes = WriteSet::default();
+        for (table, value) in [(FORMAT, level), (RESUME_MODE, mode)] {
+            if let Some(value) = value {
+                writes.put(table, UNIT_KEY.to_vec(), value);
+            }
+        }
+        world.write_application(&writes);
+        let report = world.audit(&MockConstitution::default());
+        assert_eq!(report.verdict == Verdict::Agrees, agrees, "{level:?} {mode:?}: {:?}", report.contradictions);
+    }
+}
+
+#[test]
+fn d215_restart_before_the_switch_can_be_confirmed() {
+    let mut world = TestConsortium::with_genesis(&|_, _| {}).activated();
+    world.restart(GENUINE);
+    world.confirm(GENUINE);
+    let report = world.audit(&MockConstitution::default());
+    assert_eq!(report.verdict, Verdict::Agrees, "{:?}", report.contradictions);
+}

@@ -15,9 +15,10 @@ use super::*;
 impl TestConsortium {
     /// Sets the format level, as the primary does after an upgrade.
     pub(crate) fn set_level(&mut self, level: u64) {
-        let mut writes = WriteSet::default();
-        writes.put(FORMAT, UNIT_KEY.to_vec(), level.to_string());
-        self.write_application(&writes);
+        let mut tx = Tx::new(self.state.clone());
+        tx.put(FORMAT, UNIT_KEY.to_vec(), level.to_string());
+        governance::resume::mode::switch(&mut tx).unwrap();
+        self.write_application(tx.writes());
     }
 
     /// Returns the writes with which the primary starts the custody chain and the first epoch.

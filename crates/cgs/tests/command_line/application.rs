@@ -88,6 +88,7 @@ fn events_and_releases_are_listed_and_followed_across_restart() {
     assert_eq!(next(), json!({"rows": 1}));
     node.kill();
     node.start();
+    person.run_line("member confirm-restart").expect_exit(0);
     let room = CleanRoom::connect(&node);
     room.report("trial", "run", &json!({"rows": 2}));
     assert_eq!(next(), json!({"rows": 2}), "no event is missing or repeated");

@@ -33,7 +33,8 @@ fn agree(proposer: &TestUser, line: &str, voter: &TestUser) {
 
 /// Starts a service on which `member0` has accepted the contract `trial` and its policy.
 fn with_policy() -> (tempfile::TempDir, Node, TestUser) {
-    let (scratch, node, founder) = open_service();
+    // A copy of the disk must serve requests, to show what protects the members even then.
+    let (scratch, node, founder) = open_service_with(|node| node["command"]["start"]["resume"] = "auto".into());
     founder.write("trial.json", &json!({"purpose": "trial"}));
     founder.run_json("contract create trial --file trial.json");
     founder.decide("contract propose trial");

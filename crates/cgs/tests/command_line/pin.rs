@@ -50,7 +50,9 @@ fn damaged_pin_is_error_until_rollback_is_accepted() {
 #[test]
 #[ignore = "slow"]
 fn d31_rolled_back_service_is_refused_even_past_pinned_seqno() {
-    let (scratch, mut node, person) = open_service();
+    // The restored service must accept writes without a confirmation.
+    let (scratch, mut node, person) =
+        crate::support::open_service_with(|node| node["command"]["start"]["resume"] = "auto".into());
     draft(&person, "kept");
     node.kill();
     let yesterday = scratch.path().join("yesterday");

@@ -158,6 +158,7 @@ impl Membership {
                 tracing::info!("switching to the next format level, which all nodes now support");
                 // A copy of the disk keeps the lower level's rules, so it must not have the secret of later deposits.
                 governance::custody::require_rekey(tx)?;
+                governance::resume::mode::switch(tx)?;
             }
             Ok(handler::Output::no_content())
         };

@@ -47,7 +47,7 @@ pub struct Start {
     pub service_subject_name: String,
     /// The `iss` and `sub` claims of the ledger's COSE signatures.
     pub cose_signatures: CoseSignatures,
-    /// How the service resumes after a restart (D31), or `None` for the platform's default.
+    /// How the service resumes after a restart (D31), or `None` for `witnessed`.
     pub resume: Option<ResumeMode>,
     /// Whether to enable members-only governance, under which unauthenticated callers can read only what they need to
     /// assess and verify the service. Members can change this by vote.

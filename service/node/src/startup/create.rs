@@ -7,7 +7,7 @@ use crypto::{
     issue::{self, Validity},
     shell_path,
 };
-use governance::genesis::{self, Application, GenesisInput, GenesisMember, GenesisNode, ResumeMode};
+use governance::genesis::{self, Application, GenesisInput, GenesisMember, GenesisNode};
 use kv::{State, Tx, TxId};
 use replication::PendingTransaction;
 use serde_json::Value;
@@ -49,7 +49,7 @@ pub(crate) fn prepare(
             (Identity { mac_key: stored.mac_key, ..identity }, genesis)
         }
     };
-    let node = plan.describe(&identity, resume_mode(plan, command), build_digest.clone(), TxId::default());
+    let node = plan.describe(&identity, command.resume.unwrap_or_default(), build_digest.clone(), TxId::default());
     let ledger = absolute(&plan.config.ledger.directory);
     let transaction = move |view| {
         tracing::info!(ledger = %ledger.display(), "creating a new service");
@@ -64,16 +64,12 @@ pub(crate) fn prepare(
     })
 }
 
-fn resume_mode(plan: &Plan<'_>, command: &Start) -> ResumeMode {
-    command.resume.unwrap_or_else(|| plan.default_resume_mode())
-}
-
 /// Generates the keys for a new service, and checks that the service can be created.
 pub(crate) fn new_service(plan: &Plan<'_>, command: &Start) -> Result<(Identity, Genesis)> {
     let key = plan.founding_key.as_ref().map_or_else(NewKey::generate, NewKey::try_clone)?;
     let baseline = key.baseline.clone();
     let identity = identity(plan.config, command, key, plan.node_key()?, &plan.names, plan.now)?;
-    let node = plan.describe(&identity, resume_mode(plan, command), String::new(), TxId::default());
+    let node = plan.describe(&identity, command.resume.unwrap_or_default(), String::new(), TxId::default());
     let genesis =
         Genesis::read(plan.config, command, &identity, &node, &plan.names, plan.join_policy(&identity), baseline)?;
     (plan.check_constitution)(genesis.constitution())?;

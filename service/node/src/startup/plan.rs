@@ -174,11 +174,6 @@ impl<'a> Plan<'a> {
         }
     }
 
-    /// Returns the resume mode that a new service uses if none is configured.
-    pub(crate) fn default_resume_mode(&self) -> ResumeMode {
-        if self.attested.is_some() { ResumeMode::Witnessed } else { ResumeMode::Auto }
-    }
-
     /// Returns the join policy for a new service key, which accepts this node's claims.
     pub(crate) fn join_policy(&self, identity: &Identity) -> JoinPolicy {
         self.attested.as_ref().map_or_else(node_record::join_policy, |node| node.join_policy_for(identity.binding()))

@@ -219,7 +219,7 @@ fn put_record(tx: &mut Tx, before: &CommittedState, node: &NodeInfo, version: u6
     }
     Table::<Value>::plain(RESUMES).put(tx, &counter.to_string(), &record);
     governance::custody::record_restart(tx, &nonce)?;
-    if node.resume == ResumeMode::Witnessed {
+    if resume::mode::needs_confirmation(tx)? {
         let awaited = resume::begin(tx, counter)?;
         tracing::info!(awaited, "key releases and changes are blocked until the members confirm this restart");
     }

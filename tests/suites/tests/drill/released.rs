@@ -98,12 +98,22 @@ async fn check_start_from_disk(release: &str) -> Result<()> {
     let mut node = Node::prepare(&stored, keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
     let api = node.api(Some(consortium.first()))?;
+    // The disk could be a backup from before the service's switch to confirmed restarts (D215).
+    let draft = serde_json::json!({"data": "written by this release"});
+    api.put("/app/contracts/new-release", &draft).await?.expect_status(503)?;
+    consortium.confirm_restart(&api).await?;
     let before = ReadableState::from_json(&std::fs::read(stored.join("answers.json"))?)?;
     let differences = before.differences(&api, &[]).await?;
     assert!(differences.is_empty(), "{release}: {}", differences.join("\n"));
-    let draft = serde_json::json!({"data": "written by this release"});
     api.put("/app/contracts/new-release", &draft).await?.expect_status(200)?;
+    node.wait_for_log("switching to the next format level")?;
     node.stop().await?;
+    node.start().await?;
+    assert_eq!(node.api(None)?.get("/node/state").await?.json()?["resume"]["mode"], "witnessed", "{release}");
+    consortium.confirm_restart(&node.api(None)?).await?;
+    node.stop().await?;
+    suites::recompute(&node.ledger(), &[])?.expect_success("recompute.mjs")?;
+    suites::audit_report(&node.ledger(), &node.service_certificate(), &[])?.expect_success("cgs audit report")?;
     node.verify_ledger()?.expect_success("cgs ledger verify")?;
     assert!(before.success_count() > 0, "{release}: no responses were compared");
     Ok(())

@@ -113,7 +113,11 @@ impl<'a> Service<'a> {
         let keys = KeyFolder::with_share_holders(&host.directory.join("keys"), 1)?;
         Ok(Self {
             host,
-            node: Node::prepare(&host.directory.join("node"), keys.path(), Settings::on_free_port()?)?,
+            node: Node::prepare(
+                &host.directory.join("node"),
+                keys.path(),
+                Settings { resume: Some("witnessed"), ..Settings::on_free_port()? },
+            )?,
             consortium: Consortium::from_keys(&keys)?,
             keys,
         })

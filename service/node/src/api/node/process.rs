@@ -59,10 +59,11 @@ pub(crate) fn state(context: &NodeContext, _: &Input) -> HandlerResult<NodeState
     let mut tx = context.committed_tx();
     let is_recovering = service::status(&mut tx).is_ok_and(ServiceStatus::is_recovering);
     let progress = context.service.private_tables_progress().filter(|_| is_recovering);
+    let mode = resume::mode::recorded(&mut tx)?.unwrap_or(node.resume);
     let state = NodeState {
         last_signed_seqno: context.service.last_signature(),
         node_id: node.node_id.clone(),
-        resume: describe_resume(node.resume, &node.quote, resume::awaited(&mut tx)?),
+        resume: describe_resume(mode, &node.quote, resume::awaited(&mut tx)?),
         startup_seqno: node.startup_seqno,
         state: match (is_recovering, &progress) {
             (true, Some(_)) => "ReadingPrivateLedger",

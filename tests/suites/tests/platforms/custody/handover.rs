@@ -147,7 +147,7 @@ fn d81_handover_makes_a_service_strict_but_does_not_prove_its_past() -> Result<(
     isolated(async |host| {
         let mut strict = StrictService::found(&host).await?;
         let keys = KeyFolder::with_share_holders(&host.directory.join("keys"), 3)?;
-        let settings = Settings { recovery_threshold: 2, ..Settings::on_free_port()? };
+        let settings = Settings { recovery_threshold: 2, resume: Some("witnessed"), ..Settings::on_free_port()? };
         let mut node = Node::prepare(&host.directory.join("earlier"), keys.path(), settings)?;
         node.set_launcher(strict.launcher(OLD));
         node.start().await?;

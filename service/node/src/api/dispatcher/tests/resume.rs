@@ -15,8 +15,7 @@ const CONSENT: &str = "/app/contracts/c/runtimeoptions/execution/status";
 /// Creates an open service with an active member and an accepted contract, then stops it. Also returns the ID of the
 /// transaction just before the final signature.
 async fn stopped_service() -> (Fixture, TxId) {
-    let mut fixture = Fixture::new();
-    fixture.config["command"]["start"]["resume"] = json!("witnessed");
+    let fixture = Fixture::new();
     let started = fixture.start_at(NOW).await.unwrap();
     open_service(&started).await;
     accept_contract(&Executor::new(started.replica.clone(), Arc::default()), 9).await;
