@@ -199,6 +199,8 @@ class Collaboration:
         self.is_hosting = False
         assert "`cgs service start`" in self.partners[HOST].run("cgs status", code=UNREACHABLE)
         self.act(HOST, "cgs service start")
+        for name in MEMBERS:
+            self.partners[name].run("cgs status")
         self.request_result()
 
     def amend(self) -> None:

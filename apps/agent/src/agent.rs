@@ -53,6 +53,7 @@ pub struct Settings {
     reminders: Reminders,
     page: Option<String>,
     watch_interval: Duration,
+    confirms_restarts: bool,
     data_store: Option<PathBuf>,
 }
 
@@ -71,6 +72,7 @@ impl Settings {
             reminders: Reminders::default(),
             page: None,
             watch_interval: WATCH_INTERVAL,
+            confirms_restarts: true,
             data_store: None,
         }
     }
@@ -92,6 +94,11 @@ impl Settings {
     pub fn for_pages_only(mut self) -> Self {
         self.guard = self.guard.for_pages_only();
         self
+    }
+
+    /// Leaves the confirmation of every restart to the web UI's users.
+    pub fn without_automatic_confirmation(self) -> Self {
+        Self { confirms_restarts: false, ..self }
     }
 
     /// Also serves browsers that belong to other or unidentified users of this machine. This is needed on WSL, which
@@ -190,6 +197,7 @@ pub(crate) struct Inner {
     /// Source of the signatures awaiting dual approval, if one has been registered.
     pub(crate) held_signatures: OnceLock<Arc<dyn HeldSignatures>>,
     pub(crate) watch_interval: Duration,
+    pub(crate) confirms_restarts: bool,
     pub(crate) data_store: Option<PathBuf>,
     /// The problem that the last periodic check of the service found, if any.
     pub(crate) problem: Mutex<Option<String>>,
@@ -226,6 +234,7 @@ impl Agent {
             latest_news: Mutex::default(),
             held_signatures: OnceLock::new(),
             watch_interval: settings.watch_interval,
+            confirms_restarts: settings.confirms_restarts,
             data_store: settings.data_store,
             problem: Mutex::default(),
             restarts: Restarts::default(),

@@ -2,22 +2,21 @@
 
 use std::time::Duration;
 
-use client::{ClientError, PinPolicy, Service, pin::Fork};
+use client::{ClientError, Service, pin::Fork, resume::Checked};
 use locks::Mutex;
+use workflows::restart::{self, RestartOutcome};
 
 use crate::{
     caller::Member,
-    link::ServiceLink,
     metrics::{Confirmation, Metrics},
     workspace::Workspace,
 };
 
-/// Interval between polls for a restart, on services whose members must confirm restarts.
+/// Interval between polls for a restart.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of times that one service restart can make the agent check the service immediately, ahead of its
 /// periodic check.
 const MAX_EXTRA_CHECKS: u32 = 3;
-const WITNESSED: &str = "witnessed";
 
 /// Tracks the most recent service restart that the agent has noticed.
 #[derive(Debug, Default)]
@@ -66,9 +65,23 @@ pub(crate) async fn confirm(
     member: &Member,
     service: &Service,
 ) -> Result<Option<String>, Fork> {
-    let (counted, problem) = match sign(restarts, member, service).await {
-        Ok(false) => return Ok(None),
-        Ok(true) => (Confirmation::Signed, None),
+    let permit = |checked: &Checked| {
+        if member.uses_hardware_token() && !restarts.may_ask(&checked.status.statement.nonce) {
+            let what = "a signature from the hardware token (run `cgs member confirm-restart` to request it again)";
+            return Err(ClientError::NotYet { what: what.into() });
+        }
+        Ok(())
+    };
+    let (counted, problem) = match restart::confirm_automatically(service, permit).await {
+        Ok(RestartOutcome::NotAwaited) => return Ok(None),
+        Ok(RestartOutcome::Confirmed) => {
+            tracing::info!("confirmed the service restart; no transactions are missing");
+            (Confirmation::Signed, None)
+        }
+        Ok(RestartOutcome::Doubtful(doubt)) => {
+            let problem = format!("confirm the service restart with `cgs member confirm-restart`, because {doubt}");
+            (Confirmation::Refused, Some(problem))
+        }
         Err(ClientError::Forked { fork }) => {
             metrics.count_confirmation(Confirmation::Refused);
             return Err(fork);
@@ -80,66 +93,25 @@ pub(crate) async fn confirm(
     Ok(problem)
 }
 
-/// Confirms the restart. Returns `false` if there is no restart to confirm.
-async fn sign(restarts: &Restarts, member: &Member, service: &Service) -> client::Result<bool> {
-    let Some(checked) = service.check_resume(PinPolicy::Enforce).await? else {
-        return Ok(false);
-    };
-    let statement = &checked.status.statement;
-    if member.uses_hardware_token() && !restarts.may_ask(&statement.nonce) {
-        return Err(ClientError::NotYet {
-            what: "a signature from the hardware token (run `cgs member confirm-restart` to request it again)".into(),
-        });
-    }
-    let awaited = service.witness_resume(&checked).await?.awaited.len();
-    tracing::info!(
-        transaction = statement.transaction_id,
-        awaited,
-        "confirmed the service restart; no transactions are missing"
-    );
-    Ok(true)
-}
-
 /// Waits until the service has a new key, or needs this member to confirm a restart. Polls without the member's key,
-/// because a hardware token may need a touch for each connection. Never returns if the service does not require members
-/// to confirm restarts.
+/// because a hardware token may need a touch for each connection.
 pub(crate) async fn wait_for_restart(restarts: &Restarts, workspace: &Workspace) {
     let (Some(member), Some(link)) = (workspace.member(), &workspace.service) else {
         return std::future::pending().await;
     };
-    let mut is_witnessed = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        if is_witnessed.is_none() {
-            is_witnessed = mode(link).await.map(|mode| mode == WITNESSED);
-        }
-        match is_witnessed {
-            Some(false) => return std::future::pending().await,
-            // A service with a new key does not report its mode to the old connection.
-            None | Some(true) => {
-                let status = async { link.without_identity()?.resume_status().await };
-                let event = match status.await {
-                    Ok(status) => {
-                        status.filter(|status| status.awaits(&member.id)).map(|status| status.statement.nonce)
-                    }
-                    // The check follows the service to its new key, and the replaced certificate identifies that event.
-                    Err(ClientError::ServiceChanged { .. }) => {
-                        link.profile().ok().map(|profile| profile.service_certificate)
-                    }
-                    Err(_) => None,
-                };
-                if event.is_some_and(|event| restarts.notice(&event)) {
-                    return;
-                }
-            }
+        let status = async { link.without_identity()?.resume_status().await };
+        let event = match status.await {
+            Ok(status) => status.filter(|status| status.awaits(&member.id)).map(|status| status.statement.nonce),
+            // The check follows the service to its new key, and the replaced certificate identifies that event.
+            Err(ClientError::ServiceChanged { .. }) => link.profile().ok().map(|profile| profile.service_certificate),
+            Err(_) => None,
+        };
+        if event.is_some_and(|event| restarts.notice(&event)) {
+            return;
         }
     }
-}
-
-/// Returns the service's resume mode, or `None` if the service does not respond.
-async fn mode(link: &ServiceLink) -> Option<String> {
-    let state = link.without_identity().ok()?.node_state().await.ok()?;
-    Some(state.resume.map_or_else(String::new, |resume| resume.mode))
 }
 
 #[cfg(test)]

@@ -56,9 +56,7 @@ async fn inspect(agent: &Inner, inboxes: &Sender<Option<Arc<InboxSnapshot>>>) {
         tokio::select! {
             () = tokio::time::sleep(agent.watch_interval) => {}
             () = agent.reconfigured.notified() => {}
-            // An agent that serves only the web UI does not poll for service restarts, because its user confirms them
-            // in the web UI.
-            () = resume::wait_for_restart(&agent.restarts, &workspace), if !agent.guard.is_for_own_user() => {}
+            () = resume::wait_for_restart(&agent.restarts, &workspace) => {}
         }
     }
 }
@@ -156,16 +154,17 @@ async fn inbox(
     if let Err(why) = resending.await {
         tracing::warn!(%why, "a withdrawal is still pending");
     }
-    // An agent that serves only the web UI signs nothing automatically, because its user signs in the web UI.
-    let member = workspace.member().filter(|_| !agent.guard.is_for_own_user());
-    let problem = match member {
+    let problem = match workspace.member() {
+        // The check also registers the profile, which the member's other profiles rely on.
+        Some(_) if !agent.confirms_restarts => service.check_new_restart().await.err().map(|why| why.to_string()),
         Some(member) => resume::confirm(&agent.restarts, &agent.metrics, member, &service)
             .await
             .map_err(|fork| ClientError::Forked { fork })?,
         None => None,
     };
     let mut items = service.inbox().await?.items;
-    if let Some(member) = member
+    // The user of an agent that serves only the web UI signs everything else there.
+    if let Some(member) = workspace.member().filter(|_| !agent.guard.is_for_own_user())
         && daily_acknowledgement::sign(&agent.last_signature, member, &service, &items).await
     {
         items = service.inbox().await?.items;

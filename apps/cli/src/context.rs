@@ -16,7 +16,10 @@ use toolkit::{
     reporter::Reporter,
     suggested_commands::FollowUp,
 };
-use workflows::versions::Versions;
+use workflows::{
+    restart::{self, RestartOutcome},
+    versions::Versions,
+};
 
 use crate::support::{contract_name::ContractName, known_names::NameCache, operator_key::keys_directory};
 
@@ -63,6 +66,8 @@ pub(crate) struct Context {
     profile: Option<String>,
     /// Whether the service must still contain the last transaction that the profile has seen.
     pub(crate) pin: PinPolicy,
+    /// Whether connecting confirms a restart that has lost nothing.
+    confirms_restarts: bool,
     reporter: Reporter,
     /// Returns the command-line arguments that are neither subcommands nor options.
     typed: fn() -> Vec<String>,
@@ -98,6 +103,7 @@ impl Context {
             verbose: global.verbose,
             profile: global.profile,
             pin: if global.accept_rollback { PinPolicy::Forget } else { PinPolicy::Enforce },
+            confirms_restarts: !global.accept_rollback,
             reporter,
             typed,
             results: Results::Printed,
@@ -121,6 +127,11 @@ impl Context {
     /// Like [`Self::for_step`], for a step that prints text even if this command prints JSON.
     pub(crate) fn for_text(&self, profile: &str, results: Results) -> Self {
         Self { output: Printer::new(Format::Table), ..self.for_step(profile, results) }
+    }
+
+    /// Returns the context for a command that confirms a restart itself.
+    pub(crate) fn without_automatic_confirmation(&self) -> Result<Self> {
+        Ok(Self { confirms_restarts: false, ..self.for_step(&self.profile()?, self.results) })
     }
 
     pub(crate) fn profiles(&self) -> Result<&Profiles> {
@@ -376,6 +387,9 @@ impl Context {
             // delivered.
             Err(why) => self.note(format!("warning: could not report the accepted rollback to the service yet: {why}")),
         }
+        if self.confirms_restarts {
+            Box::pin(self.confirm_restart(&service)).await?;
+        }
         if resends_withdrawals {
             self.resend_withdrawals(&service, &[]).await;
         }
@@ -418,6 +432,24 @@ impl Context {
 }
 
 impl Context {
+    /// Confirms a restart that has lost nothing, or says why the member must decide. Only a rollback stops the command.
+    async fn confirm_restart(&self, service: &Service) -> Result {
+        match restart::confirm_automatically(service, |_| Ok(())).await {
+            Ok(RestartOutcome::NotAwaited) => {}
+            Ok(RestartOutcome::Confirmed) => {
+                self.note("note: confirmed the service's restart, which lost nothing that you had seen")
+            }
+            Ok(RestartOutcome::Doubtful(doubt)) => self.remark(&format!(
+                "note: the service has restarted, and {doubt}. Check your consents with `cgs member review`, and then \
+                 run `cgs member confirm-restart`"
+            )),
+            Err(why @ ClientError::Forked { .. }) => return Err(why.into()),
+            // A request that needs the confirmation fails with the command that explains this error.
+            Err(why) => tracing::debug!(%why, "could not check for a restart"),
+        }
+        Ok(())
+    }
+
     /// Says how to repair a profile if the error is about its missing key or certificate file.
     fn explain_moved_key(&self, error: CliError, name: &str) -> CliError {
         let profile = self.profiles.as_ref().and_then(|profiles| profiles.load(name).ok());

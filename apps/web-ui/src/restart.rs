@@ -1,8 +1,9 @@
 //! The page on which each member confirms the service's most recent restart.
 
 use askama::{Template, filters::Safe};
-use client::{AccessWithdrawal, PinPolicy, resume::Status};
+use client::{PinPolicy, resume::Status};
 use serde::Deserialize;
+use workflows::restart::{RestartDoubt, doubts};
 
 use crate::{
     FormPermission,
@@ -26,7 +27,7 @@ pub(crate) fn routes() -> Routes {
 struct RestartPage {
     frame: PageLayout,
     restart: Option<RestartView>,
-    refused: Vec<AccessWithdrawal>,
+    doubts: Vec<RestartDoubt>,
 }
 
 impl ApprovalPage for RestartPage {
@@ -77,8 +78,8 @@ async fn restart(visit: PageContext) -> Result {
         seen: seen(&checked.status.statement),
         last_seen: checked.last_seen.map_or_else(String::new, |last| last.to_string()),
     });
-    let refused = match checked {
-        Some(_) => workflows::withdrawals::refused(service).await?,
+    let doubts = match &checked {
+        Some(checked) => doubts(service, checked).await?,
         None => Vec::new(),
     };
     let status = match checked {
@@ -86,7 +87,7 @@ async fn restart(visit: PageContext) -> Result {
         None => service.resume_status().await?,
     };
     let restart = status.map(|status| RestartView::new(status, request, &visit));
-    Ok(approval_page(&RestartPage { frame: visit.frame(Section::Inbox), restart, refused }))
+    Ok(approval_page(&RestartPage { frame: visit.frame(Section::Inbox), restart, doubts }))
 }
 
 impl RestartView {

@@ -79,6 +79,7 @@ pub mod privacy;
 pub mod purpose;
 mod recent_contracts;
 mod remarks;
+pub mod restart;
 pub mod results;
 pub mod risks;
 pub mod tables;
@@ -86,7 +87,6 @@ pub mod tasks;
 pub mod terms;
 mod text;
 pub mod versions;
-pub mod withdrawals;
 
 pub use absent::{if_available, if_found};
 pub use actions::{

@@ -74,6 +74,7 @@ pub mod custody;
 mod custody_head;
 mod endpoint;
 mod error;
+mod file_identity;
 mod files;
 mod governance;
 mod identity;

@@ -16,7 +16,14 @@ pub use crate::error::Fork;
 
 /// The file next to the pin that stores the head of the custody chain that the profile has verified.
 pub(crate) const CUSTODY_HEAD_FILE: &str = "custody.json";
-use crate::{Result, files};
+use crate::{
+    Result,
+    file_identity::{self, FileIdentity, SelfIdentifying},
+    files,
+};
+
+/// The file next to the pin that stores the ID with which the profile registers itself.
+const PROFILE_ID_FILE: &str = "profile-id.json";
 
 const PIN_DESCRIPTION: &str = "a pinned receipt";
 
@@ -93,6 +100,26 @@ struct PinFileContents {
     /// a previous pin proves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     earlier: Vec<Pin>,
+    #[serde(default)]
+    notes: RestartNotes,
+    file: Option<FileIdentity>,
+}
+
+/// What a profile remembers in order to confirm restarts automatically.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RestartNotes {
+    /// The last Raft view in which the profile was registered, and no restart awaited its member.
+    pub(crate) checked_view: Option<u64>,
+    /// Whether the pin file is a copy, and the profile has confirmed no restart since.
+    pub(crate) is_restored: bool,
+}
+
+impl SelfIdentifying for PinFileContents {
+    const DESCRIPTION: &'static str = PIN_DESCRIPTION;
+
+    fn identity(&mut self) -> &mut Option<FileIdentity> {
+        &mut self.file
+    }
 }
 
 impl PinFileContents {
@@ -106,7 +133,7 @@ impl PinFileContents {
             earlier.truncate(MAX_PREVIOUS_PINS - 1);
             earlier.push(self.pin);
         }
-        Self { pin: pin.clone(), earlier }
+        Self { pin: pin.clone(), earlier, ..self }
     }
 }
 
@@ -129,7 +156,7 @@ impl PinFile {
     pub(crate) fn all(&self) -> Result<Vec<Pin>> {
         Ok(self
             .read_contents()?
-            .map_or(Vec::new(), |PinFileContents { pin, earlier }| earlier.into_iter().chain([pin]).collect()))
+            .map_or(Vec::new(), |PinFileContents { pin, earlier, .. }| earlier.into_iter().chain([pin]).collect()))
     }
 
     fn read_contents(&self) -> Result<Option<PinFileContents>> {
@@ -143,27 +170,67 @@ impl PinFile {
         Ok(stored)
     }
 
+    /// Locks the file and returns its contents. A copy is marked as restored and loses its profile ID, because the
+    /// original may still be in use.
+    fn lock(&self) -> Result<(std::fs::File, Option<PinFileContents>)> {
+        let lock = files::lock(&self.path.with_extension("lock"))?;
+        if let Some((copy, true)) = file_identity::read::<PinFileContents>(&self.path)? {
+            files::remove(&self.path.with_file_name(PROFILE_ID_FILE))?;
+            self.write(PinFileContents { notes: RestartNotes { checked_view: None, is_restored: true }, ..copy })?;
+        }
+        Ok((lock, self.read_contents()?))
+    }
+
+    /// Returns the random ID that distinguishes this profile from the member's others.
+    pub(crate) fn profile_id(&self) -> Result<String> {
+        let _lock = self.lock()?;
+        let path = self.path.with_file_name(PROFILE_ID_FILE);
+        if let Some(id) = files::read_optional_json(&path, "a profile ID")? {
+            return Ok(id);
+        }
+        let id = hex::encode(crypto::random_bytes::<16>()?);
+        files::replace(&path, serde_json::json!(id).to_string().as_bytes())?;
+        Ok(id)
+    }
+
+    pub(crate) fn notes(&self) -> Result<RestartNotes> {
+        Ok(self.lock()?.1.map(|kept| kept.notes).unwrap_or_default())
+    }
+
+    /// Changes the notes, unless there is no pin to keep them with.
+    pub(crate) fn update_notes(&self, change: impl FnOnce(&mut RestartNotes)) -> Result<()> {
+        let (_lock, kept) = self.lock()?;
+        let Some(mut kept) = kept else { return Ok(()) };
+        change(&mut kept.notes);
+        self.write(kept)
+    }
+
     /// Stores a pin, unless another process has already stored a higher one.
     pub(crate) fn advance(&self, pin: &Pin) -> Result<()> {
-        let _lock = files::lock(&self.path.with_extension("lock"))?;
-        match self.read_contents()? {
+        let (_lock, kept) = self.lock()?;
+        match kept {
             Some(kept) if pin.tx_id() <= kept.pin.tx_id() => Ok(()),
-            Some(kept) => self.write(&kept.advance_to(pin)),
-            None => self.write(&PinFileContents { pin: pin.clone(), earlier: Vec::new() }),
+            Some(kept) => self.write(kept.advance_to(pin)),
+            None => self.write(PinFileContents {
+                pin: pin.clone(),
+                earlier: Vec::new(),
+                notes: RestartNotes::default(),
+                file: None,
+            }),
         }
     }
 
-    /// Removes the pins from previous views, leaving only the current pin.
+    /// Keeps only the current pin, once the member has confirmed a restart and so vouches for everything before it.
     pub(crate) fn forget_earlier(&self) -> Result<()> {
-        let _lock = files::lock(&self.path.with_extension("lock"))?;
-        match self.read_contents()? {
-            Some(kept) if !kept.earlier.is_empty() => self.write(&PinFileContents { earlier: Vec::new(), ..kept }),
-            _ => Ok(()),
-        }
+        let (_lock, kept) = self.lock()?;
+        let Some(kept) = kept else { return Ok(()) };
+        self.write(PinFileContents { earlier: Vec::new(), notes: RestartNotes::default(), ..kept })
     }
 
     /// Removes the stored pin, and the custody head that pins the same history.
     pub(crate) fn forget(&self) -> Result<()> {
+        // A copy must still lose its profile ID, but an unreadable pin must not prevent its own removal.
+        let _lock = self.lock();
         files::remove(&self.path.with_file_name(CUSTODY_HEAD_FILE))?;
         files::remove(&self.path)?;
         let resets = self.resets().unwrap_or_default().wrapping_add(1);
@@ -176,8 +243,8 @@ impl PinFile {
         Ok(files::read_optional_json(&self.path.with_extension("resets"), "a number")?.unwrap_or_default())
     }
 
-    fn write(&self, stored: &PinFileContents) -> Result<()> {
-        files::replace(&self.path, serde_json::json!(stored).to_string().as_bytes())
+    fn write(&self, stored: PinFileContents) -> Result<()> {
+        file_identity::write(&self.path, stored)
     }
 }
 
@@ -328,6 +395,28 @@ mod tests {
         file.forget_earlier().unwrap();
         assert_eq!(kept(), ["11.111"]);
         assert_eq!(serde_json::from_slice::<Pin>(&std::fs::read(&path).unwrap()).unwrap().transaction_id, "11.111");
+    }
+
+    #[test]
+    fn d216_restored_pin_file_stays_marked_until_a_confirmation() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("pin.json");
+        let file = PinFile::new(path.clone());
+        let advance = |seqno| file.advance(&Pin::new(TxId::new(3, seqno), receipt("ce"))).unwrap();
+        advance(1);
+        let id = file.profile_id().unwrap();
+        file.update_notes(|notes| notes.checked_view = Some(3)).unwrap();
+        let backup = std::fs::read(&path).unwrap();
+        advance(2);
+        assert_eq!(file.notes().unwrap(), RestartNotes { checked_view: Some(3), is_restored: false });
+        assert_eq!(file.profile_id().unwrap(), id);
+
+        std::fs::write(&path, backup).unwrap();
+        advance(3);
+        assert_eq!(file.notes().unwrap(), RestartNotes { checked_view: None, is_restored: true });
+        assert_ne!(file.profile_id().unwrap(), id);
+        file.forget_earlier().unwrap();
+        assert!(!file.notes().unwrap().is_restored);
     }
 
     #[test]

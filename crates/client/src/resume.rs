@@ -17,6 +17,8 @@
 //! A single response contains both the statement to sign and the receipt for a transaction that the caller has seen. A
 //! host with two copies therefore cannot serve the receipt from one copy and have the other copy signed.
 
+mod profiles;
+
 use http::Method;
 use kv::TxId;
 use ledger::receipt::Receipt;
@@ -27,6 +29,8 @@ use crate::{
     Body, ClientError, PinPolicy, Result, Service,
     pin::{Fork, Pin},
 };
+
+pub use profiles::ProfileDoubt;
 
 const RESUME_PATH: &str = "/node/service/resume";
 /// Message type of a signed restart confirmation.

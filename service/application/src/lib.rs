@@ -88,6 +88,7 @@ mod option_status;
 pub mod permissions;
 pub mod personal_data;
 mod principal;
+pub mod profiles;
 pub mod proposals;
 mod question_consent;
 mod question_record;

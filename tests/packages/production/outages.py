@@ -56,7 +56,9 @@ def lose_quorum(deployment: Deployment, _writer: Writer) -> None:
     primary.node.crash()
     for machine in deployment.nodes:
         machine.start_node()
-    deployment.prometheus.expect("CgsServiceRestarted")
+    deployment.prometheus.expect("CgsServiceRestarted", "CgsRestartNotConfirmed")
+    for name in deployment.members:
+        deployment.type(name, "cgs status")
 
 
 def scrape_missing_nodes(deployment: Deployment, _writer: Writer) -> None:
@@ -226,7 +228,7 @@ def recover_without_outsider(deployment: Deployment, writer: Writer) -> None:
 
 
 def restart_without_outsider(deployment: Deployment) -> None:
-    """Uses a second service, because only the node configuration can select `witnessed` on a machine without a TEE."""
+    """Uses a second service, whose recovery threshold lets it resume without one of its members."""
     prometheus, ada = deployment.prometheus, deployment["ada"]
     names = ("ada", "birch", "cedar")
 
@@ -242,7 +244,7 @@ def restart_without_outsider(deployment: Deployment) -> None:
     settings = json.loads((directory / "node.json").read_text())
     files = {"certificate_file": "cert.pem", "encryption_public_key_file": "enc_pubk.pem", "data_json_file": "id.json"}
     founders = [{setting: f"{name}_{end}" for setting, end in files.items()} for name in names]
-    settings["command"]["start"] |= {"resume": "witnessed", "members": founders}
+    settings["command"]["start"]["members"] = founders
     # The service resumes only with enough shares for a recovery, which by default would include Cedar's.
     settings["command"]["start"]["service_configuration"] = {"recovery_threshold": 2}
     (directory / "node.json").write_text(json.dumps(settings))

@@ -12,7 +12,7 @@ parts are substituted:
 
 The test restarts every node under writes, behind a name with three addresses and then behind HAProxy, and replaces the
 node with the file store. It stages an outage for each alert except `CgsNodeRetired`, which needs a handover on SEV-SNP.
-Finally, it recovers the service from the scheduled backup, and restarts a second service in the `witnessed` mode. Both
+Finally, it recovers the service from the scheduled backup, and restarts a second service without one member. Both
 times, a member that is party to no contract stays away, and no warning or critical alert may remain.
 """
 

@@ -303,6 +303,13 @@ async fn create_profile(
     if let Some(invitation) = invitation {
         profiles.keep_invitation(&args.name, invitation)?;
     }
+    // The service refuses a member that is not active yet, whose next commands try again.
+    if member.is_some()
+        && answer.is_ok()
+        && let Err(why) = service.register_profile(profiles, &args.name, false).await
+    {
+        tracing::debug!(%why, "the profile is not registered yet");
+    }
     let is_strict = profiles.is_strict(&args.name)?;
     if !is_strict && member.is_some() {
         context.note(format!(

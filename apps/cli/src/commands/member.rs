@@ -56,10 +56,13 @@ pub(crate) enum MemberCommand {
     Rehearse(rehearse::MemberRehearseArgs),
     /// Confirm that a restarted service still has every transaction that you have seen
     ///
-    /// During a restart, the host could restore an older disk or start a second copy of the service. In the
-    /// `witnessed` resume mode, the service therefore blocks key releases and application changes until
-    /// enough members to recover it have confirmed the restart. Your own data and contracts wait for you.
-    /// A member agent (`cgs agent`) confirms restarts automatically.
+    /// During a restart, the host could restore an older disk or start a second copy of the service. The
+    /// service therefore blocks key releases and application changes until enough members to recover it have
+    /// confirmed the restart. Your own data and contracts wait for you.
+    ///
+    /// Any command, the web UI and a member agent confirm a restart automatically. You need this command only
+    /// if your profile was restored or is not your only one, or if a pending withdrawal was refused. First
+    /// check with `cgs member review` that your withdrawals are still in force.
     ///
     /// This command signs only if the ledger contains the last transaction that your profile saw before the
     /// restart. Otherwise, it reports the missing transaction and exits with code 11. You can confirm a
@@ -71,7 +74,11 @@ pub(crate) enum MemberCommand {
     ///
     ///   cgs member confirm-restart
     #[command(verbatim_doc_comment, alias = "witness")]
-    ConfirmRestart,
+    ConfirmRestart {
+        /// Declare that you no longer use any other profile, so that this one confirms later restarts automatically
+        #[arg(long)]
+        only_profile: bool,
+    },
     /// List your consents and stored secrets for review after a rollback
     ///
     /// A rollback can restore a consent that you withdrew, or a secret that you deleted or replaced. If you
@@ -108,9 +115,7 @@ pub(crate) async fn run(verb: &MemberCommand, context: &Context) -> Result {
         MemberCommand::SpareKey(args) => spare::run(args, context).await,
         MemberCommand::Recover(args) => recover::run(args, context).await,
         MemberCommand::Rehearse(args) => rehearse::run(args, context).await,
-        MemberCommand::ConfirmRestart => {
-            context.online(async |session| confirm_restart::run(session, context).await).await
-        }
+        MemberCommand::ConfirmRestart { only_profile } => confirm_restart::run_command(*only_profile, context).await,
         MemberCommand::Review => context.online(async |session| rollback::review(session, context).await).await,
         MemberCommand::Confirm => context.online(async |session| rollback::confirm(session, context).await).await,
     }

@@ -6,7 +6,7 @@
 use std::{
     fs::{self, File},
     io::{BufRead, BufReader},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Child, Stdio},
     time::{Duration, Instant},
 };
@@ -15,11 +15,11 @@ use crate::{
     support::{
         Node, TestUser,
         clean_room::{CleanRoom, HOST_DATA},
-        copy, login, open_service_with, write_keys,
+        copy, login, open_service, write_keys,
     },
     ui::Browser,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
 /// Much longer than a member agent needs to react, and much shorter than the interval between its periodic checks.
@@ -27,24 +27,36 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Starts a service whose two members, `me` and `ada`, must confirm its restarts.
 fn witnessed_service() -> (TempDir, Node, TestUser, TestUser) {
-    let (scratch, node, me) =
-        open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
+    let (scratch, node, me) = open_service();
     let ada = me.with_member("ada");
     (scratch, node, me, ada)
 }
 
-/// Returns the names of the members that have yet to confirm the restart.
+/// Returns the names of the members that the service is waiting for. Unlike a command, this confirms nothing.
 fn awaited(person: &TestUser) -> Vec<String> {
-    let status = person.run_json("status");
-    let members = person.run_json("member list");
-    let name = |id: &Value| {
-        let member = members.as_array().unwrap().iter().find(|member| member["memberId"] == *id).unwrap();
-        member["memberData"]["identifier"].as_str().unwrap().to_owned()
-    };
-    let mut names: Vec<String> =
-        status["service"]["awaitedAfterRestart"].as_array().unwrap().iter().map(name).collect();
-    names.sort_unstable();
-    names
+    let profile = client::Profiles::in_directory(person.profiles.clone()).current().unwrap().unwrap();
+    let (status, members) =
+        person.online(&profile, async |service| Ok((service.resume_status().await?, service.members().await?)));
+    let names = client::Names::new(&members);
+    let mut awaited: Vec<String> = status.unwrap().waits_for().map(|id| names.of(id).to_owned()).collect();
+    awaited.sort_unstable();
+    awaited
+}
+
+/// Logs the founder in on a second machine.
+fn second_profile(me: &TestUser, node: &Node) -> TestUser {
+    let laptop = TestUser::new(&me.directory, "laptop");
+    laptop.run_line(&login("me", node)).expect_exit(0);
+    laptop
+}
+
+fn restore(node: &mut Node, backup: &Path) {
+    node.kill();
+    for name in ["ledger", "ledger.state"] {
+        fs::remove_dir_all(node.directory.join(name)).unwrap();
+        copy(&backup.join(name), &node.directory.join(name));
+    }
+    node.start();
 }
 
 /// A `cgs agent serve` process, which is killed on drop.
@@ -97,6 +109,8 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
     let nothing = me.run_line("member witness").expect_exit(0);
     assert!(nothing.contains("no restart for you to confirm"), "{nothing}");
 
+    // A second profile keeps the founder's commands from confirming the restart.
+    second_profile(&me, &node);
     let agent = Agent::start(&ada, "ada");
     agent.wait_for_log("the agent is at");
     node.kill();
@@ -149,7 +163,7 @@ fn withdrawals_outlast_a_restart(node: &mut Node, me: &TestUser, ada: &TestUser,
     let checklist = me.run_line("status trial").expect_exit(0);
     assert!(checklist.contains("has restarted, and is waiting for"), "{checklist}");
     assert_eq!(me.run_json("status")["pendingWithdrawals"].as_array().unwrap().len(), 3);
-    ada.run_line("member confirm-restart").expect_exit(0);
+    ada.run_line("status").expect_exit(0);
     let consent = ada.online("ada", async |service| service.contract_consent("trial").await);
     assert_eq!(consent.disabled_by.len(), 2);
     assert_ne!(CleanRoom::connect(node).request_status(secret), 200);
@@ -237,12 +251,7 @@ fn d31_member_refuses_to_confirm_restart_from_older_disk() {
     // Advance only `me`'s pinned receipt past the saved copy of the disk, so that only this member can detect the
     // rollback.
     me.run_line("contract list").expect_exit(0);
-    node.kill();
-    for name in ["ledger", "ledger.state"] {
-        fs::remove_dir_all(node.directory.join(name)).unwrap();
-        copy(&yesterday.join(name), &node.directory.join(name));
-    }
-    node.start();
+    restore(&mut node, &yesterday);
 
     let refused = me.run_line("member witness").expect_exit(11);
     assert!(refused.contains("rolled back or forked"), "{refused}");
@@ -264,8 +273,7 @@ fn d31_member_refuses_to_confirm_restart_from_older_disk() {
 #[test]
 #[ignore = "slow"]
 fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
-    let (scratch, mut node, me) =
-        open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
+    let (scratch, mut node, me) = open_service();
     me.write("trial.json", &json!({"purpose": "trial"}));
     me.run_line("contract create trial --file trial.json").expect_exit(0);
     me.run_line("contract propose trial").expect_exit(0);
@@ -279,12 +287,7 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
     node.start();
     me.run_line("member witness").expect_exit(0);
     me.run_line("consent withdraw trial").expect_exit(0);
-    node.kill();
-    for name in ["ledger", "ledger.state"] {
-        fs::remove_dir_all(node.directory.join(name)).unwrap();
-        copy(&yesterday.join(name), &node.directory.join(name));
-    }
-    node.start();
+    restore(&mut node, &yesterday);
 
     me.run_line("member witness").expect_exit(11);
     me.run_line("member witness --accept-rollback").expect_exit(0);
@@ -306,8 +309,7 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
 
 #[test]
 fn d88_strict_profile_holds_data_although_another_profile_confirmed() {
-    let (scratch, mut node, me) =
-        open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
+    let (scratch, mut node, me) = open_service();
     let duplicate = |name| {
         let other = TestUser::new(&me.directory, name);
         copy(&me.profiles, &other.profiles);
@@ -321,12 +323,7 @@ fn d88_strict_profile_holds_data_although_another_profile_confirmed() {
     me.run_line("member witness").expect_exit(0);
     let strict = duplicate("strict");
     strict.run_line("profile strict").expect_exit(0);
-    node.kill();
-    for name in ["ledger", "ledger.state"] {
-        fs::remove_dir_all(node.directory.join(name)).unwrap();
-        copy(&yesterday.join(name), &node.directory.join(name));
-    }
-    node.start();
+    restore(&mut node, &yesterday);
     outdated.run_line("member witness").expect_exit(0);
 
     let is_held = || outdated.online("me", async |service| service.awaits_consent_review().await);
@@ -342,8 +339,7 @@ fn d88_strict_profile_holds_data_although_another_profile_confirmed() {
 
 #[test]
 fn d88_second_restart_does_not_let_a_new_strict_profile_vouch_for_the_first() {
-    let (_scratch, mut node, me) =
-        open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
+    let (_scratch, mut node, me) = open_service();
     let laptop = TestUser::new(&me.directory, "laptop");
     let profile = client::Profiles::in_directory(me.profiles.clone()).load("me").unwrap();
     client::Profiles::in_directory(laptop.profiles.clone()).save_strict("me", &profile).unwrap();
@@ -396,6 +392,79 @@ fn d31_web_ui_signs_the_restart_it_displayed() {
             "{page}"
         );
         assert_eq!(awaited(&me), ["ada"]);
+    });
+}
+
+#[test]
+fn d216_any_command_confirms_a_restart_that_lost_nothing() {
+    let (_scratch, mut node, me, ada) = witnessed_service();
+    me.write("trial.json", &json!({"purpose": "trial"}));
+    for contract in ["first", "second"] {
+        node.kill();
+        node.start();
+        assert_eq!(awaited(&me), ["ada", "member0"]);
+        assert!(ada.run_line("contract list").expect_exit(0).contains("confirmed the service's restart"));
+        me.run_line(&format!("contract create {contract} --file trial.json")).expect_exit(0);
+        assert!(awaited(&me).is_empty());
+        assert!(!ada.run_line("contract list").expect_exit(0).contains("restart"));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn d216_profile_does_not_confirm_the_loss_of_another_profiles_withdrawal() {
+    let (scratch, mut node, me) = open_service();
+    me.write("trial.json", &json!({"purpose": "trial"}));
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    me.decide("contract propose trial");
+    let laptop = second_profile(&me, &node);
+    laptop.run_line("contract list").expect_exit(0);
+    node.kill();
+    let yesterday = scratch.path().join("yesterday");
+    copy(&node.directory, &yesterday);
+    node.start();
+    laptop.run_line("member confirm-restart").expect_exit(0);
+    laptop.run_line("consent withdraw trial").expect_exit(0);
+    restore(&mut node, &yesterday);
+
+    assert!(me.run_line("status").expect_exit(0).contains("as your only one"));
+    Agent::start(&me, "me").wait_for_log("as your only one");
+    with_browser(&me, |browser| assert!(browser.get("/ui/restart").contains("as your only one")));
+    assert_eq!(awaited(&me), ["member0"]);
+
+    me.run_line("member confirm-restart --only-profile").expect_exit(0);
+    node.kill();
+    node.start();
+    me.run_line("status").expect_exit(0);
+    assert!(awaited(&me).is_empty());
+}
+
+#[test]
+fn d216_restored_profile_does_not_confirm_automatically() {
+    let (_scratch, mut node, me) = open_service();
+    me.run_line("contract list").expect_exit(0);
+    let restored = TestUser::new(&me.directory, "restored");
+    copy(&me.profiles, &restored.profiles);
+    node.kill();
+    node.start();
+    assert!(restored.run_line("status").expect_exit(0).contains("was restored or copied"));
+    assert_eq!(awaited(&restored), ["member0"]);
+    restored.run_line("member confirm-restart").expect_exit(0);
+    assert!(awaited(&restored).is_empty());
+}
+
+#[test]
+#[ignore = "slow"]
+fn d216_web_ui_confirms_a_restart_that_lost_nothing() {
+    let (_scratch, mut node, me) = open_service();
+    with_browser(&me, |_| {
+        node.kill();
+        node.start();
+        let started = Instant::now();
+        while !awaited(&me).is_empty() {
+            assert!(started.elapsed() < AGENT_TIMEOUT);
+            std::thread::sleep(Duration::from_millis(200));
+        }
     });
 }
 

@@ -2,7 +2,6 @@
 //!
 //! The positions are kept apart from the pinned receipt, which any command advances and `--accept-rollback` discards.
 
-mod file_identity;
 mod keys;
 
 use std::{
@@ -19,8 +18,8 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::file_identity::{self, FileIdentity, SelfIdentifying};
 use crate::{AccessWithdrawal, ClientError, Result, custody::Condition, files};
-use file_identity::FileIdentity;
 
 const STATE_FILE: &str = "countersigning.json";
 
@@ -186,6 +185,14 @@ pub(super) struct Divergence {
     pub(super) seqno: u64,
 }
 
+impl SelfIdentifying for State {
+    const DESCRIPTION: &'static str = "the state of a countersigner";
+
+    fn identity(&mut self) -> &mut Option<FileIdentity> {
+        &mut self.file
+    }
+}
+
 impl State {
     /// Returns the contracts for which the service may need the profile's signature.
     pub(crate) fn contracts(&self) -> impl Iterator<Item = &String> {
@@ -344,7 +351,7 @@ impl StateFile {
     }
 
     pub(crate) fn read(&self) -> Result<State> {
-        let Some((mut state, is_copy)) = file_identity::read(&self.path)? else {
+        let Some((mut state, is_copy)) = file_identity::read::<State>(&self.path)? else {
             return Ok(State::default());
         };
         state.file.take_if(|_| is_copy);

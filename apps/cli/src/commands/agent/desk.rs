@@ -127,9 +127,8 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
         .with_page(format!("{}/ui", config.public_url.trim_end_matches('/')));
     let mut own = settings(own.for_profile(profiles.clone(), config.profile.clone()));
     if config.two_people.contains(&FormPermission::Confirmations) {
-        // Confirmations need two people's approval, so restrict the agent to serving the web UI. It would otherwise
-        // confirm service restarts automatically.
-        own = own.for_pages_only();
+        // Confirmations need two people's approval, so the agent must sign nothing automatically.
+        own = own.for_pages_only().without_automatic_confirmation();
     }
     let profile = config.profile.clone();
     // The `cgs ui` process through which the member joined may still be using this profile. Its agent has a different

@@ -13,12 +13,23 @@ use crate::{
     support::restart,
 };
 
+pub(crate) async fn run_command(is_only_profile: bool, context: &Context) -> Result {
+    let confirming = async |session: &Session| {
+        run(session, context).await?;
+        if is_only_profile {
+            session.register_profile(context.profiles()?, &session.profile, true).await?;
+        }
+        Ok(())
+    };
+    context.without_automatic_confirmation()?.online(confirming).await
+}
+
 pub(crate) async fn run(session: &Session, context: &Context) -> Result {
     let me = session.require_me()?;
     let checked = session.check_resume(context.pin).await?;
     if let Some(checked) = &checked {
         context.note(describe(checked));
-        ask_about_refused_withdrawals(session).await?;
+        ask_about_doubts(session, checked).await?;
         session.witness_resume(checked).await?;
         rollback_notice::remind(session, context.reporter()).await;
     }
@@ -51,10 +62,10 @@ pub(crate) async fn run(session: &Session, context: &Context) -> Result {
     context.show(&value, || format!("{mine}\n{others}"))
 }
 
-/// Lets a member at a terminal correct a refused withdrawal before key releases resume.
-async fn ask_about_refused_withdrawals(session: &Session) -> Result {
-    for withdrawal in workflows::withdrawals::refused(session).await? {
-        if confirmation::ask(&format!("your {withdrawal} was refused. Confirm anyway?"))? == Some(false) {
+/// Lets a member at a terminal repeat or correct a withdrawal before key releases resume.
+async fn ask_about_doubts(session: &Session, checked: &Checked) -> Result {
+    for doubt in workflows::restart::doubts(session, checked).await? {
+        if confirmation::ask(&format!("{doubt}. Confirm anyway?"))? == Some(false) {
             bail!("nothing was confirmed");
         }
     }

@@ -9,8 +9,8 @@ use application::{
     dry_run::{DryRun, DryRunResult},
     events, evidence,
     history::{HistoryEndpoint, LedgerHandler, LedgerHistory, TypedLedgerHandler},
-    inbox, invitations, log, member_list, oidc, permissions, proposals, release_policy, runtime_options, secrets,
-    signing, stale_keys, user_proposals,
+    inbox, invitations, log, member_list, oidc, permissions, profiles, proposals, release_policy, runtime_options,
+    secrets, signing, stale_keys, user_proposals,
 };
 use handler::{Caller, Input, Output, ResponseSchema};
 use kv::Tx;
@@ -405,6 +405,10 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             "Lists the caller's active consents and stored secrets, so that they can be reviewed after a \
              rollback.",
         ),
+        write_body(Post, "/profiles", profiles::register_profile)
+            .auth(MEMBERS)
+            .after_restart(Everyone)
+            .summary("Registers one of the caller's client profiles, and returns whether it is the only one."),
         ledger("/changes", changes::list_changes)
             .served_while_closed()
             .query(&["kind", "contract", "ids", "to_seqno"])

@@ -1,0 +1,112 @@
+//! Tracks whether a member uses more than one client profile (D216).
+//!
+//! A profile confirms a restart automatically only if it is the member's only one, because another profile may have
+//! made a withdrawal that the restart has lost.
+
+use handler::{Caller, Output, Request, Result, Table};
+use kv::Tx;
+use protocol::{
+    JsonFields as _,
+    tables::{RESTARTS, RESUME_WITNESSES},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::authorisation::require_active_member;
+
+/// Private table with the SHA-256 of each member's only profile ID, or `null` once the member has several profiles.
+const PROFILES: Table<Option<String>> = Table::plain("profiles");
+
+/// A profile's registration.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ProfileRegistration {
+    /// A random ID that the profile has chosen.
+    id: String,
+    /// Whether the member no longer uses its other profiles.
+    #[serde(default)]
+    replaces_others: bool,
+}
+
+/// What the service knows about the caller's profiles.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ProfileStanding {
+    /// Whether the caller has registered no other profile.
+    is_only: bool,
+    /// The nonce of the last restart that needed the caller's confirmation, which identifies this copy of the service.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restart_nonce: Option<String>,
+}
+
+/// `POST /app/profiles`: registers one of the caller's profiles. Repeating the request writes nothing.
+///
+/// # Errors
+/// Any error from [`require_active_member`], or 400 `InvalidInput`.
+pub fn register_profile(
+    tx: &mut Tx,
+    caller: &Caller,
+    request: Request<'_, ProfileRegistration>,
+) -> Result<Output<ProfileStanding>> {
+    require_active_member(tx, caller)?;
+    let ProfileRegistration { id, replaces_others } = request.read()?;
+    let own = Some(crypto::sha256_hex(&id));
+    let known = PROFILES.get(tx, &caller.id)?;
+    let is_only = replaces_others || known.as_ref().is_none_or(|known| *known == own);
+    let record = own.filter(|_| is_only);
+    if known.as_ref() != Some(&record) {
+        PROFILES.put(tx, &caller.id, &record);
+    }
+    Output::from_body(&ProfileStanding { is_only, restart_nonce: restart_nonce(tx, &caller.id)? })
+}
+
+fn restart_nonce(tx: &mut Tx, member: &str) -> Result<Option<String>> {
+    let row = Table::<Value>::new(RESUME_WITNESSES).get(tx, member)?;
+    let Some(counter) = row.as_ref().and_then(|row| row.get("counter")) else {
+        return Ok(None);
+    };
+    let restart = Table::<Value>::new(RESTARTS).get(tx, &counter.to_string())?;
+    Ok(restart.and_then(|restart| restart.text("nonce").map(str::to_owned)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{body, commit, input, member, refused, world};
+
+    fn register(tx: &mut Tx, who: &str, request: &Value) -> Result<Value> {
+        let input = input("", "", "", request.to_string().as_bytes());
+        register_profile(tx, &member(who), (&input).into()).map(|output| body(&output))
+    }
+
+    #[test]
+    fn d216_second_profile_is_known_to_both_until_one_replaces_the_other() {
+        let mut tx = world();
+        for (id, replaces, is_only, writes) in [
+            ("a", false, true, true),
+            ("a", false, true, false),
+            ("b", false, false, true),
+            ("a", false, false, false),
+            ("b", true, true, true),
+            ("b", false, true, false),
+            ("a", false, false, true),
+        ] {
+            let standing = register(&mut tx, "active", &json!({ "id": id, "replacesOthers": replaces })).unwrap();
+            assert_eq!(standing, json!({ "isOnly": is_only }));
+            assert_eq!(tx.writes().map("profiles").is_some(), writes);
+            tx = commit(tx);
+        }
+        assert_eq!(refused(register(&mut tx, "accepted", &json!({ "id": "c" }))), (403, "CallerNotAuthorized"));
+    }
+
+    #[test]
+    fn d216_response_identifies_the_restarted_copy() {
+        let mut tx = world();
+        tx.put(RESUME_WITNESSES, "active", r#"{"counter":2}"#);
+        tx.put(RESTARTS, "2", r#"{"nonce":"ab"}"#);
+        assert_eq!(register(&mut tx, "active", &json!({ "id": "a" })).unwrap()["restartNonce"], "ab");
+    }
+}
