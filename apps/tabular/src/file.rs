@@ -5,6 +5,7 @@ mod delimited;
 mod error;
 mod folder;
 mod gzip;
+mod hidden;
 mod layout;
 mod notes;
 #[cfg(feature = "formats")]
@@ -30,6 +31,7 @@ pub(crate) use self::parquet::stored::{StoredColumn, StoredFile, StoredKind};
 pub use self::{
     error::{FileError, FileFormat, FolderProblem},
     folder::PartFolder,
+    hidden::{HiddenCells, HiddenChoice},
     notes::{CellChange, FileNote, TypeReading},
     source::Source,
 };
@@ -46,6 +48,16 @@ use self::{
     schema::{ColumnType, DescribedColumns},
 };
 use crate::{KeyNote, Misfits, Table, TableWarning, values::is_graphic};
+
+impl Source<'_> {
+    /// Returns the hidden cells about which the data owner must decide before the source can be read.
+    pub fn undecided_cells(self) -> Option<HiddenCells> {
+        match FileStart::read(self, None) {
+            Err(FileError::HiddenCells(cells)) => Some(cells),
+            _ => None,
+        }
+    }
+}
 
 /// A reader for a table's data rows, created once the header row has been detected.
 pub(crate) struct TableFile<'a> {

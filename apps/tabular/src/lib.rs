@@ -26,6 +26,7 @@
 //! - Ambiguous input is rejected, and errors never include a value from a row.
 //! - An import for jobs infers its types from every row, and counts each change to a value in its report. Its schema,
 //!   report and questions contain no values from the rows.
+//! - A workbook's hidden rows, columns and sheets are read only if the caller chooses so.
 //! - Sizes that a compressed file claims are checked before a library allocates them.
 //! - Without the `formats` feature, every function either returns the same result or fails with [`Omitted`].
 
@@ -59,7 +60,10 @@ pub use description::{
     find_other_choice, is_day, is_name, parse_choices,
 };
 pub use encoding::UnknownEncoding;
-pub use file::{CellChange, FileError, FileFormat, FileNote, FolderProblem, PartFolder, Source, TypeReading};
+pub use file::{
+    CellChange, FileError, FileFormat, FileNote, FolderProblem, HiddenCells, HiddenChoice, PartFolder, Source,
+    TypeReading,
+};
 pub use formats::{DateForm, NumberForm};
 pub use guess::{Guess, InferredColumn, KeyHints, guess, guess_with_hints};
 pub use key::{ContractKey, JoinKey, KeyNote, LetterCase, Matching, PersonKind, Removal};

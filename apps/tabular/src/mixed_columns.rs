@@ -56,7 +56,7 @@ impl ColumnSurvey {
     /// # Errors
     /// Fails if the file cannot be read as a table. The rows before the failure still count.
     pub fn add(&mut self, name: &str, source: Source<'_>) -> Result<(), FileError> {
-        let mut file = TableFile::open(source, header::find)?;
+        let mut file = TableFile::open(source.with_hidden(Some(crate::HiddenChoice::Include)), header::find)?;
         let is_parquet = !file.types.is_empty();
         let columns = self.0.entry(file.headers.clone()).or_default();
         columns.resize(file.headers.len(), CellCounts::default());

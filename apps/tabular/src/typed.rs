@@ -20,6 +20,7 @@ mod cell;
 mod choice;
 mod columns;
 mod error;
+mod exclusions;
 mod input;
 #[cfg(feature = "formats")]
 mod output;
@@ -43,6 +44,7 @@ pub(crate) use self::{
 pub use self::{
     choice::{ColumnChoice, InvalidChoice},
     error::{ImportError, Question, QuestionKind},
+    exclusions::Exclusions,
     input::{Input, is_table},
     passes::inspect,
     plan::{Part, Plan},
@@ -62,6 +64,9 @@ pub struct Options {
     pub encoding: Option<String>,
     /// Whether quotation marks are ordinary characters.
     pub is_unquoted: bool,
+    pub hidden: Option<crate::HiddenChoice>,
+    /// What the owner has left out before, even if there is no agreed schema.
+    pub excluded: Exclusions,
     /// The schema of the previous import, which a refresh keeps.
     pub agreed: Option<Schema>,
 }

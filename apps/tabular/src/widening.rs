@@ -15,6 +15,16 @@ pub struct NotWider {
 }
 
 impl Table {
+    /// Returns whether signing this description would publish a listed value that the `published` one lacks.
+    pub fn lists_new_values(&self, published: Option<&Self>) -> bool {
+        self.columns.iter().any(|(name, column)| match (column, published.and_then(|old| old.columns.get(name))) {
+            (Column::Text { choices, .. }, Some(Column::Text { choices: known, .. })) => {
+                choices.iter().any(|choice| !known.contains(choice))
+            }
+            _ => matches!(column, Column::Text { .. }),
+        })
+    }
+
     /// Checks that this description covers everything that `current` covers, for the same people, data and budget. It
     /// can list more values, larger ranges and more columns, and can change how the owner's file is written.
     ///

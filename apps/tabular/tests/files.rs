@@ -16,6 +16,8 @@ mod disclosure;
 mod exports;
 #[path = "files/formats.rs"]
 mod formats;
+#[path = "files/hidden.rs"]
+mod hidden;
 #[path = "files/inference.rs"]
 mod inference;
 #[path = "files/keys.rs"]

@@ -4,6 +4,7 @@ use std::io;
 
 use strict_input::text::NotText;
 
+use super::hidden::HiddenCells;
 use crate::{InvalidTable, Misfits, Omitted, UnknownEncoding, wording::format_names};
 
 /// A binary file format from which tables can be read.
@@ -62,6 +63,12 @@ pub enum FileError {
         /// The sheets that the workbook contains.
         found: Vec<String>,
     },
+    /// The data owner has not decided about the sheet's hidden rows and columns.
+    #[error("the sheet has {0}. To leave hidden cells out, pass --hidden-cells omit, or else --hidden-cells include")]
+    HiddenCells(HiddenCells),
+    /// Only hidden sheets have data. Holds their names.
+    #[error("the workbook has data only in the hidden sheets {}. Unhide one, or choose it with --sheet", format_names(.0))]
+    HiddenSheets(Vec<String>),
     #[error(transparent)]
     Encoding(#[from] UnknownEncoding),
     /// The columns are aligned with spaces, which cannot be distinguished from spaces within a value.

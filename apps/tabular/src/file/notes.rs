@@ -4,6 +4,7 @@ use std::mem;
 
 use indexmap::IndexMap;
 
+use super::hidden::{HiddenCells, HiddenChoice};
 use crate::wording::{format_names, pluralise};
 
 /// An assumption or change that was made while reading a file.
@@ -23,6 +24,12 @@ pub enum FileNote {
     /// The workbook lacks the `described` sheet, so its only visible sheet with data was `read`.
     #[display("The workbook has no sheet {described:?}, so its only visible sheet with data, {read:?}, is read.")]
     RenamedSheet { described: String, read: String },
+    /// The sheet has hidden `cells`, to which the data owner's `choice` is applied.
+    #[display(
+        "The sheet has {cells}, whose values are {}.",
+        if *choice == HiddenChoice::Omit { "left out" } else { "read like the others" }
+    )]
+    Hidden { cells: HiddenCells, choice: HiddenChoice },
     /// The file was decoded with the described `encoding`, although it seems to be UTF-8.
     #[display(
         "The file is read as {encoding}, as its description specifies, but it seems to be UTF-8. If so, its accented \

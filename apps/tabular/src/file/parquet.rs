@@ -56,7 +56,7 @@ pub(super) fn read(
     let schema = metadata.file_metadata().schema_descr();
     let columns = columns::plan(schema, recorded.as_deref().unwrap_or_default(), described)?;
     rows.begin(Preamble {
-        note: recorded.is_none().then_some(FileNote::UnreadableTypes),
+        notes: Vec::from_iter(recorded.is_none().then_some(FileNote::UnreadableTypes)),
         types: columns.iter().map(|column| column.kind.clone()).collect(),
         merged: Vec::new(),
     })?;

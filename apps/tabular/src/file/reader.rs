@@ -11,6 +11,7 @@ use csv::ByteRecord;
 use super::{
     delimited::{DelimitedText, Records},
     error::{FileError, FileFormat},
+    hidden::{HiddenCells, HiddenChoice},
     layout::{Layout, MAX_HEADER_ROWS, Reading, header_candidate},
     notes::{CellChange, FileNote},
     record::{CellKind, Record, decode},
@@ -90,6 +91,7 @@ impl<'a> FileStart<'a> {
     pub(crate) fn read(source: Source<'a>, described: Option<Arc<DescribedColumns>>) -> Result<Self, FileError> {
         let encoding = source.encoding()?;
         let sheet = source.sheet.clone();
+        let hidden = source.hidden;
         let (is_exact, has_quotes) = (source.checksum.is_some(), source.has_quotes);
         let (mut worker, searched_rows): (Worker<'a>, usize) = match source.into_content()? {
             Content::Text(text) => {
@@ -109,7 +111,8 @@ impl<'a> FileStart<'a> {
             Content::Parquet(..) => Err(crate::Omitted("Parquet files"))?,
             #[cfg(feature = "formats")]
             Content::Workbook(bytes) => {
-                let read = move |rows: &mut _| super::workbook::read(bytes.into(), sheet.as_deref(), is_exact, rows);
+                let read =
+                    move |rows: &mut _| super::workbook::read(bytes.into(), sheet.as_deref(), hidden, is_exact, rows);
                 (Worker::start(FileFormat::Workbook, None, read)?, MAX_HEADER_ROWS)
             }
             #[cfg(feature = "formats")]
@@ -159,7 +162,7 @@ impl<'a> FileReader<'a> {
     ) -> Result<Self, FileError> {
         let (preamble, rows) = match start.rows {
             RowSource::Text(mut text) => {
-                let preamble = Preamble { note: text.note.take(), ..Preamble::default() };
+                let preamble = Preamble { notes: Vec::from_iter(text.note.take()), ..Preamble::default() };
                 let mut records = Box::new(text.into_records(layout.separator, start.is_exact));
                 let previous = previous.map(|previous| &previous.rows);
                 let follows_escapes = matches!(previous, Some(RowSource::Text(previous)) if previous.uses_escapes());
@@ -170,7 +173,6 @@ impl<'a> FileReader<'a> {
             }
             RowSource::Typed(mut worker, first) => (mem::take(&mut *worker.preamble), RowSource::Typed(worker, first)),
         };
-        let notes = Vec::from_iter(preamble.note);
         let line_offset = previous.map_or(0, |previous| previous.last_line);
         let mut file = Self {
             rows,
@@ -183,7 +185,7 @@ impl<'a> FileReader<'a> {
             line_offset,
             last_line: line_offset,
             comma_columns: BTreeSet::new(),
-            notes,
+            notes: preamble.notes,
             changes: BTreeMap::new(),
             repeated_headers: 0,
             has_regular_rows: false,
@@ -249,6 +251,11 @@ impl<'a> FileReader<'a> {
         self.changes.get(&(at, CellChange::Merged)).copied().unwrap_or_default()
     }
 
+    /// Returns the indices of the hidden columns that the data owner leaves out.
+    pub(crate) fn omitted_columns(&self) -> impl Iterator<Item = usize> {
+        omitted_cells(&self.notes).into_iter().flat_map(|cells| &cells.columns).map(|at| *at as usize)
+    }
+
     /// Returns what the data owner must know about how the rows so far were read.
     pub(crate) fn notes(&self) -> Vec<FileNote> {
         let mut notes = self.notes.clone();
@@ -290,7 +297,9 @@ impl<'a> FileReader<'a> {
             RowSource::Typed(worker, first) => {
                 let next = first.pop_front().map_or_else(|| worker.next_record(), |record| Ok(Some(record)));
                 let Some(record) = next? else { return Ok(false) };
-                self.empty_rows += record.line.saturating_sub(self.record.line + 1);
+                let omitted = omitted_cells(&self.notes).map(|cells| cells.rows.range(self.record.line as u32..));
+                let omitted = omitted.into_iter().flatten().take_while(|row| u64::from(**row) < record.line).count();
+                self.empty_rows += record.line.saturating_sub(self.record.line + 1 + omitted as u64);
                 self.record = record;
             }
         }
@@ -392,6 +401,13 @@ impl<'a> FileReader<'a> {
         }
         *fields = rewritten;
     }
+}
+
+fn omitted_cells(notes: &[FileNote]) -> Option<&HiddenCells> {
+    notes.iter().find_map(|note| match note {
+        FileNote::Hidden { cells, choice: HiddenChoice::Omit } => Some(cells),
+        _ => None,
+    })
 }
 
 /// Returns the number of rows that field `at` of a row has swallowed, if its lines look like the text between two stray

@@ -15,6 +15,7 @@ use super::{
     error::{FileError, FileFormat},
     folder::PartFolder,
     gzip::GzipReader,
+    hidden::HiddenChoice,
 };
 use crate::{Table, encoding::find_encoding};
 
@@ -36,6 +37,7 @@ pub struct Source<'a> {
     pub(crate) sheet: Option<String>,
     pub(crate) encoding: Option<String>,
     pub(super) has_quotes: bool,
+    pub(super) hidden: Option<HiddenChoice>,
     /// Receives the bytes of a stream as they are read. Only an [exact](Self::exact) source has one.
     pub(super) checksum: Option<&'a mut Crc>,
 }
@@ -61,7 +63,7 @@ impl<'a, R: Read + 'a> From<R> for Source<'a> {
 
 impl<'a> Source<'a> {
     fn new(input: Input<'a>) -> Self {
-        Self { input, progress: None, sheet: None, encoding: None, has_quotes: true, checksum: None }
+        Self { input, progress: None, sheet: None, encoding: None, has_quotes: true, hidden: None, checksum: None }
     }
 
     /// Creates a source that reads a Parquet file in place, so that the file can have any size.
@@ -109,6 +111,13 @@ impl<'a> Source<'a> {
     #[must_use]
     pub fn with_quotes(mut self, has_quotes: bool) -> Self {
         self.has_quotes = has_quotes;
+        self
+    }
+
+    /// Decides about a workbook's hidden rows and columns, which are otherwise an error. Other formats ignore the choice.
+    #[must_use]
+    pub fn with_hidden(mut self, hidden: Option<HiddenChoice>) -> Self {
+        self.hidden = hidden;
         self
     }
 

@@ -1,6 +1,7 @@
 //! Reads one sheet of an `.xlsx` workbook.
 
 mod archive;
+mod visibility;
 
 use std::{cmp::Reverse, collections::BTreeMap, io::Cursor, mem};
 
@@ -9,6 +10,7 @@ use calamine::{DataRef, ExcelDateTime, Reader as _, SheetType, SheetVisible, Sty
 use super::{
     error::{FileError, FileFormat},
     gzip::max_expanded_bytes,
+    hidden::{HiddenCells, HiddenChoice},
     notes::{CellChange, FileNote},
     record::{CellKind, Record},
     worker::{CELL_COST, CellRange, Preamble, RowSender, check_size},
@@ -31,10 +33,12 @@ const DAMAGED: FileError = FileError::Damaged(FileFormat::Workbook);
 
 type Workbook<'a> = Xlsx<Cursor<&'a [u8]>>;
 
-/// Sends the rows of the `chosen` sheet, or of the first large visible sheet.
+/// Sends the rows of the `chosen` sheet, or of the first large visible sheet. An exact reader also receives the hidden
+/// columns that are to be omitted, so that it can leave them out by name.
 pub(super) fn read(
     mut bytes: Vec<u8>,
     chosen: Option<&str>,
+    choice: Option<HiddenChoice>,
     is_exact: bool,
     rows: &mut RowSender,
 ) -> Result<(), FileError> {
@@ -45,12 +49,22 @@ pub(super) fn read(
     let open = || Workbook::new(Cursor::new(bytes)).map_err(|_| DAMAGED);
     let mut workbook = open()?;
     let (sheet, note) = choose_sheet(&survey(&mut workbook)?, chosen)?;
+    let mut notes = Vec::from_iter(note);
+    let hidden = hidden_values(&mut workbook, bytes, &sheet)?;
+    if hidden != HiddenCells::default() {
+        let Some(choice) = choice else { return Err(FileError::HiddenCells(hidden)) };
+        notes.push(FileNote::Hidden { cells: hidden.clone(), choice });
+    }
+    let is_omitted = |(row, column): (u32, u32)| {
+        choice == Some(HiddenChoice::Omit)
+            && (hidden.rows.contains(&row) || (!is_exact && hidden.columns.contains(&column)))
+    };
     // The ranges follow the cells, so listing them takes another pass.
     let merged = (1..=MAX_MERGED_RANGES).contains(&merge_tags).then(|| workbook.merge_cells_by_sheet_name(&sheet));
     let merged = merged.and_then(Result::ok).unwrap_or_default().into_iter();
     let merged: Vec<CellRange> = merged.map(|range| CellRange { start: range.start, end: range.end }).collect();
     let mut hiding = MergedRanges::new(merged.clone());
-    rows.begin(Preamble { note, types: Vec::new(), merged })?;
+    rows.begin(Preamble { notes, types: Vec::new(), merged })?;
     let mut cells = workbook.worksheet_cells_reader(&sheet).map_err(|_| DAMAGED)?;
     let widths: Vec<usize> = cells.styles().iter().map(padded_width).collect();
     // A reader returns either the formulas or the styles of the cells, so the styles need a second reader.
@@ -63,7 +77,7 @@ pub(super) fn read(
     while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(|_| DAMAGED)? {
         let style = styles.as_mut().map(XlsxCellReader::next_cell_with_style_id);
         let style = style.transpose().map_err(|_| DAMAGED)?.flatten();
-        if cell.value == DataRef::Empty && cell.formula.is_none() {
+        if (cell.value == DataRef::Empty && cell.formula.is_none()) || is_omitted(cell.pos) {
             continue;
         }
         let line = u64::from(cell.pos.0) + 1;
@@ -86,6 +100,25 @@ pub(super) fn read(
         check_size(&record)?;
     }
     rows.add(record)
+}
+
+/// Returns the hidden rows and columns of a sheet that contain values.
+fn hidden_values(workbook: &mut Workbook<'_>, bytes: &[u8], sheet: &str) -> Result<HiddenCells, FileError> {
+    let index = workbook.sheets_metadata().iter().position(|listed| listed.name == sheet);
+    let hidden = index.and_then(|index| visibility::read(bytes, index)).ok_or(DAMAGED)?;
+    let mut filled = HiddenCells::default();
+    if hidden == filled {
+        return Ok(filled);
+    }
+    let mut cells = workbook.worksheet_cells_reader(sheet).map_err(|_| DAMAGED)?;
+    while let Some(cell) = cells.next_cell().map_err(|_| DAMAGED)? {
+        if *cell.get_value() != DataRef::Empty {
+            let (row, column) = cell.get_position();
+            filled.rows.extend(hidden.rows.get(&row));
+            filled.columns.extend(hidden.columns.get(&column));
+        }
+    }
+    Ok(filled)
 }
 
 /// Finds the cells that a merged cell covers. They can keep values that no spreadsheet program shows.
@@ -157,12 +190,13 @@ fn choose_sheet(sheets: &[Sheet], chosen: Option<&str>) -> Result<(String, Optio
     let visible: Vec<&Sheet> = filled().filter(|sheet| !sheet.is_hidden).collect();
     let sheet = match chosen {
         // `max_by_key` returns the last of equal elements.
-        None => visible.iter().rev().max_by_key(|sheet| sheet.cells).copied().or_else(|| filled().next()),
+        None => visible.iter().rev().max_by_key(|sheet| sheet.cells).copied(),
         Some(chosen) => sheets.iter().find(|sheet| sheet.name.to_lowercase() == chosen.to_lowercase()),
     };
     let sheet = match (sheet, chosen, visible.as_slice()) {
         (Some(sheet), ..) => sheet,
-        (None, None, _) => return Err(FileError::NoHeader),
+        (None, None, _) if filled().next().is_none() => return Err(FileError::NoHeader),
+        (None, None, _) => return Err(FileError::HiddenSheets(filled().map(|sheet| sheet.name.clone()).collect())),
         // A signed description cannot change, but the sheet of a monthly export is often named after the month.
         (None, Some(described), [only]) => {
             let note = FileNote::RenamedSheet { described: described.to_owned(), read: only.name.clone() };

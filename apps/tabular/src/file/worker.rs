@@ -35,7 +35,7 @@ thread_local! {
 /// What a decoder knows about a file before its first row.
 #[derive(Default)]
 pub(super) struct Preamble {
-    pub(super) note: Option<FileNote>,
+    pub(super) notes: Vec<FileNote>,
     pub(super) types: Vec<ColumnType>,
     /// The merged ranges of a sheet.
     pub(super) merged: Vec<CellRange>,

@@ -141,7 +141,13 @@ impl ColumnChoice {
     }
 
     pub(super) fn drops_rows(&self) -> bool {
-        [Flag::DropTotals, Flag::DropSubtotals, Flag::DropEmpty].into_iter().any(|flag| self.has(flag))
+        self.row_filter().flags != 0
+    }
+
+    /// Returns only the choices that leave out rows, with the words that count as missing.
+    pub(super) fn row_filter(&self) -> Self {
+        let flags = [Flag::DropTotals, Flag::DropSubtotals, Flag::DropEmpty].map(|flag| self.flags & (1 << flag as u8));
+        Self { flags: flags.into_iter().sum(), missing: self.missing.clone(), ..Self::default() }
     }
 
     /// Returns the century of a two-digit year.

@@ -1,6 +1,6 @@
 //! Names a table's columns, and matches them with the options and the agreed schema.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use itertools::Itertools;
 
@@ -9,6 +9,7 @@ use super::{
     choice::{ColumnChoice, Flag},
     error::ImportError,
     report::{NormalisationKind as Code, Normalisations},
+    schema::Schema,
     survey::{Doubt, Survey},
     value_type::ValueType,
 };
@@ -119,21 +120,23 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
     let mut unmatched: HashMap<String, usize> = part.names.iter().map(|name| name.to_lowercase()).zip(0..).collect();
     let agreed = options.agreed.as_ref().map_or(&[][..], |schema| &schema.columns);
     let agreed_names: HashSet<String> = agreed.iter().map(|column| column.name.to_lowercase()).collect();
-    let mut choices: HashMap<String, ColumnChoice> =
-        options.agreed.iter().flat_map(|schema| schema.removed.clone()).collect();
-    for (name, choice) in &options.columns {
+    let mut remembered = remembered_choices(options);
+    for name in options.columns.keys() {
         let folded = name.to_lowercase();
-        if !unmatched.contains_key(&folded) && !agreed_names.contains(&folded) && !choices.contains_key(&folded) {
+        if !unmatched.contains_key(&folded) && !agreed_names.contains(&folded) && !remembered.contains_key(&folded) {
             let (chosen, found) = (name.clone(), part.names.clone());
             return Err(ImportError::UnknownColumn { chosen, found });
         }
-        let known = choices.entry(folded).or_default();
-        // Only a type restores a column, so that the answer to another question cannot disclose it.
-        if choice.kind.is_some() {
-            known.remove(Flag::Removed);
-        }
-        *known = known.clone().merged(choice);
     }
+    // Without the column that selects them, the rows that the owner has left out would be read.
+    let is_given_up = |name: &String| {
+        options.columns.iter().any(|(own, choice)| own.to_lowercase() == *name && choice.has(Flag::Removed))
+    };
+    remembered.retain(|name, choice| choice.drops_rows() && !unmatched.contains_key(name) && !is_given_up(name));
+    if let Some((name, _)) = remembered.pop_first() {
+        return Err(ImportError::MissingColumn(name));
+    }
+    let mut choices = all_choices(options);
     let mut order = Vec::new();
     for column in agreed {
         let folded = column.name.to_lowercase();
@@ -170,6 +173,26 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
         })
     });
     Ok(columns.collect())
+}
+
+fn remembered_choices(options: &Options) -> BTreeMap<String, ColumnChoice> {
+    let mut excluded = options.agreed.as_ref().map(Schema::exclusions).unwrap_or_default();
+    excluded.extend(options.excluded.clone());
+    excluded.columns
+}
+
+/// Returns the owner's earlier exclusions and current choices, by lower-case name.
+pub(super) fn all_choices(options: &Options) -> BTreeMap<String, ColumnChoice> {
+    let mut choices = remembered_choices(options);
+    for (name, choice) in &options.columns {
+        let known = choices.entry(name.to_lowercase()).or_default();
+        // Only a type restores a column, so that the answer to another question cannot disclose it.
+        if choice.kind.is_some() {
+            known.remove(Flag::Removed);
+        }
+        *known = known.clone().merged(choice);
+    }
+    choices
 }
 
 /// Returns printable names that are unique in any letter case, because the engines ignore case.

@@ -3,7 +3,7 @@
 use std::{fmt, io};
 
 use super::choice::ColumnChoice;
-use crate::{FileError, Omitted, wording::format_names};
+use crate::{FileError, HiddenCells, Omitted, wording::format_names};
 
 const RAW: &str = "To store the data without importing it, use --raw";
 /// Maximum number of questions that a message lists.
@@ -67,6 +67,8 @@ pub enum ImportError {
     /// A workbook has several visible sheets with data. Holds their names.
     #[error("the workbook has data in the sheets {}. Choose one with --sheet", format_names(.0))]
     SeveralSheets(Vec<String>),
+    #[error("{}", FileError::HiddenCells(.0.clone()))]
+    HiddenCells(HiddenCells),
     /// The text is not in the chosen or assumed encoding. Holds the first line that shows it.
     #[error(
         "line {0} cannot be decoded reliably. Specify the file's encoding with --encoding, such as utf-8, \
@@ -137,6 +139,7 @@ impl From<FileError> for ImportError {
             FileError::Write(why) => Self::Write(why),
             FileError::Omitted(why) => Self::Omitted(why),
             FileError::NoHeader => Self::NoHeader,
+            FileError::HiddenCells(cells) => Self::HiddenCells(cells),
             why @ FileError::UnknownSheet { .. } => Self::InvalidOption("--sheet", why),
             why @ FileError::Encoding(_) => Self::InvalidOption("--encoding", why),
             why @ FileError::OpenQuote(_) => Self::OpenQuote(why),

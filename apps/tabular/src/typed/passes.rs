@@ -21,7 +21,7 @@ pub fn inspect(
     progress: &mut dyn FnMut(u64) -> io::Result<()>,
 ) -> Result<Plan, ImportError> {
     let (listing, findings) = read_all(input, options, progress)?;
-    Plan::new(listing, findings, options.agreed.as_ref())
+    Plan::new(listing, findings, options)
 }
 
 #[cfg(feature = "formats")]

@@ -3,7 +3,9 @@
 use std::{collections::HashSet, path::PathBuf};
 
 use super::{
-    columns::Column,
+    Options,
+    choice::Flag,
+    columns::{Column, all_choices},
     error::{ImportError, Question, QuestionKind},
     input::Listing,
     report::{ColumnReport, NormalisationKind as Code, Normalisations, Report},
@@ -79,7 +81,8 @@ pub(super) struct Findings {
 }
 
 impl Plan {
-    pub(super) fn new(listing: Listing, findings: Findings, agreed: Option<&Schema>) -> Result<Self, ImportError> {
+    pub(super) fn new(listing: Listing, findings: Findings, options: &Options) -> Result<Self, ImportError> {
+        let agreed = options.agreed.as_ref();
         let Findings { mut schema, mut columns, mut normalisations, .. } = findings;
         let all = columns.len();
         columns.retain(|column| !(column.is_dispensable && column.survey.is_empty()));
@@ -88,7 +91,9 @@ impl Plan {
         if columns.iter().all(Column::is_removed) {
             return Err(if columns.is_empty() { ImportError::Empty } else { ImportError::AllRemoved });
         }
-        schema.removed = agreed.map(|agreed| agreed.removed.clone()).unwrap_or_default();
+        // A removed column that this file lacks can return in the next one.
+        let chosen = all_choices(options).into_iter().filter(|(_, choice)| choice.has(Flag::Removed));
+        schema.removed = chosen.map(|(name, _)| (name, Flag::Removed.into())).collect();
         let mut removed = Vec::new();
         let (mut sources, mut reports) = (Vec::new(), Vec::new());
         let (mut questions, mut misfits) = (Vec::new(), Vec::new());

@@ -95,6 +95,7 @@ pub enum NormalisationKind {
     IgnoredFiles,
     Sheet,
     MergedCells,
+    HiddenCells,
     Encoding,
     Quoting,
     UnreadableTypes,

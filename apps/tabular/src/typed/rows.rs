@@ -54,6 +54,7 @@ pub(super) fn inspect(listing: &Listing, options: &Options, progress: Progress<'
         has_backslash_escapes: agreed.is_some_and(|agreed| agreed.has_backslash_escapes),
         // The next file may be quoted, and would silently keep its marks.
         has_quotes: has_quotes.or_else(|| agreed?.has_quotes.filter(|has_quotes| *has_quotes)),
+        hidden: options.hidden.or(options.excluded.hidden.max(agreed.and_then(|agreed| agreed.hidden))),
     };
     let (mut findings, mut notes) = read_parts(listing, options, &settings, progress)?;
     // A part whose backslashes fit both conventions follows the other parts.
@@ -120,7 +121,7 @@ fn read_parts(
             let mut rows = Rows::new(start, layout, position.has_header, settings)?;
             notes::check_source(&rows.reader.notes(), options)?;
             if is_first {
-                findings.columns = resolve(&own, options)?;
+                findings.columns = resolve(&own, options, &rows.reader)?;
             }
             let slots = own.exact_slots(&findings.columns)?;
             let filters = own.row_filters(findings.columns.iter().map(|column| (&column.name, &column.survey.reading)));
@@ -150,8 +151,15 @@ fn read_parts(
     Ok((findings, notes))
 }
 
-fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<Column>, ImportError> {
-    let columns = columns::resolve(part, options)?;
+fn resolve(part: &PartColumns<'_>, options: &Options, reader: &FileReader<'_>) -> Result<Vec<Column>, ImportError> {
+    // A hidden column is removed by name, so that it stays out if a later workbook shows it.
+    let mut options = options.clone();
+    for name in reader.omitted_columns().filter_map(|at| part.names.get(at)) {
+        let given = options.columns.keys().find(|given| given.to_lowercase() == name.to_lowercase());
+        let choice = options.columns.entry(given.unwrap_or(name).clone()).or_default();
+        *choice = choice.clone().merged(&Flag::Removed.into());
+    }
+    let columns = columns::resolve(part, &options)?;
     match columns.iter().find(|column| column.survey.goal == Goal::Exactly(ValueType::Nested)) {
         Some(nested) => Err(ImportError::NestedColumn(nested.name.clone())),
         None => Ok(columns),
@@ -302,6 +310,7 @@ fn start<'a>(
 ) -> Result<FileStart<'a>, ImportError> {
     let source: crate::Source<'a> = listing.open(part)?.with_quotes(settings.has_quotes != Some(false));
     let source = source.with_sheet(settings.sheet.clone()).with_encoding(settings.encoding.clone());
+    let source = source.with_hidden(settings.hidden);
     let mut start = FileStart::read(source.on_progress(|bytes| meter.add(bytes as u64)).exact(checksum), None)?;
     start.expects_escapes = settings.has_backslash_escapes;
     match start.format {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{choice::ColumnChoice, value_type::ValueType};
+use crate::HiddenChoice;
 
 /// The columns of an imported table, and how its source is read. It contains no values from the rows, apart from the
 /// words that the data owner has declared as missing.
@@ -29,6 +30,8 @@ pub struct Schema {
     /// Whether quotation marks enclose values, if the owner has said so.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) has_quotes: Option<bool>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) hidden: Option<HiddenChoice>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -35,6 +35,11 @@ const MERGED: &str = r#"s="0">"#;
 /// Builds a workbook from each sheet's name, state and rows. A cell is a string, or `ATTRIBUTES>CONTENT` of its XML.
 /// Style 1 is a date, and style 2 pads with zeros. The parts are not compressed, so that tests can damage them.
 pub(super) fn workbook(sheets: &[(&str, &str, &[&[&str]])]) -> Vec<u8> {
+    edited_workbook(sheets, |xml| xml)
+}
+
+/// Like [`workbook`], but passes each sheet's XML through `edit`.
+pub(super) fn edited_workbook(sheets: &[(&str, &str, &[&[&str]])], edit: impl Fn(String) -> String) -> Vec<u8> {
     const TYPES: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
     let cell = |cell: &&str| match cell.contains('>') {
         true => format!("<c {cell}</c>"),
@@ -56,7 +61,7 @@ pub(super) fn workbook(sheets: &[(&str, &str, &[&[&str]])]) -> Vec<u8> {
         let rows: String = rows.iter().map(row).collect();
         parts.push((
             format!("xl/sheet{at}.xml"),
-            format!("<worksheet><sheetData>{rows}</sheetData><mergeCells>{merged}</mergeCells></worksheet>"),
+            edit(format!("<worksheet><sheetData>{rows}</sheetData><mergeCells>{merged}</mergeCells></worksheet>")),
         ));
     }
     let root = format!(r#"<Relationship Id="r" Type="{TYPES}/officeDocument" Target="xl/workbook.xml"/>"#);

@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 
 use crate::{
-    CellChange, FileError, FileNote,
+    CellChange, FileError, FileNote, HiddenChoice,
     file::FileReader,
     typed::{
         Options,
@@ -70,6 +70,10 @@ impl FileNotes {
                 }
                 FileNote::RenamedSheet { described, read } => {
                     add(Code::Sheet, 1, "sheet", &format!("read in place of {described:?}: {read:?}"), None);
+                }
+                FileNote::Hidden { cells, choice } => {
+                    let how = if choice == HiddenChoice::Omit { "without" } else { "with" };
+                    add(Code::HiddenCells, 1, "sheet", &format!("read {how} its {cells}"), None);
                 }
                 FileNote::Cells { column, change: CellChange::Merged, cells } => {
                     let rest = format!("missing in column {column:?}, because a merged cell fills only its first row");

@@ -1,0 +1,50 @@
+//! What a data owner has left out of a table (D208).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    choice::{ColumnChoice, Flag},
+    schema::Schema,
+};
+use crate::HiddenChoice;
+
+/// The choices that keep columns or rows from clean rooms. Unlike a schema, they apply to any later file of the table.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Exclusions {
+    /// The columns that are removed or that leave out rows, by lower-case name.
+    pub(super) columns: BTreeMap<String, ColumnChoice>,
+    pub hidden: Option<HiddenChoice>,
+}
+
+impl Exclusions {
+    /// Adds whatever `other` leaves out.
+    pub fn extend(&mut self, other: Self) {
+        for (name, choice) in other.columns {
+            let known = self.columns.entry(name).or_default();
+            *known = std::mem::take(known).merged(&choice);
+        }
+        self.hidden = self.hidden.max(other.hidden);
+    }
+
+    /// Returns whether the column with this header is left out.
+    pub fn removes(&self, header: &str) -> bool {
+        self.columns.get(&header.to_lowercase()).is_some_and(|choice| choice.has(Flag::Removed))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+impl Schema {
+    /// Returns what an import with this schema leaves out.
+    pub fn exclusions(&self) -> Exclusions {
+        let filters = self.columns.iter().filter(|column| column.reading.drops_rows());
+        let mut columns = self.removed.clone();
+        columns.extend(filters.map(|column| (column.name.to_lowercase(), column.reading.row_filter())));
+        Exclusions { columns, hidden: self.hidden }
+    }
+}

@@ -1,0 +1,99 @@
+//! Tests that hidden cells need a decision, and that exclusions hold without the previous schema.
+
+use serde_json::json;
+use tabular::{
+    FileError, HiddenChoice, Source, convert, guess,
+    typed::{ImportError, NormalisationKind as Code, Options},
+};
+
+use super::{
+    formats::{described, edited_workbook, read, workbook},
+    typed::{after, choices, content, import, plan, refusal, upload},
+};
+
+const ROWS: &[&[&str]] =
+    &[&["patient", "ssn", "age"], &["p1", "ZZ-1", "30"], &["p2", "ZZ-2", "40"], &["p3", "ZZ-3", "50"]];
+
+/// Builds a workbook whose table is on the second sheet, with these attributes on the row of `p2` and on a column.
+fn people(row: &str, column: &str) -> Vec<u8> {
+    let second = r#"><c t="inlineStr"><is><t>p2"#;
+    edited_workbook(&[("Empty", "visible", &[]), ("People", "visible", ROWS)], |xml| {
+        let xml = xml.replace(&format!("<row{second}"), &format!("<row {row}{second}"));
+        xml.replace("<sheetData><row", &format!("<cols><col {column}/></cols><sheetData><row"))
+    })
+}
+
+fn filtered() -> Vec<u8> {
+    people(r#"hidden="1""#, r#"min="2" max="2" hidden="true""#)
+}
+
+#[test]
+fn d209_hidden_values_stop_every_reader() {
+    for (file, expected) in [
+        (filtered(), r#"1 hidden or filtered row and 1 hidden column ("B")"#),
+        (people(r#"r="3" ht="0""#, ""), "1 hidden or filtered row"),
+        (people("", r#"min="2" max="99999" width="0.0""#), r#"2 hidden columns ("B", "C")"#),
+    ] {
+        assert_eq!(Source::from(file.as_slice()).undecided_cells().unwrap().to_string(), expected);
+        assert!(matches!(refusal(&file, &Options::default()), ImportError::HiddenCells(_)));
+        assert!(matches!(guess(file.as_slice(), u64::MAX, None), Err(FileError::HiddenCells(_))));
+        let table = described("patient", "id", &json!({}));
+        assert!(matches!(convert(&table, file.as_slice(), Vec::new()), Err(FileError::HiddenCells(_))));
+    }
+    let unused = people(r#"hidden="0" ht="15""#, r#"min="4" max="16384" hidden="1""#);
+    assert_eq!(import(unused, &Options::default()), import(people("", ""), &Options::default()));
+}
+
+#[test]
+fn d209_hidden_sheet_is_read_only_by_name() {
+    let file = workbook(&[("Cover", "visible", &[]), ("Old", "veryHidden", ROWS)]);
+    assert!(matches!(refusal(&file, &Options::default()), ImportError::File(FileError::HiddenSheets(_))));
+    assert!(import(&file, &Options { sheet: Some("Old".into()), ..Options::default() }).contains("p3"));
+}
+
+#[test]
+fn d209_decision_holds_for_refreshes_even_if_the_column_is_shown_again() {
+    let decided = |choice| plan(&upload(filtered()), &Options { hidden: Some(choice), ..Options::default() }).unwrap();
+    let omitted = decided(HiddenChoice::Omit);
+    assert_eq!(content(&omitted), "patient text, age integer / p1|30 / p3|50");
+    let codes: Vec<Code> = omitted.report().normalisations.iter().map(|note| note.code).collect();
+    assert_eq!(codes, [Code::HiddenCells, Code::RemovedColumns]);
+    let elsewhere = Options { excluded: omitted.schema().exclusions(), ..Options::default() };
+    for options in [after(&omitted, ""), elsewhere] {
+        assert_eq!(import(filtered(), &options), content(&omitted));
+        assert_eq!(import(people("", ""), &options), "patient text, age integer / p1|30 / p2|40 / p3|50");
+    }
+    let included = decided(HiddenChoice::Include);
+    assert_eq!(import(filtered(), &after(&included, "")), import(people("", ""), &Options::default()));
+}
+
+#[test]
+fn d209_omitted_cells_reach_neither_a_description_nor_its_rows() {
+    let file = filtered();
+    let source = |choice| Source::from(file.as_slice()).with_hidden(Some(choice));
+    let found = guess(source(HiddenChoice::Omit), u64::MAX, None).unwrap();
+    assert!(found.rows == 2 && found.columns.iter().all(|column| column.header != "ssn"));
+    let table = described("patient", "id", &json!({ "age": { "type": "integer", "least": 0, "most": 99 } }));
+    assert_eq!(read(&table, source(HiddenChoice::Omit)).0, "p1\t30\np3\t50\n");
+    assert_eq!(read(&table, source(HiddenChoice::Include)).0.lines().count(), 3);
+    let table = described("patient", "id", &json!({ "ssn": { "type": "text", "choices": ["ZZ-1", "ZZ-3"] } }));
+    assert!(matches!(convert(&table, source(HiddenChoice::Omit), Vec::new()), Err(FileError::MissingColumn { .. })));
+}
+
+#[test]
+fn d208_exclusions_apply_without_a_schema_and_need_their_filter_column() {
+    let file = "n,SSN,consent\n1,ZZ-1,yes\n2,ZZ-2,no\n";
+    let first = plan(&upload(file), &choices("ssn=removed consent=drop-empty+missing:no")).unwrap();
+    let stored = serde_json::to_string(&first.schema().exclusions()).unwrap();
+    let later = |chosen| Options { excluded: serde_json::from_str(&stored).unwrap(), ..choices(chosen) };
+    assert_eq!(import(file, &later("")), content(&first));
+    assert!(!content(&first).contains("ZZ-") && first.report().rows == 1);
+    assert!(import(file, &later("ssn=text")).contains("ZZ-1"));
+
+    let renamed = "n,agreed\n1,yes\n2,no\n";
+    assert!(matches!(refusal(renamed, &later("")), ImportError::MissingColumn(name) if name == "consent"));
+    let given_up = plan(&upload(renamed), &later("consent=removed")).unwrap();
+    let kept = given_up.schema().exclusions();
+    assert!(kept.removes("SSN") && kept.removes("consent"));
+    assert_eq!(import(renamed, &after(&given_up, "")), content(&given_up));
+}
