@@ -71,6 +71,7 @@ pub mod dry_run;
 pub mod dstack;
 pub mod events;
 pub mod evidence;
+pub mod exclusions;
 mod format_level;
 mod groups;
 pub mod history;

@@ -165,6 +165,7 @@ pub fn put_secret(
         allows_trusted_host: requested_permission(tx, &body)? || owner == TRUSTED_HOST,
     };
     let id = SecretId::new(owner, name).to_string();
+    let value = crate::exclusions::detach(tx, contract, &id, value);
     let stored = match if_absent {
         Some(_) => attributes_of_value(tx, contract, &id, value)?,
         None => None,

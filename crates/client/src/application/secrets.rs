@@ -271,6 +271,15 @@ impl Service {
         self.connection().get(&path).await?.list("the list of granted data")
     }
 
+    /// Returns the record of what the caller has left out of its own data set, even if the grant has been deleted.
+    ///
+    /// # Errors
+    /// 404 if the service is below format level 9.
+    pub async fn exclusions(&self, contract: &str, name: &str) -> Result<Option<String>> {
+        let answer = self.connection().get(&(secret_path(contract, name)? + "/exclusions")).await?;
+        Ok(answer.json::<protocol::imported_tables::StoredExclusions>("the data set's exclusions")?.value)
+    }
+
     async fn secret_ids(&self, contract: &str, is_wanted: fn(&SecretIdResponse) -> bool) -> Result<Vec<String>> {
         let path = path::contract(contract)? + "/secrets";
         let mut secrets: Vec<SecretIdResponse> = self.connection().get(&path).await?.list("the list of secrets")?;

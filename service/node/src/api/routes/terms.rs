@@ -191,6 +191,8 @@ pub(super) static TEXT_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .summary("Tells a clean room the name of a grant's encrypted file, without a key release."),
         get("/contracts/{contractId}/inputs", secrets::list_inputs)
             .summary("Lists the data sets that the parties have granted, with the versions that jobs can read."),
+        get("/contracts/{contractId}/secrets/{secretName}/exclusions", application::exclusions::get_exclusions)
+            .summary("Returns what the caller has left out of its own data set."),
         get("/contracts/{contractId}/ownerIdentity", oidc::get_owner_identity)
             .summary("Returns the issuer and subjects that the caller's key service and storage must trust."),
         write_body::<LastLink, _>(Post, "/contracts/{contractId}/lastlinks", |tx, _, request| {
