@@ -33,7 +33,7 @@ def set_up_study(service: Service) -> Service:
     (directory / "data").mkdir()
     service.cgs("data keygen ada.key")
     service.cgs("data encrypt patients.csv --table patients.json --key ada.key --to data/patients.age")
-    service.cgs("table publish study patients.json --key ada.key")
+    service.cgs("table publish study patients.json --key ada.key --publish-values")
 
     (directory / "wards.json").write_text(json.dumps({"analysis": ANALYSIS}))
     service.cgs("user-document create study.wards --contract study --file wards.json")

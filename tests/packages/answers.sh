@@ -21,7 +21,7 @@ for party in ada birch; do
 done
 birch table describe claims.csv >claims.json
 cgs data encrypt claims.csv --table claims.json --key birch.key --to "$CGS_DATA_DIR/claims.age"
-birch table publish trial claims.json --key birch.key
+birch table publish trial claims.json --key birch.key --publish-values
 
 # A table as a German spreadsheet saves it. Each of its people has two claims, under the same address in lower case.
 {
@@ -33,7 +33,7 @@ birch table publish trial claims.json --key birch.key
 } >sheet.csv
 ada table describe sheet.csv --data ada/stays >stays.json
 ada data encrypt sheet.csv --table stays.json --key ada.key --to "$CGS_DATA_DIR/stays.age"
-ada table publish trial stays.json --key ada.key
+ada table publish trial stays.json --key ada.key --publish-values
 
 # The contract's first table decides between two person columns. The other column can be published, with a warning.
 {

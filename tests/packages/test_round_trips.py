@@ -146,7 +146,7 @@ def test_everyday_commands_stay_within_their_round_trips(tmp_path: Path) -> None
         # A refresh also checks the previous grant, and the approved jobs or the signed description.
         helio.run("cgs contract propose stats --file text.md --for queries --owner ada --host-here --vote")
         ada.type("cgs review")
-        ada.run("cgs data provide stats patients.csv --allow-trusted-host --person patient")
+        ada.run("cgs data provide stats patients.csv --allow-trusted-host --person patient --publish-values")
         (ada.home / "count.sql").write_text("SELECT count(*) FROM patients\n")
         ada.run("cgs job propose study count.sql --runs 3 --later-versions ada/patients --vote")
         refreshes = [relay.count(ada, f"cgs data provide {contract} patients.csv") for contract in ("study", "stats")]

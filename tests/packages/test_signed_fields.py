@@ -145,7 +145,7 @@ def cases(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cases]:
         (ada.home / "patients.csv").write_text(PATIENTS)
         for contract, purpose, options in (
             ("study", "jobs", "--share-columns"),
-            ("stats", "queries", "--person patient"),
+            ("stats", "queries", "--person patient --publish-values"),
         ):
             (everybody[HOST].home / "text.md").write_text("Only totals leave the clean room.\n")
             terms = f"--for {purpose} --owner ada --owner birch --until 2090-01-01"

@@ -127,7 +127,7 @@ def test_each_voter_supplies_its_own_pdf(everybody: Partners, browser: Browser, 
 def test_approvers_read_checked_sql_and_give_a_reason(everybody: Partners, browser: Browser) -> None:
     ada, birch = everybody["ada"], everybody["birch"]
     agree(everybody, "stats", "queries")
-    ada.run("cgs data provide stats patients.csv --allow-trusted-host --person patient")
+    ada.run("cgs data provide stats patients.csv --allow-trusted-host --person patient --publish-values")
     (birch.home / "wards.sql").write_text(SQL)
     birch.run("cgs query propose stats wards.sql")
     lines = ada.run("cgs review stats wards").splitlines()

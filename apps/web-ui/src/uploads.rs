@@ -17,7 +17,7 @@ use crypto::age::Decryptor;
 use http::StatusCode;
 use locks::Mutex;
 use operations::data::Original;
-use tabular::{ContractKey, ConversionSummary, FileError, Guess, Source};
+use tabular::{ContractKey, ConversionSummary, FileError, Guess, HiddenChoice, Source};
 
 use self::sealed::{PREFIX, SealedContent, SealedFile, SealedPart};
 use crate::{
@@ -86,6 +86,8 @@ pub(crate) struct PendingUpload {
     /// The ledger position at which the data set was first read for this upload. A later removal or change of its grant
     /// invalidates the upload.
     pub(crate) first_read_at: OnceLock<Precondition>,
+    /// The owner's earlier decision about the hidden cells of the table that the file replaces.
+    pub(crate) earlier_hidden: OnceLock<Option<HiddenChoice>>,
     attempt: Mutex<Attempt>,
     /// The file's inferred structure, computed with the most recently selected person column.
     pub(crate) guess: Mutex<Option<InferredStructure>>,
@@ -149,6 +151,7 @@ pub(crate) struct UploadFields {
     pub(crate) accepts_warnings: bool,
     /// Whether the file is stored as it is, although the contract would import it as a table.
     pub(crate) is_raw: bool,
+    pub(crate) hidden: Option<HiddenChoice>,
 }
 
 impl UploadFields {
@@ -161,6 +164,7 @@ impl UploadFields {
             "raw" => self.is_raw = true,
             "countersign" => self.is_countersigned = true,
             "new-key" => self.rotates_key = true,
+            "hidden-cells" => self.hidden = value.parse().ok(),
             LEAVE_OUT => self.leaves_out = true,
             MOVE_KEY => self.moves_key = true,
             host_permission::FIELD => self.host_choice = value,
@@ -209,13 +213,19 @@ impl PendingUpload {
 
     /// Returns the uploaded file or folder as the source of a table.
     pub(crate) fn table_source(&self) -> Result<Source<'static>, FileError> {
-        self.content.table_source()
+        Ok(self.content.table_source()?.with_hidden(self.hidden()))
+    }
+
+    fn hidden(&self) -> Option<HiddenChoice> {
+        self.fields.hidden.or_else(|| *self.earlier_hidden.get()?)
     }
 
     /// Returns the upload as a table that can be read repeatedly.
     pub(crate) fn original(self: &Arc<Self>) -> Original {
         let file = Arc::clone(self);
-        Original::from_upload(&self.name, move || file.table_source())
+        let mut original = Original::from_upload(&self.name, move || file.table_source());
+        original.hidden = self.hidden();
+        original
     }
 }
 
@@ -326,6 +336,7 @@ impl PendingUploads {
             content,
             fields,
             first_read_at: OnceLock::new(),
+            earlier_hidden: OnceLock::new(),
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),
@@ -450,6 +461,7 @@ pub(crate) mod tests {
             replaces: None,
             fields: UploadFields::default(),
             first_read_at: OnceLock::new(),
+            earlier_hidden: OnceLock::new(),
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),

@@ -126,7 +126,8 @@ pub fn to_cli_error(why: &ImportError, original: &Original) -> CliError {
 /// The sample must fit the `columns` that the owner shares.
 pub fn sample(path: &Path, columns: Option<&[SharedColumn]>, to: &Path, reporter: &Reporter) -> Result<PathBuf> {
     let original = Original::from_path(path, true)?;
-    let options = Options { agreed: columns.map(schema_of).transpose()?, ..Options::default() };
+    let agreed = columns.map(schema_of).transpose()?;
+    let options = Options { agreed, hidden: Some(tabular::HiddenChoice::Include), ..Options::default() };
     let work = InterruptibleWork::default();
     let table = ImportedTable::read(original.clone(), &options, &work).map_err(|why| to_cli_error(&why, &original))?;
     reporter.note(format!("{}: {}", path.display(), table.plan.report()));

@@ -239,6 +239,7 @@ impl<'a> KeyGrant<'a> {
             columns: None,
             complete: &[],
             route_line: "",
+            exclusions: None,
             selected_file: match &request.files {
                 FileChoice::Since(path) | FileChoice::Only(path) => Some(path),
                 FileChoice::Newest | FileChoice::Any => None,

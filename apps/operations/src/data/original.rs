@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use tabular::{FileError, PartFolder, Source, typed};
+use tabular::{FileError, HiddenCells, HiddenChoice, PartFolder, Source, typed};
 use toolkit::error::{CliError, Result, argument};
 
 use super::{copy::IoLocation, folder::Folder};
@@ -23,6 +23,8 @@ pub struct Original {
     pub(super) size: Option<u64>,
     /// Whether quotation marks can enclose the values of a table for queries.
     pub has_quotes: bool,
+    /// The decision about the hidden cells of a table for queries.
+    pub hidden: Option<HiddenChoice>,
     location: Location,
 }
 
@@ -52,6 +54,7 @@ impl Original {
             name,
             size: Some(size),
             has_quotes: true,
+            hidden: None,
             location: Location::Path { path: path.to_owned(), follows_links },
         })
     }
@@ -61,12 +64,23 @@ impl Original {
         name: &str,
         open: impl Fn() -> Result<Source<'static>, FileError> + Send + Sync + 'static,
     ) -> Self {
-        Self { name: name.to_owned(), size: None, has_quotes: true, location: Location::Upload(Arc::new(open)) }
+        Self {
+            name: name.to_owned(),
+            size: None,
+            has_quotes: true,
+            hidden: None,
+            location: Location::Upload(Arc::new(open)),
+        }
     }
 
     /// Returns whether the data has a table's format, unlike a model or an image.
     pub fn is_table(&self) -> bool {
         typed::is_table(&self.input())
+    }
+
+    /// Returns the hidden cells of a sheet, unless the owner has decided about them.
+    pub fn undecided_cells(&self, sheet: Option<String>) -> Option<HiddenCells> {
+        self.open().ok().filter(|_| self.hidden.is_none())?.with_sheet(sheet).undecided_cells()
     }
 
     /// Returns the path or name for messages.
@@ -83,7 +97,7 @@ impl Original {
             Location::Path { path, .. } => File::open(path).map(Source::file).map_err(FileError::Read),
             Location::Upload(open) => open(),
         };
-        Ok(source?.with_quotes(self.has_quotes))
+        Ok(source?.with_quotes(self.has_quotes).with_hidden(self.hidden))
     }
 
     pub(super) fn input(&self) -> typed::Input {

@@ -9,6 +9,7 @@ mod content;
 mod current;
 mod dated;
 mod delivery;
+mod exclusions;
 mod journal;
 mod lineage;
 mod parts;
@@ -26,6 +27,7 @@ use crypto::{
     dataset::{DataLabel, GrantedFiles, InputVersion},
 };
 use futures_util::future::BoxFuture;
+use tabular::typed::Exclusions;
 use toolkit::error::{CliError, Result};
 use workflows::owner_store::ProfileStore;
 
@@ -43,6 +45,7 @@ pub use current::{CurrentData, Handling, Wish, pinned_jobs};
 pub use dated::table_to_refresh;
 use delivery::Route;
 pub use delivery::{Delivery, deliver_missing, is_outbox};
+pub use exclusions::KnownExclusions;
 use journal::Journal;
 use lineage::Lineage;
 pub use lineage::refuse_replaced;
@@ -137,7 +140,11 @@ pub fn provide<'a>(
     let is_countersigned = request.is_countersigned;
     let providing = Box::pin(async move {
         let Request { contract, name, .. } = request;
-        let lineage = Lineage::read_current(contract, owner.service).await?;
+        let reading = Box::pin(KnownExclusions::read(contract, name, owner));
+        let (lineage, known) = tokio::try_join!(Lineage::read_current(contract, owner.service), reading)?;
+        let exclusions = content.exclusions(&known.all);
+        let update = known.update_to(&exclusions)?;
+        Box::pin(current::confirm_grant(contract, name, &lineage, owner)).await?;
         let holder = lineage.holders(name, owner)?.first().copied().unwrap_or(contract);
         let mut journal = Journal::open(holder, name, owner)?;
         let (replaced, publication) = checks::check_name(&request, &content, &lineage, &journal, owner).await?;
@@ -149,6 +156,7 @@ pub fn provide<'a>(
         checks::check_choices(&next.services, is_custody_chosen, may_exclude_hosts, contract, owner).await?;
         if let (Content::Table(table), Some(publication)) = (&content, &publication)
             && table.keeps_key
+            && update.is_none()
             // Older copies of the service would release the old key without a countersignature.
             && !countersigns(&lineage, owner.service)?
             && !publication.is_pending()
@@ -159,7 +167,7 @@ pub fn provide<'a>(
         checks::prepare_store(&request.store, &content, owner)?;
 
         let gives_consent = matches!(&content, Content::Table(table) if table.gives_consent);
-        let granted = next.grant(content, publication.as_ref(), &mut journal).await?;
+        let granted = next.grant(content, publication.as_ref(), (exclusions, update.as_deref()), &mut journal).await?;
         if let Err(why) = next.finish(journal).await {
             owner
                 .reporter
@@ -276,6 +284,7 @@ impl<'a> NextVersion<'a> {
         &self,
         content: Content,
         publication: Option<&Publication>,
+        (exclusions, update): (Exclusions, Option<&str>),
         journal: &mut Journal,
     ) -> Result<GrantedVersion> {
         let Request { contract, name, .. } = *self.request;
@@ -293,7 +302,7 @@ impl<'a> NextVersion<'a> {
             shows_progress: true,
         };
         let sent = content.send(upload, &format!("{}.parts", self.stem), journal).await?;
-        journal.record_file_id(sent.file_id);
+        journal.prepare_grant(sent.file_id, sent.input.as_ref().map(InputVersion::root), exclusions)?;
         let files = match &sent.input {
             Some(index) if sent.parts.is_some() => GrantedFiles::Parts(index.version.clone()),
             _ => since(&self.label),
@@ -303,6 +312,7 @@ impl<'a> NextVersion<'a> {
             input: sent.input.as_ref(),
             columns: columns.as_deref(),
             complete: &complete,
+            exclusions: update,
             ..GrantedData::with_new_key(contract, name, &self.key, &self.key_file, &files)
         };
         let storing = async {
@@ -349,6 +359,7 @@ impl<'a> NextVersion<'a> {
             import: content.import_record(),
             source: content.file_name(),
             transaction: None,
+            root: None,
         }
     }
 

@@ -13,7 +13,7 @@ use client::{ContractState, SecretOptions, Service};
 use crypto::{Zeroizing, dataset::GrantedFiles};
 use owner_services::{Grant, Kek, KeyService, Network};
 use protocol::{
-    imported_tables::{COMPLETE_LINE, SharedColumn, columns_line},
+    imported_tables::{COMPLETE_LINE, EXCLUSIONS_LINE, SharedColumn, columns_line},
     owner_access::{MAX_SECRET_UTF16_UNITS, OwnGrant},
     terms::Terms,
 };
@@ -263,6 +263,17 @@ fn with_columns(text: &str, columns: &[SharedColumn], complete: &[String]) -> Re
     Ok(text)
 }
 
+fn with_exclusions(text: &str, exclusions: &str) -> Result<Zeroizing<String>> {
+    let text = Zeroizing::new([text, "\n", EXCLUSIONS_LINE, exclusions].concat());
+    if text.encode_utf16().count() > MAX_SECRET_UTF16_UNITS {
+        return Err(usage!(
+            "nothing was provided, because a grant has no room for the names of so many removed columns. Export the \
+             table without them, and provide it under a new name"
+        ));
+    }
+    Ok(text)
+}
+
 impl ChosenServices {
     /// Stores the grant as a secret for the contract's clean rooms, and returns the secret's ID.
     pub async fn store(&self, mut data: GrantedData<'_>, owner: &Owner<'_>) -> Result<String> {
@@ -280,6 +291,10 @@ impl ChosenServices {
         let text = with_input.unwrap_or(text);
         let text = match data.columns {
             Some(columns) => with_columns(&text, columns, data.complete)?,
+            None => text,
+        };
+        let text = match data.exclusions {
+            Some(exclusions) => with_exclusions(&text, exclusions)?,
             None => text,
         };
         let options = SecretOptions::default()

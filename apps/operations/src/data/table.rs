@@ -17,8 +17,8 @@ use super::{
 };
 pub use publication::{Publication, check_description, own_table};
 pub use suggestion::{
-    ReadOptions, own_budgets, own_key, owner_name, suggest, suggest_wider, undescribed_columns, unknown_person_error,
-    widen_to,
+    ReadOptions, keep_out, own_budgets, own_key, owner_name, suggest, suggest_wider, undescribed_columns,
+    unknown_person_error, widen_to,
 };
 
 /// A file that fits a table's description.

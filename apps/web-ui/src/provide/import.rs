@@ -9,7 +9,10 @@ use operations::data::{
     import::{describe_question, merge_choices, parse_choice},
     provide::{Content, CurrentData, Handling, NAME_TAKEN},
 };
-use tabular::typed::{ImportError, Options, Question};
+use tabular::{
+    HiddenCells,
+    typed::{ImportError, Options, Question},
+};
 use workflows::{jobs::AffectedJob, purpose::Purpose};
 
 use super::{page_url, provided_url, read_current, send, table_to_refresh};
@@ -41,6 +44,7 @@ struct ImportFields {
     header: String,
     sheet: String,
     encoding: String,
+    hidden: String,
     shares_columns: bool,
     /// Whether to share which columns are complete, or `None` to keep the current list.
     completeness: Option<bool>,
@@ -58,6 +62,7 @@ impl ImportFields {
             header: text("header"),
             sheet: text("sheet"),
             encoding: text("encoding"),
+            hidden: text("hidden-cells"),
             shares_columns: match form {
                 [] => current.shares_columns() == Some(true),
                 _ => value_of(form, "share-columns").is_some(),
@@ -78,6 +83,7 @@ impl ImportFields {
             header: given(&self.header).map(|names| names.split(',').map(str::to_owned).collect()),
             sheet: given(&self.sheet),
             encoding: given(&self.encoding),
+            hidden: self.hidden.parse().ok(),
             ..Options::default()
         })
     }
@@ -113,6 +119,7 @@ struct ImportPage<'a> {
     risks: Safe<String>,
     findings: Option<&'a Findings>,
     questions: &'a [Question],
+    undecided: Option<&'a HiddenCells>,
     problem: Option<&'a str>,
     /// Whether a secret that was stored in another way has the name.
     is_taken: bool,
@@ -151,6 +158,8 @@ struct ImportDraft<'a> {
     content: Option<Content>,
     findings: Option<Findings>,
     questions: Vec<Question>,
+    /// The hidden cells about which the owner has yet to decide.
+    undecided: Option<HiddenCells>,
     problem: Option<String>,
 }
 
@@ -180,6 +189,7 @@ impl<'a> ImportDraft<'a> {
             content: None,
             findings: None,
             questions: Vec::new(),
+            undecided: None,
             problem: None,
         };
         match draft.fields.options() {
@@ -213,6 +223,7 @@ impl<'a> ImportDraft<'a> {
                 self.content = Some(content);
             }
             Err(ImportError::Ambiguous(questions) | ImportError::Misfits(questions)) => self.questions = questions,
+            Err(ImportError::HiddenCells(cells)) => self.undecided = Some(cells),
             Err(why) => self.problem = Some(text_diff::sentence(&why.to_string())),
         }
         Ok(())
@@ -234,6 +245,7 @@ impl<'a> ImportDraft<'a> {
             risks: deposit_notice(self.visit, contract).await?,
             findings: self.findings.as_ref(),
             questions: &self.questions,
+            undecided: self.undecided.as_ref(),
             problem: self.problem.as_deref(),
             is_taken: is_taken || self.fields.is_replacing,
         };

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use tabular::{FileError, Misfit, Misfits, Reason, TableWarning};
+use tabular::{FileError, HiddenCells, Misfit, Misfits, Reason, TableWarning};
 
 use crate::uploads::disk_refusal;
 use crate::{
@@ -70,6 +70,7 @@ impl Problem {
                 "The column {missing:?} is missing from {file}. The file must contain every column in the \
                  description."
             ))),
+            FileError::HiddenCells(cells) => Ok(Self::new(ask_about_hidden(file, &cells))),
             FileError::Write(why) => Err(disk_refusal(&why)),
             FileError::Read(why) if why.kind() != io::ErrorKind::InvalidData => Err(disk_refusal(&why)),
             why => Ok(Self::new(format!("{file}: {why}."))),
@@ -94,6 +95,10 @@ impl Problem {
         });
         shown.collect()
     }
+}
+
+pub(super) fn ask_about_hidden(file: &str, cells: &HiddenCells) -> String {
+    format!("{file} has {cells}. Choose the file again, and decide about its hidden cells under “More options”.")
 }
 
 /// Explains why a value does not match the table description, in terms of the form's fields. Reasons without special

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use agent::Failure;
 use client::Precondition;
 use operations::data::{
-    provide::{self, Content, Request},
+    provide::{self, Content, KnownExclusions, Request},
     services::KeyChoices,
     table::CheckedTable,
 };
@@ -72,6 +72,16 @@ impl NewVersion<'_> {
         });
         signing.await
     }
+}
+
+/// Applies the owner's earlier decision about hidden cells to a new file for the table `name`.
+pub(super) async fn recall_hidden(visit: &PageContext, file: &PendingUpload, name: &str) -> Result<()> {
+    if file.earlier_hidden.get().is_none() {
+        let owner = AgentOwner::new(&visit.site.agent);
+        let known = Box::pin(KnownExclusions::read(&file.contract, name, &owner.on(visit.service()))).await;
+        let _ = file.earlier_hidden.set(known.map_err(failed)?.all.hidden);
+    }
+    Ok(())
 }
 
 /// Checks the rows of a file against a description.

@@ -6,7 +6,10 @@ use operations::data::table::own_key;
 use tabular::{ContractKey, FileError, Guess, KeyHints, Table, guess_with_hints};
 use tokio::task::spawn_blocking;
 
-use super::fields::{FileFields, TableFields};
+use super::{
+    fields::{FileFields, TableFields},
+    problem::ask_about_hidden,
+};
 use crate::{
     error_page::{Refusal, Result},
     form::value_of,
@@ -85,6 +88,9 @@ async fn read_structure(
             FileError::UnknownPerson { chosen, .. } => {
                 let why = format!("{} has no column {chosen:?}, which identifies the person in this table.", file.name);
                 return Refusal::invalid("This file does not belong to the table.", why);
+            }
+            FileError::HiddenCells(cells) => {
+                return Refusal::invalid("This workbook has hidden cells.", ask_about_hidden(&file.name, &cells));
             }
             why => format!("{}: {why}.", file.name),
         };

@@ -19,7 +19,7 @@ use super::{
     delivery::Destination,
     owner_view::needs_new_key,
     problem::Problem,
-    sign::{NewVersion, check_file},
+    sign::{NewVersion, check_file, recall_hidden},
     table_url,
 };
 use crate::{
@@ -93,6 +93,7 @@ async fn use_file(
     if own_grant(visit.service(), contract, name).await?.has_key_service && !file.fields.moves_key {
         return reject(Problem::new(KEY_WOULD_MOVE)).await;
     }
+    recall_hidden(visit, file, name).await?;
     let changing = files.changing.lock().await;
     let mut table = match check_file(found.0.table.clone(), file, file.fields.leaves_out).await? {
         Ok(table) => table,

@@ -137,7 +137,7 @@ fn advice_lets_a_trusted_host_read_a_published_table() {
         "contract propose trial --trusted-host host.key.pub --operator member0 --vote",
         "data keygen",
         "data encrypt patients.csv --table patients.json --contract trial --to patients.age",
-        "table publish trial patients.json",
+        "table publish trial patients.json --publish-values",
     ] {
         owner.run_line(line).expect_exit(0);
     }

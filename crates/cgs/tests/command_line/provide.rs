@@ -64,7 +64,7 @@ impl Site {
         Some(plan)
     }
 
-    fn run(&self, contract: &str, script: &str) -> Result<String, String> {
+    pub(crate) fn run(&self, contract: &str, script: &str) -> Result<String, String> {
         let room = format!("room run {contract} --trusted-host-key operator.key --data-dir store -- sh -ec");
         let output = self.owner.cgs(&room.split(' ').chain([script]).collect::<Vec<_>>());
         if output.code == 0 { Ok(output.out) } else { Err(output.err) }

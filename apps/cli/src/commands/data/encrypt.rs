@@ -21,7 +21,7 @@ use operations::data::{
     table::{to_cli_error, write as write_table},
 };
 use serde_json::json;
-use tabular::{ConversionSummary, PUBLICATION_NOTICE, PartFolder, Table};
+use tabular::{ConversionSummary, HiddenChoice, PUBLICATION_NOTICE, PartFolder, Table};
 use toolkit::{
     error::{Result, bail, usage},
     files,
@@ -61,6 +61,9 @@ pub(crate) struct EncryptArgs {
     /// Read quotation marks as ordinary characters, for a text file that never quotes its values
     #[arg(long, requires = "table")]
     unquoted: bool,
+    /// Whether to omit or include a workbook's hidden rows and columns
+    #[arg(long, value_name = "omit|include", requires = "table")]
+    hidden_cells: Option<HiddenChoice>,
     /// Follow symbolic links and include their targets
     #[arg(long)]
     follow_links: bool,
@@ -105,9 +108,10 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     let label = record.next_label(label);
     let marked = label.clone();
     let (leaves_out, has_quotes) = (args.leave_out, !args.unquoted);
+    let hidden = args.hidden_cells;
     let (encrypted, version) = InterruptibleWork::run(move |work| {
         let recipients = (recipients.as_slice(), &marked);
-        let content = Content { source, from: &from, table: table.as_ref(), leaves_out, has_quotes };
+        let content = Content { source, from: &from, table: table.as_ref(), leaves_out, has_quotes, hidden };
         match &target {
             IoLocation::Stream(_) => encrypt(recipients, content, (io::stdout().lock(), &target), work),
             // The output file holds only ciphertext, so it can be world-readable.
@@ -317,6 +321,7 @@ struct Content<'a> {
     /// Whether to omit values that do not match the description. Otherwise, such values fail the conversion.
     leaves_out: bool,
     has_quotes: bool,
+    hidden: Option<HiddenChoice>,
 }
 
 enum EncryptionSummary {
@@ -340,7 +345,7 @@ fn encrypt(
     let output = VersionHasher::new(output, source_length.saturating_add(source_length >> 12));
     let mut output =
         Encryptor::labelled(recipients, &label.to_bytes(), output).map_err(|why| to.error_mapper()(why.into()))?;
-    let Content { source, from, table, leaves_out, has_quotes } = content;
+    let Content { source, from, table, leaves_out, has_quotes, hidden } = content;
     let encrypted = match (source, table) {
         (source, Some(table)) => {
             let rows = match source {
@@ -348,7 +353,8 @@ fn encrypt(
                 Some(Source::Parts(folder)) => tabular::Source::folder(folder),
                 _ => io::stdin().lock().into(),
             };
-            let converted = write_table(table, leaves_out, rows.with_quotes(has_quotes), &mut output, work);
+            let converted =
+                write_table(table, leaves_out, rows.with_quotes(has_quotes).with_hidden(hidden), &mut output, work);
             EncryptionSummary::Table(converted.map_err(|why| to_cli_error(why, from, to))?)
         }
         (Some(Source::Parts(_)), None) => bail!("reading {from} as a table requires --table"),

@@ -16,6 +16,7 @@ use operations::data::{
 };
 use process::signals::stop_requested;
 use serde_json::{Value, json};
+use tabular::{HiddenCells, HiddenChoice};
 use toolkit::{
     error::{CliError, Result, argument, bail},
     files,
@@ -33,6 +34,8 @@ use crate::{
     context::{Context, Session},
     support::gate::{self, AcceptArgs},
 };
+
+const CONFIRMATION: &str = "provide the data?";
 
 /// Arguments of `cgs data provide`.
 #[derive(Debug, clap::Args)]
@@ -53,7 +56,7 @@ pub(crate) struct ProvideArgs {
     table: bool,
 
     /// Store the bytes as they are, even if the contract would import them as a table
-    #[arg(long, conflicts_with_all = ["table", "sheet", "encoding", "unquoted"])]
+    #[arg(long, conflicts_with_all = ["table", "sheet", "encoding", "unquoted", "hidden_cells"])]
     raw: bool,
 
     /// Sheet of the workbook to import, if it has several
@@ -67,6 +70,10 @@ pub(crate) struct ProvideArgs {
     /// Read quotation marks as ordinary characters, for a text file that never quotes its values
     #[arg(long)]
     unquoted: bool,
+
+    /// Whether to omit or include a workbook's hidden rows and columns [default: as before, or else asked on a terminal]
+    #[arg(long, value_name = "omit|include")]
+    hidden_cells: Option<HiddenChoice>,
 
     /// Write the encrypted files to this directory [default: deliver them if you have agreed, or else use
     /// the previous version's location, your profile's store or the current directory]
@@ -118,7 +125,12 @@ impl ProvideArgs {
             Wish::TableFor(Purpose::Jobs)
         } else if self.queries.is_given() {
             Wish::TableFor(Purpose::Queries)
-        } else if self.table || self.sheet.is_some() || self.encoding.is_some() || self.unquoted {
+        } else if self.table
+            || self.sheet.is_some()
+            || self.encoding.is_some()
+            || self.unquoted
+            || self.hidden_cells.is_some()
+        {
             Wish::Table
         } else {
             Wish::Default
@@ -215,24 +227,26 @@ async fn offer_refresh(
     Ok((answer == Some(true)).then_some(table))
 }
 
-/// Reads the data as the contract and the owner require, and prints what was found. Also returns whether the owner has
-/// anything to confirm.
+/// Reads the data as the contract and the owner require, and prints what was found. Also returns the question with which
+/// the owner confirms that, if any.
 async fn read(
     args: &ProvideArgs,
     source: Source,
     current: &CurrentData,
     session: &Session,
     context: &Context,
-) -> Result<(Content, bool)> {
+) -> Result<(Content, Option<&'static str>)> {
     let original = Original::from_path(&args.path, args.follow_links);
     let is_table = original.as_ref().is_ok_and(Original::is_table);
-    let content = match current.handling(args.wish(), is_table)? {
-        Handling::Table(Purpose::Jobs) => {
-            Content::Imported(Box::new(jobs::import(args, original?, current, context).await?))
-        }
+    match current.handling(args.wish(), is_table)? {
+        Handling::Table(Purpose::Jobs) => Ok((
+            Content::Imported(Box::new(jobs::import(args, original?, current, context).await?)),
+            Some(CONFIRMATION),
+        )),
         Handling::Table(Purpose::Queries) => {
-            let checked = Box::pin(queries::check(args, original?, current, session, context));
-            Content::Table(Box::new(checked.await?))
+            let (checked, lists_values) = Box::pin(queries::check(args, original?, current, session, context)).await?;
+            let question = if lists_values { "publish the listed values and provide the data?" } else { CONFIRMATION };
+            Ok((Content::Table(Box::new(checked)), Some(question)))
         }
         Handling::Raw => {
             let has_warnings = column_check::warn(&args.path, context.reporter());
@@ -244,10 +258,15 @@ async fn read(
             } else if current.purpose.is_some() && !args.raw {
                 context.note("note: the data is stored as it is. To import it as a table, pass --table");
             }
-            return Ok((Content::Raw(source), has_warnings));
+            Ok((Content::Raw(source), has_warnings.then_some(CONFIRMATION)))
         }
-    };
-    Ok((content, true))
+    }
+}
+
+fn ask_about_hidden(cells: &HiddenCells) -> Result<Option<HiddenChoice>> {
+    let question = format!("The sheet has {cells}. Omit or include hidden cells, now and in later versions?");
+    let is_omitted = confirmation::ask_decision(&question, "omit", "include")?;
+    Ok(is_omitted.map(|is_omitted| if is_omitted { HiddenChoice::Omit } else { HiddenChoice::Include }))
 }
 
 /// Asks on a terminal for the permission without which no clean room could read the data.
@@ -334,13 +353,13 @@ async fn send(
     let mut key = args.key.choices(contract, session, context).await?;
     // An option that allows a trusted host has not been explained by a question.
     let is_brief = key.trusted_host.is_none() && !context.verbose;
-    let (content, needs_confirmation) = Box::pin(read(args, source, current, session, context)).await?;
+    let (content, question) = Box::pin(read(args, source, current, session, context)).await?;
     let affected = Box::pin(current.affected_jobs(&content, session)).await?;
     warn_of_affected_jobs(&affected, context);
     ask_about_trusted_hosts(&mut key, current, session, context).await?;
     let starts_countersigning = is_countersigned && warn_of_countersigning(contract, session, context)?;
-    let is_asked = needs_confirmation || starts_countersigning || !affected.is_empty();
-    if is_asked && confirmation::ask("provide the data?")? == Some(false) {
+    let is_asked = question.is_some() || starts_countersigning || !affected.is_empty();
+    if is_asked && confirmation::ask(question.unwrap_or(CONFIRMATION))? == Some(false) {
         bail!("nothing was provided");
     }
     let (offer, quote, ()) = tokio::join!(

@@ -6,10 +6,15 @@ use crypto::shell_path;
 use operations::data::{
     key_file::{FileChoice, KeyPublication, KeyRequest},
     record::file_time,
+    table::own_table,
 };
 use serde_json::json;
-use tabular::{PUBLICATION_NOTICE, Table};
-use toolkit::{error::Result, files};
+use tabular::{Column, PUBLICATION_NOTICE, Rows, Table};
+use toolkit::{
+    error::{Result, bail},
+    files,
+    output::confirmation,
+};
 use workflows::tables::data_name;
 
 use super::{join_key, key_option::KeyOption, services::ServiceOptions, table::read};
@@ -31,6 +36,9 @@ pub(crate) struct SignArgs {
     /// description]
     #[arg(long, value_name = "FILE")]
     since: Option<PathBuf>,
+    /// Confirm the lists of values that the description publishes for good [default: asked on a terminal]
+    #[arg(long)]
+    publish_values: bool,
     #[command(flatten)]
     services: ServiceOptions,
     #[command(flatten)]
@@ -44,7 +52,7 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
 }
 
 async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result {
-    let SignArgs { contract, table: file, key, since, services, risks: _ } = args;
+    let SignArgs { contract, table: file, key, since, publish_values, services, risks: _ } = args;
     let table = read(&file)?;
     let name = data_name(&table);
     session.require_accepted(&contract).await?;
@@ -65,7 +73,15 @@ async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result
     let plan = Box::pin(KeyPublication::plan((&table, &file), request, choices, &owner)).await?;
     let document = plan.publication.document();
     let is_wider = document != workflows::tables::document(&contract, name);
-    announce(&table, is_wider, &contract, session, context).await?;
+    let published = if is_wider { own_table(&contract, name, session).await? } else { None };
+    let published = published.as_ref().map(|table| &table.newest().table);
+    if plan.publication.is_pending()
+        && announce((&table, published), publish_values, &contract, session, context).await?
+        && !publish_values
+        && confirmation::ask("publish the listed values?")? != Some(true)
+    {
+        bail!("nothing was signed");
+    }
     Box::pin(plan.sign(&owner)).await?;
     if plan.file_number().is_none() && plan.services.is_some() {
         context.remark(&format!(
@@ -101,22 +117,56 @@ async fn publish(args: SignArgs, session: &Session, context: &Context) -> Result
     })
 }
 
-/// Says what the owner must know before it signs a description.
+/// Shows what a description adds to the `published` one, and returns whether that includes listed values. A script must
+/// have confirmed those already (D210).
 pub(super) async fn announce(
-    table: &Table,
-    is_wider: bool,
+    (table, published): (&Table, Option<&Table>),
+    is_confirmed: bool,
     contract: &str,
     session: &Session,
     context: &Context,
-) -> Result {
+) -> Result<bool> {
+    context.note(describe(table, published));
     if let Some(warning) = table.version_warning()
         && !workflows::analyses::supports_people_3(session, contract).await?
     {
         context.note(format!("warning: {warning}"));
     }
-    if !is_wider {
+    if published.is_none() {
         join_key::confirm(table, contract, session, context).await?;
     }
     context.note(PUBLICATION_NOTICE);
-    Ok(())
+    let lists_values = table.lists_new_values(published);
+    if lists_values && !is_confirmed && !confirmation::has_terminal() {
+        bail!(
+            "nothing was signed, because the description would publish the values listed above. If anyone may read \
+             them, pass --publish-values. Otherwise, remove them from the output of `cgs table describe`, and sign \
+             that description"
+        );
+    }
+    Ok(lists_values)
+}
+
+/// Lists everything about the data that a description makes public, or only what it adds to the `published` one.
+fn describe(table: &Table, published: Option<&Table>) -> String {
+    let rows = match table.rows {
+        Rows::One => "one row".to_owned(),
+        Rows::Several(_) => format!("up to {} rows", table.row_limit()),
+    };
+    let heading = match published {
+        Some(_) => "changes to the description:".to_owned(),
+        None => format!("description: {rows} for each person, identified by {:?}", table.person.header()),
+    };
+    heading + &column_lines(table, published)
+}
+
+pub(super) fn column_lines(table: &Table, published: Option<&Table>) -> String {
+    let is_changed =
+        |(name, column): &(&String, &Column)| published.and_then(|old| old.columns.get(*name)) != Some(column);
+    let line = |(name, column): (&String, &Column)| match column {
+        Column::Text { choices, .. } => format!("\n  {name}: {choices:?}"),
+        Column::Date { least, most, .. } => format!("\n  {name}: {least} to {most}"),
+        Column::Integer { least, most, .. } => format!("\n  {name}: {least} to {most}"),
+    };
+    table.columns.iter().filter(is_changed).map(line).collect()
 }

@@ -14,8 +14,8 @@ use operations::data::{
 };
 use serde_json::{Value, json};
 use tabular::{
-    ContractKey, ConversionSummary, FileError, Guess, KeyHints, PUBLICATION_NOTICE, PartFolder, Source, Table,
-    convert_leaving_out, guess_with_hints,
+    ContractKey, ConversionSummary, FileError, Guess, HiddenChoice, KeyHints, PUBLICATION_NOTICE, PartFolder, Source,
+    Table, convert_leaving_out, guess_with_hints,
 };
 use toolkit::{
     error::{Result, usage},
@@ -61,9 +61,19 @@ pub(crate) struct DescribeArgs {
     /// Read quotation marks as ordinary characters, for a text file that never quotes its values
     #[arg(long)]
     unquoted: bool,
+    /// Whether to omit or include a workbook's hidden rows and columns
+    #[arg(long, value_name = "omit|include")]
+    hidden_cells: Option<HiddenChoice>,
     /// Take a column's choices from a public code list, which is a text file with one code per line; can be repeated
     #[arg(long, value_name = "COLUMN=FILE", value_parser = parse_code_list)]
     choices: Vec<(String, PathBuf)>,
+}
+
+impl DescribeArgs {
+    /// Applies the options that a description does not record.
+    fn apply_to<'a>(&self, source: Source<'a>) -> Source<'a> {
+        source.with_quotes(!self.unquoted).with_hidden(self.hidden_cells)
+    }
 }
 
 fn parse_code_list(text: &str) -> std::result::Result<(String, PathBuf), &'static str> {
@@ -103,7 +113,7 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     }
     let place = from.clone();
     let proposed = table.clone();
-    match InterruptibleWork::run(move |work| dry_run(&proposed, &place, recorded, !args.unquoted, work)).await? {
+    match InterruptibleWork::run(move |work| dry_run(&proposed, &place, recorded, &args, work)).await? {
         Ok(report) => print_report(&report.with_warnings(found.warnings()), context),
         Err(why) => {
             context.warn_each(found.warnings());
@@ -148,8 +158,7 @@ fn infer_description(
     let region = args.region.as_deref().map(str::to_uppercase);
     let hints = KeyHints { person: args.person.as_deref(), region: region.as_deref(), contract };
     let read = |source: Source<'_>| {
-        let source =
-            source.with_sheet(args.sheet.clone()).with_encoding(args.encoding.clone()).with_quotes(!args.unquoted);
+        let source = args.apply_to(source).with_sheet(args.sheet.clone()).with_encoding(args.encoding.clone());
         let found = with_progress(source, work, |source| guess_with_hints(source, u64::MAX, hints));
         found.map_err(|why| to_cli_error(why, from, from))
     };
@@ -177,13 +186,13 @@ fn dry_run(
     table: &Table,
     from: &IoLocation,
     recorded: Recorded,
-    has_quotes: bool,
+    args: &DescribeArgs,
     work: &InterruptibleWork,
 ) -> Result<std::result::Result<ConversionSummary, String>> {
     if let Err(why) = table.check() {
         return Ok(Err(why.to_string()));
     }
-    let convert = |source: Source<'_>| convert_leaving_out(table, source.with_quotes(has_quotes), io::sink());
+    let convert = |source: Source<'_>| convert_leaving_out(table, args.apply_to(source), io::sink());
     let read = |source| with_progress(source, work, convert);
     let converted = match recorded {
         Recorded::File(path) => read(Source::file(File::open(path).map_err(from.error_mapper())?)),

@@ -117,6 +117,7 @@ impl<'a> OldTable<'a> {
             }),
             import: None,
             source: String::new(),
+            root: None,
             transaction: note.key.map(|key| key.transaction),
         });
         (objects, granted)

@@ -4,6 +4,7 @@ use std::io;
 
 use crypto::dataset::{InputVersion, TABLE_FORMAT, format_of, format_of_parts, write_index};
 use protocol::imported_tables::{FILE_FORMAT, PARTS_FORMAT, SharedColumn};
+use tabular::typed::Exclusions;
 use toolkit::error::{CliError, Result, argument};
 
 use super::{
@@ -102,6 +103,17 @@ impl Content {
             complete: table.complete.clone(),
             is_header_doubtful: table.is_header_doubtful && !table.shares_columns,
         })
+    }
+
+    /// Returns what this version leaves out. Only an import has applied the `known` exclusions, and can lift them.
+    pub(super) fn exclusions(&self, known: &Exclusions) -> Exclusions {
+        let mut next = known.clone();
+        match self {
+            Self::Raw(_) => {}
+            Self::Imported(table) => next = table.plan.schema().exclusions(),
+            Self::Table(table) => next.hidden = table.original().hidden.or(known.hidden),
+        }
+        next
     }
 
     /// Encrypts and uploads the data. A folder's parts go to `parts_folder`, and `upload` is then its index.

@@ -2,7 +2,7 @@
 
 use client::{ClientError, Precondition, Service};
 use protocol::imported_tables::{DescribedInput, is_imported};
-use tabular::typed::{ImportError, Options, Schema};
+use tabular::typed::{Exclusions, ImportError, Options, Schema};
 use toolkit::error::{Result, argument};
 use workflows::{
     jobs::{AffectedJob, NextGrant, affected_by},
@@ -11,7 +11,9 @@ use workflows::{
 };
 
 use super::{
-    Content, journal,
+    Content,
+    exclusions::KnownExclusions,
+    journal::{self, Journal},
     lineage::Lineage,
     version::{ImportRecord, ProvidedData, RecordedData},
 };
@@ -49,7 +51,20 @@ async fn is_current(granted: &ProvidedData, lineage: &Lineage, owner: &Owner<'_>
     Ok(granted.is_stored_by(lineage.last_change(&id, owner.service).await?.as_deref()))
 }
 
-/// Returns whether a version's types still apply to a grant that another machine stored, or whose reply was lost.
+/// Adopts the version that the service's grant states, if this machine sent that grant but never learnt the outcome.
+pub(super) async fn confirm_grant(contract: &str, name: &str, lineage: &Lineage, owner: &Owner<'_>) -> Result {
+    let holder = lineage.holders(name, owner)?.first().copied().unwrap_or(contract);
+    if !journal::has_unconfirmed(holder, name, owner)? {
+        return Ok(());
+    }
+    let mut journal = Journal::open(holder, name, owner)?;
+    let id = owner.secret_id(name).ok_or(ClientError::NoIdentity)?;
+    let transaction = lineage.last_change(&id, owner.service).await?;
+    let granted = own_input(contract, name, owner.service).await?.and_then(|granted| granted.input.version);
+    granted.map_or(Ok(()), |root| journal.confirm(&root, transaction))
+}
+
+/// Returns whether a version's types still apply to a grant that another machine stored.
 fn could_describe(data: &ProvidedData, granted: &DescribedInput) -> bool {
     let is_same =
         |import: &ImportRecord| granted.columns.as_ref().is_none_or(|shared| *shared == columns_of(&import.schema));
@@ -90,6 +105,8 @@ pub struct CurrentData {
     pub table: Option<PublishedTable>,
     /// The columns that the owner shares as complete.
     pub complete: Vec<String>,
+    /// What the owner has left out of earlier versions, even if they have been removed.
+    pub exclusions: Exclusions,
     /// The grant, as the parties see it.
     granted: Option<DescribedInput>,
     /// This machine's record of that grant, or of an earlier version with the same columns.
@@ -104,14 +121,16 @@ impl CurrentData {
         let reading = async { Ok(service.precondition(contract).await?) };
         let (lineage, read_at) = tokio::try_join!(Lineage::read_current(contract, service), reading)?;
         // Everything that a withdrawal can change is read after that position.
-        let (_, granted, purpose, budgets, table) = tokio::join!(
+        let (_, granted, purpose, budgets, table, exclusions) = tokio::join!(
             // The check of the name shares this response.
             service.secrets(contract),
             own_input(contract, name, service),
             Purpose::read(service, contract),
             service.budgets(contract),
-            own_table(contract, name, service)
+            own_table(contract, name, service),
+            Box::pin(KnownExclusions::read(contract, name, owner))
         );
+        Box::pin(confirm_grant(contract, name, &lineage, owner)).await?;
         let granted = granted?;
         let mut recorded = RecordedData::in_lineage(&lineage, name, owner)?.granted;
         let mut complete = granted.as_ref().map(|granted| granted.complete.clone()).unwrap_or_default();
@@ -134,6 +153,7 @@ impl CurrentData {
             read_at,
             table: table?,
             complete,
+            exclusions: exclusions?.all,
             granted,
             recorded,
             was_raw,
@@ -152,6 +172,8 @@ impl CurrentData {
             // Raw data stays raw, so that repeating a command never publishes anything new.
             (Wish::Default, _) if self.granted.is_some() || self.recorded.is_some() => previous,
             (Wish::Default, Some(Purpose::Queries)) if self.was_raw => previous,
+            // Raw bytes would contain whatever the owner has left out.
+            (Wish::Default, _) if !self.exclusions.is_empty() && !self.was_raw => settled.or(Some(Purpose::Jobs)),
             (Wish::Default, _) => previous.or(self.purpose.filter(|_| is_table)),
             (Wish::TableFor(wanted), Some(settled)) if wanted != settled => {
                 let subject = if previous.is_some() { &self.name } else { &self.contract };
@@ -173,7 +195,7 @@ impl CurrentData {
     pub async fn inspect(&self, original: Original, options: Options) -> Result<Result<ImportedTable, ImportError>> {
         // The importer trusts agreed names, but the previous import may only have assumed them.
         let is_doubtful = options.header.is_none() && self.import().is_some_and(|import| import.is_header_doubtful);
-        let options = Options { agreed: self.agreed_schema(), ..options };
+        let options = Options { agreed: self.agreed_schema(), excluded: self.exclusions.clone(), ..options };
         let mut inspected = ImportedTable::inspect(original, options).await?;
         if let Ok(table) = &mut inspected {
             table.is_header_doubtful |= is_doubtful;

@@ -17,6 +17,7 @@ use crypto::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tabular::typed::Exclusions;
 use toolkit::{
     error::{CliError, Result, usage},
     new_file::{make_directory, replace},
@@ -51,15 +52,33 @@ struct Record {
     /// The addresses of the objects that a removal could not delete.
     #[serde(default)]
     leftovers: Vec<String>,
-    /// The other versions that clean rooms may be reading, because the service's reply to a grant was lost.
+    /// The other versions that clean rooms may be reading, because the service has not confirmed their grants.
     #[serde(default)]
     uncertain: Vec<ProvidedData>,
     /// Whether the data was raw when it was removed.
     #[serde(default)]
     was_raw: bool,
+    /// What the owner last left out on this machine. Version 0.4 recorded this only in the versions' schemas.
+    #[serde(default)]
+    exclusions: Option<Exclusions>,
 }
 
 impl Record {
+    fn exclusions(&self) -> Option<Exclusions> {
+        self.exclusions.clone().or_else(|| {
+            let imports = self.granted.iter().chain(&self.uncertain).filter_map(|data| data.import.as_ref());
+            imports.map(|import| import.schema.exclusions()).reduce(|mut all, other| {
+                all.extend(other);
+                all
+            })
+        })
+    }
+
+    /// Returns the versions whose grants the service may have stored without this machine learning of it.
+    fn unconfirmed(&self) -> impl Iterator<Item = &ProvidedData> {
+        self.granted.iter().chain(&self.uncertain).filter(|data| data.transaction.is_none() && data.root.is_some())
+    }
+
     fn is_raw(&self) -> bool {
         let is_raw = |data: &ProvidedData| data.table.is_none() && data.import.is_none();
         self.granted.as_ref().map_or(self.was_raw, is_raw)
@@ -192,10 +211,29 @@ impl Journal {
         })
     }
 
-    pub(super) fn record_file_id(&mut self, id: String) {
-        if let Some(table) = self.next.as_mut().and_then(|next| next.table.as_mut()) {
-            table.id = Some(id);
+    /// Saves the uploaded version and its exclusions before the grant is sent, so that no failure can lose them.
+    pub(super) fn prepare_grant(&mut self, file_id: String, root: Option<String>, exclusions: Exclusions) -> Result {
+        if let Some(next) = &mut self.next {
+            if let Some(table) = &mut next.table {
+                table.id = Some(file_id);
+            }
+            next.root = root;
+            self.record.uncertain.push(next.clone());
         }
+        self.record.exclusions = Some(exclusions);
+        self.save()
+    }
+
+    /// Records that the service's current grant, which `transaction` stored, states the version `root`.
+    pub(super) fn confirm(&mut self, root: &str, transaction: Option<String>) -> Result {
+        let Some(found) = self.record.unconfirmed().find(|data| data.root.as_deref() == Some(root)).cloned() else {
+            return Ok(());
+        };
+        let Record { granted, uncertain, .. } = &mut self.record;
+        uncertain.extend(granted.take());
+        uncertain.retain(|data| data.object != found.object);
+        *granted = Some(ProvidedData { transaction, ..found });
+        self.save()
     }
 
     /// Adds the parts' objects to the new version.
@@ -233,6 +271,7 @@ impl Journal {
     /// cannot be deleted now stays recorded.
     pub(super) async fn abandon(&mut self) {
         let Some(next) = self.next.take() else { return };
+        self.record.uncertain.retain(|data| data.object != next.object);
         if next.store.delete(&next.object).await.is_ok() {
             for (_, objects) in &mut self.record.objects {
                 objects.remove(&next.object);
@@ -245,11 +284,9 @@ impl Journal {
     /// Records that clean rooms may be receiving either the new version's key or the previous one. A table's new file counts
     /// as the current one, because its owner may have to deliver it.
     pub(super) fn assume_granted(&mut self) {
-        let mut other = self.next.take();
-        if other.as_ref().is_some_and(|next| next.table.is_some()) {
-            std::mem::swap(&mut other, &mut self.record.granted);
+        if let Some(next) = self.next.take().filter(|next| next.table.is_some()) {
+            self.record.uncertain.extend(self.record.granted.replace(next));
         }
-        self.record.uncertain.extend(other);
         let _ = self.save();
     }
 
@@ -264,14 +301,15 @@ impl Journal {
     }
 
     /// Deletes all objects. The record of raw data stays, so that a script which provides it again does not
-    /// publish it as a table.
+    /// publish it as a table, and so do the exclusions.
     pub(super) async fn delete_all(mut self) -> Result<Deleted> {
+        self.record.exclusions = self.record.exclusions();
         self.record.was_raw = self.record.is_raw();
         self.record.granted = None;
         self.record.uncertain.clear();
         self.record.scope = Value::Null;
         let deleted = self.delete_unused(&[]).await;
-        if deleted.is_ok() && !self.record.was_raw {
+        if deleted.is_ok() && !self.record.was_raw && self.record.exclusions.as_ref().is_none_or(Exclusions::is_empty) {
             fs::remove_file(&self.path).map_err(CliError::file(&self.path))?;
         } else {
             self.note_leftovers();
@@ -338,6 +376,24 @@ pub(super) fn has_objects(contract: &str, name: &str, owner: &Owner<'_>) -> Resu
 /// Returns whether the latest version that this machine provided was raw, even if it has been removed.
 pub(super) fn was_raw(contract: &str, name: &str, owner: &Owner<'_>) -> Result<bool> {
     Ok(peek(contract, name, owner)?.is_raw())
+}
+
+pub(super) fn has_unconfirmed(contract: &str, name: &str, owner: &Owner<'_>) -> Result<bool> {
+    Ok(peek(contract, name, owner)?.unconfirmed().next().is_some())
+}
+
+/// Returns the exclusions that this machine has recorded under the first of `contracts` that has any.
+pub(super) fn exclusions<'a>(
+    contracts: impl Iterator<Item = &'a str>,
+    name: &str,
+    owner: &Owner<'_>,
+) -> Result<Exclusions> {
+    for contract in contracts {
+        if let Some(found) = peek(contract, name, owner)?.exclusions() {
+            return Ok(found);
+        }
+    }
+    Ok(Exclusions::default())
 }
 
 pub(super) fn recorded(contract: &str, name: &str, owner: &Owner<'_>) -> Result<RecordedData> {

@@ -32,6 +32,7 @@ pub async fn before_grant(contract: &str, name: &str, owner: &Owner<'_>) {
         service.policy_status(contract),
         service.owner_identity(contract),
         service.secrets(contract),
+        service.exclusions(contract, name),
         last_change(contract, &secret, service),
         service.user_document(&first),
         service.user_document(&second),

@@ -20,7 +20,7 @@ pub struct RecordedData {
 }
 
 /// A version of a data set.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ProvidedData {
     pub name: String,
@@ -42,10 +42,13 @@ pub struct ProvidedData {
     pub(super) source: String,
     /// The transaction that stored the grant.
     pub(super) transaction: Option<String>,
+    /// The version that the grant states, by which it is recognised if the service's reply is lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) root: Option<String>,
 }
 
 /// The encrypted file of a table for queries.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TableFile {
     /// The ID by which clean rooms report that they have opened the file.
@@ -57,7 +60,7 @@ pub struct TableFile {
 }
 
 /// The choices that a refresh of an imported table keeps.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ImportRecord {
     pub schema: Schema,

@@ -29,6 +29,8 @@ pub struct GrantedData<'a> {
     pub complete: &'a [String],
     /// The line that says how the encrypted file reaches the clean room, or an empty string.
     pub route_line: &'a str,
+    /// The record of what the owner has left out, if it changes.
+    pub exclusions: Option<&'a str>,
     /// The encrypted file that the owner selected with `--only` or `--since`.
     pub selected_file: Option<&'a std::path::Path>,
     pub record: &'a KeyRecord,
@@ -56,6 +58,7 @@ impl<'a> GrantedData<'a> {
             columns: None,
             complete: &[],
             route_line: "",
+            exclusions: None,
             selected_file: None,
             record: &NO_RECORD,
             is_replacing: true,

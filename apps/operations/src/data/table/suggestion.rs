@@ -2,7 +2,7 @@
 
 use client::{ClientError, Member, Service};
 use protocol::terms::Budget;
-use tabular::{Column, ContractKey, Guess, KeyHints, Table, guess_with_hints};
+use tabular::{Column, ContractKey, Guess, KeyHints, Rows, Table, guess_with_hints, typed::Exclusions};
 use toolkit::{
     error::{CliError, Result, argument, usage},
     new_file::InterruptibleWork,
@@ -55,6 +55,27 @@ pub async fn suggest(
     Ok((table, found))
 }
 
+/// Removes from a suggestion the columns that the owner has excluded, or that its `inherited` description left out.
+/// Returns their headers.
+pub fn keep_out(suggested: &mut Table, inherited: Option<&Table>, exclusions: &Exclusions) -> Vec<String> {
+    let mut omitted = Vec::new();
+    suggested.columns.retain(|name, column| {
+        let header = column.header(name);
+        let is_kept = !exclusions.removes(header) && inherited.is_none_or(|table| describes(table, header));
+        omitted.extend((!is_kept).then(|| header.to_owned()));
+        is_kept
+    });
+    if let Rows::Several(order) = &mut suggested.rows {
+        order.take_if(|name| !suggested.columns.contains_key(name.as_str()));
+    }
+    omitted
+}
+
+fn describes(table: &Table, header: &str) -> bool {
+    let columns = table.columns.iter().map(|(name, column)| column.header(name));
+    columns.chain([table.person.header()]).any(|described| described.eq_ignore_ascii_case(header))
+}
+
 /// Returns the published description `current`, extended to the values and ranges that the file suggests. No column is
 /// added, because the owner may have left it out on purpose.
 pub async fn suggest_wider(current: &Table, original: &Original) -> Result<Table> {
@@ -69,9 +90,7 @@ pub async fn suggest_wider(current: &Table, original: &Original) -> Result<Table
 /// Returns the headers of the file's columns that a description leaves out.
 pub async fn undescribed_columns(table: &Table, original: &Original) -> Result<Vec<String>> {
     let mut found = read(original, options_of(table), Some(own_key(table)), 1 << 16).await?.columns;
-    let columns = table.columns.iter().map(|(name, column)| column.header(name));
-    let described: Vec<&str> = columns.chain([table.person.header()]).collect();
-    found.retain(|column| !described.iter().any(|header| header.eq_ignore_ascii_case(&column.header)));
+    found.retain(|column| !describes(table, &column.header));
     Ok(found.into_iter().map(|column| column.header).collect())
 }
 

@@ -45,7 +45,7 @@ impl Consortium {
             ("cgs secret put study plain --file secret.json", SECRET),
             ("cgs secret put study encoded --file secret.json --base64", SECRET),
             ("cgs data grant study patients", key),
-            ("cgs table publish study visits.json", key),
+            ("cgs table publish study visits.json --publish-values", key),
             (&update, SECRET),
             ("EDITOR='cp secret.json' cgs contract edit minutes", SECRET),
         ]

@@ -30,7 +30,7 @@ impl Workloads {
         fs::write(directory.join("count.sql"), "SELECT count(*) AS n FROM patients")?;
         fs::write(directory.join("study.md"), "Only totals leave the clean room.")?;
         let mut workloads = Self { directory, profiles, rooms: Vec::new() };
-        for (purpose, options) in [("jobs", ""), ("queries", "--person patient")] {
+        for (purpose, options) in [("jobs", ""), ("queries", "--person patient --publish-values")] {
             workloads.run(&format!(
                 "contract propose {purpose} --file study.md --for {purpose} --owner {owner} --host-here --vote"
             ))?;

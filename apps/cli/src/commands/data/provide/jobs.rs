@@ -11,7 +11,7 @@ use toolkit::{
     output::confirmation,
 };
 
-use super::ProvideArgs;
+use super::{ProvideArgs, ask_about_hidden};
 use crate::context::Context;
 
 /// The options that apply only to a table for jobs.
@@ -65,6 +65,7 @@ pub(super) async fn import(
         sheet: args.sheet.clone(),
         encoding: args.encoding.clone(),
         is_unquoted: args.unquoted,
+        hidden: args.hidden_cells,
         ..Options::default()
     };
     let mut table = loop {
@@ -77,6 +78,10 @@ pub(super) async fn import(
                     let answer = (question.column.clone(), ask(question, context)?);
                     options.columns = merge_choices(std::mem::take(&mut options.columns).into_iter().chain([answer]));
                 }
+            }
+            Err(ImportError::HiddenCells(cells)) => {
+                let undecided = || to_cli_error(&ImportError::HiddenCells(cells.clone()), &original);
+                options.hidden = Some(ask_about_hidden(&cells)?.ok_or_else(undecided)?);
             }
             Err(why) => return Err(to_cli_error(&why, &original)),
         }

@@ -7,17 +7,17 @@ use operations::data::{
     provide::CurrentData,
     table::{self, CheckedTable, Publication, ReadOptions},
 };
-use tabular::{Column, FileError, Rows, Table, TableWarning};
+use tabular::{FileError, Table, TableWarning};
 use toolkit::{
     error::{Result, argument, bail, usage},
     output::confirmation,
 };
 use workflows::tables::{TableState, inherited_table};
 
-use super::ProvideArgs;
+use super::{ProvideArgs, ask_about_hidden};
 use crate::{
     commands::data::{
-        publish::announce,
+        publish::{announce, column_lines},
         table::{print_report, read},
     },
     context::{Context, Session},
@@ -37,6 +37,9 @@ pub(super) struct QueryTableArgs {
     /// Extend the published description to the file's new values and ranges
     #[arg(long)]
     widen: bool,
+    /// Confirm the lists of values that the description publishes for good [default: asked on a terminal]
+    #[arg(long)]
+    publish_values: bool,
     /// Omit invalid values, and accept many values outside the description
     #[arg(long)]
     leave_out: bool,
@@ -51,23 +54,31 @@ impl QueryTableArgs {
     }
 }
 
-/// Checks the file against the description that it will have, and prints both.
+/// Checks the file against the description that it will have, and prints both. Also returns whether the description
+/// publishes new values.
 pub(super) async fn check(
     args: &ProvideArgs,
     mut original: Original,
     current: &CurrentData,
     session: &Session,
     context: &Context,
-) -> Result<CheckedTable> {
+) -> Result<(CheckedTable, bool)> {
     let CurrentData { contract, name, .. } = current;
     session.require_accepted(contract).await?;
     original.has_quotes = !args.unquoted;
     let published = current.table.as_ref().map(|table| &table.newest().table);
     let is_restored = is_restored(args.queries.restore, current, session, context).await?;
+    let given = args.queries.description.as_deref().map(read).transpose()?;
+    original.hidden = args.hidden_cells.or(current.exclusions.hidden);
+    let sheet = args.sheet.clone().or_else(|| given.as_ref().or(published)?.sheet.clone());
+    if confirmation::has_terminal()
+        && let Some(cells) = original.undecided_cells(sheet)
+    {
+        original.hidden = ask_about_hidden(&cells)?;
+    }
     let mut warnings = Vec::new();
-    let description = match (&args.queries.description, published) {
-        (Some(file), _) => {
-            let description = read(file)?;
+    let description = match (args.queries.description.as_ref().zip(given), published) {
+        (Some((file, description)), _) => {
             table::check_description(&description, contract, session).await?;
             // The name is checked again later, but a large file takes long to read.
             let plan = Publication::plan(contract, name, &description, true, session).await?;
@@ -76,7 +87,7 @@ pub(super) async fn check(
         }
         (None, Some(published)) => refreshed(args, published, &original).await?,
         (None, None) => {
-            let (description, notes) = Box::pin(suggest(args, &original, current, session)).await?;
+            let (description, notes) = Box::pin(suggest(args, &original, current, session, context)).await?;
             warnings = notes;
             description
         }
@@ -93,12 +104,11 @@ pub(super) async fn check(
             "note: the description leaves out the columns {omitted:?}. To add one, pass a wider --description"
         ));
     }
-    if published != Some(checked.description()) {
-        context.note(describe(checked.description(), published));
-        announce(checked.description(), published.is_some(), contract, session, context).await?;
-    }
+    let lists_values = published != Some(checked.description())
+        && announce((checked.description(), published), args.queries.publish_values, contract, session, context)
+            .await?;
     checked.gives_consent = is_restored;
-    Ok(checked)
+    Ok((checked, lists_values))
 }
 
 /// Returns whether the owner takes a withdrawal back. A script that refreshes a table must end neither that nor a pause.
@@ -150,10 +160,12 @@ async fn suggest(
     original: &Original,
     current: &CurrentData,
     session: &Session,
+    context: &Context,
 ) -> Result<(Table, Vec<TableWarning>)> {
     let CurrentData { contract, name, .. } = current;
     let me = session.me().unwrap_or_default();
-    if args.queries.person.is_none() && inherited_table(session, contract, name, me).await?.is_some() {
+    let inherited = inherited_table(session, contract, name, me).await?;
+    if args.queries.person.is_none() && inherited.is_some() {
         bail!(
             "{name} is a table of the contract that {contract} has replaced. To keep its description and its analyses, \
              first run `cgs review {contract}`. To describe it anew, pass --person COLUMN"
@@ -161,7 +173,12 @@ async fn suggest(
     }
     let options =
         ReadOptions { person: args.queries.person.clone(), sheet: args.sheet.clone(), encoding: args.encoding.clone() };
-    let (description, found) = table::suggest(contract, name, original, options, session).await?;
+    let (mut description, found) = table::suggest(contract, name, original, options, session).await?;
+    let inherited = inherited.as_ref().map(|table| &table.newest().table);
+    let omitted = table::keep_out(&mut description, inherited, &current.exclusions);
+    if !omitted.is_empty() {
+        context.note(format!("note: the columns {omitted:?} stay left out. To add one, pass --description"));
+    }
     // The privacy guarantee depends on this column, and it cannot be corrected later.
     let person = description.person.header();
     if found.is_person_guessed && confirmation::ask(&format!("does {person:?} identify a person?"))? != Some(true) {
@@ -201,28 +218,4 @@ async fn convert(
         }
     }
     checked.map_err(|why| table::to_cli_error(why, &original.place(), &original.place()))
-}
-
-/// Lists everything about the data that a description makes public, or only what it adds to the `published` one.
-fn describe(table: &Table, published: Option<&Table>) -> String {
-    let rows = match table.rows {
-        Rows::One => "one row".to_owned(),
-        Rows::Several(_) => format!("up to {} rows", table.row_limit()),
-    };
-    let heading = match published {
-        Some(_) => "changes to the description:".to_owned(),
-        None => format!("description: {rows} for each person, identified by {:?}", table.person.header()),
-    };
-    heading + &column_lines(table, published)
-}
-
-fn column_lines(table: &Table, published: Option<&Table>) -> String {
-    let is_changed =
-        |(name, column): &(&String, &Column)| published.and_then(|old| old.columns.get(*name)) != Some(column);
-    let line = |(name, column): (&String, &Column)| match column {
-        Column::Text { choices, .. } => format!("\n  {name}: {choices:?}"),
-        Column::Date { least, most, .. } => format!("\n  {name}: {least} to {most}"),
-        Column::Integer { least, most, .. } => format!("\n  {name}: {least} to {most}"),
-    };
-    table.columns.iter().filter(is_changed).map(line).collect()
 }

@@ -62,8 +62,10 @@ impl Step {
     /// Takes the step with a command, and returns the text of its refusal.
     fn type_in(self, site: &Site) -> Option<String> {
         let line = match self {
-            Self::Publish(_) | Self::Refresh(_) => "provide study patients.csv --allow-trusted-host --restore".into(),
-            Self::Widen(_) => "provide study patients.csv --widen".into(),
+            Self::Publish(_) | Self::Refresh(_) => {
+                "provide study patients.csv --allow-trusted-host --restore --publish-values".into()
+            }
+            Self::Widen(_) => "provide study patients.csv --widen --publish-values".into(),
             Self::Withdraw => "remove study patients".into(),
             Self::Import(_, "") => "provide lab claims.csv --allow-trusted-host --share-columns".into(),
             Self::Import(_, choice) => format!("provide lab claims.csv --column {choice}"),
@@ -225,7 +227,7 @@ fn d136_refresh_keeps_types_and_sharing_but_never_undoes_a_removal() {
     assert!(provide(words, "--name words --share-columns").expect_exit(1).contains("--header"));
     site.owner.run_json("data remove lab words");
     provide("zip\n02134\n", "--allow-trusted-host --share-columns").expect_exit(0);
-    // Without the transaction, as after a lost reply, the grant cannot be recognised as this machine's.
+    // With another transaction, the grant cannot be recognised as this machine's.
     for entry in fs::read_dir(site.owner.profiles.join("me")).unwrap() {
         let path = entry.unwrap().path();
         if let Some(text) = fs::read_to_string(&path).ok().filter(|text| text.contains("isHeaderDoubtful")) {

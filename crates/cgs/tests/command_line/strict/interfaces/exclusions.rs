@@ -1,0 +1,180 @@
+//! Tests that what an owner has left out stays out, and that no listed value is published unconfirmed.
+
+use std::{fs, path::PathBuf};
+
+use serde_json::{Value, json};
+
+use super::servers::{Interface, Server};
+use crate::provide::Site;
+
+const ROLES: &str = "--party member0 --reviewer member0 --recipient member0";
+/// 120 people, written by XlsxWriter. A filter hides the 20 in the ward `opted out`, and `national_id` is hidden.
+const WORKBOOK: &[u8] = include_bytes!("hidden.xlsx");
+
+fn site() -> Site {
+    let site = Site::new(&[&format!("study --for queries {ROLES}"), &format!("lab --for jobs {ROLES}")]);
+    site.write("people.csv", "patient,ssn,age\n1,ZZ-1,30\n2,ZZ-2,40\n");
+    fs::write(site.path("book.xlsx"), WORKBOOK).unwrap();
+    site
+}
+
+/// Provides a table for jobs, and returns the names of its columns.
+fn provide(site: &Site, arguments: &str) -> String {
+    let provided = site.owner.run_json(&format!("data provide {arguments} --allow-trusted-host"));
+    let columns = provided["table"]["columns"].as_array().expect("an imported table");
+    columns.iter().map(|column| column["name"].as_str().unwrap()).collect::<Vec<_>>().join(" ")
+}
+
+fn records(site: &Site) -> Vec<PathBuf> {
+    let files = fs::read_dir(site.owner.profiles.join("me")).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|path| path.to_string_lossy().contains("/provided-") && path.extension().unwrap() == "json").collect()
+}
+
+/// Leaves the profile as it would be on another machine.
+fn forget(site: &Site) {
+    records(site).into_iter().for_each(|path| fs::remove_file(path).unwrap());
+}
+
+fn edit_record(site: &Site, edit: impl FnOnce(&mut Value)) {
+    let path = records(site).pop().unwrap();
+    let mut record = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    edit(&mut record);
+    fs::write(path, record.to_string()).unwrap();
+}
+
+#[test]
+#[ignore = "slow"]
+fn d208_removed_column_survives_a_removal_another_machine_and_an_amendment() {
+    let site = site();
+    assert_eq!(provide(&site, "lab people.csv --column ssn=removed"), "patient age");
+    forget(&site);
+    assert_eq!(provide(&site, "lab people.csv --replace"), "patient age");
+    site.owner.run_json("data remove lab people");
+    forget(&site);
+    assert_eq!(provide(&site, "lab people.csv"), "patient age");
+    let grant = site.run("lab", "curl -sf --noproxy \\* -X POST 127.0.0.1:$GOVERNANCE_PORT/secrets/member0/people").unwrap();
+    assert!(grant.contains("AGE-SECRET-KEY") && !grant.contains("ssn"), "the clean room learns of the column");
+
+    site.owner.run_json("data remove lab people");
+    forget(&site);
+    // Without a purpose, the file would otherwise be stored as it is.
+    site.owner.run_json(&format!("contract create next --file text.json --replaces lab {ROLES}"));
+    site.owner.decide("contract propose next");
+    site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+    assert_eq!(provide(&site, "next people.csv"), "patient age");
+    assert_eq!(provide(&site, "next people.csv --column ssn=text"), "patient age ssn");
+    forget(&site);
+    assert_eq!(provide(&site, "next people.csv --replace"), "patient ssn age");
+}
+
+#[test]
+#[ignore = "slow"]
+fn d208_exclusions_of_an_older_profile_hold_and_reach_the_service() {
+    let site = site();
+    provide(&site, "lab people.csv");
+    edit_record(&site, |record| {
+        record.as_object_mut().unwrap().remove("exclusions");
+        let schema = &mut record["granted"]["import"]["schema"];
+        schema["columns"].as_array_mut().unwrap().remove(1);
+        schema["removed"] = json!({"ssn": "removed"});
+    });
+    site.owner.run_json("data remove lab people");
+    assert_eq!(provide(&site, "lab people.csv"), "patient age");
+    forget(&site);
+    assert_eq!(provide(&site, "lab people.csv --replace"), "patient age");
+}
+
+#[test]
+#[ignore = "slow"]
+fn d208_grant_without_a_reply_is_adopted_only_if_the_service_has_it() {
+    let site = site();
+    let unconfirm = |root: Option<&str>| {
+        edit_record(&site, |record| {
+            let mut sent = record["granted"].take();
+            sent["transaction"] = Value::Null;
+            sent["root"] = root.map_or_else(|| sent["root"].clone(), Value::from);
+            record["uncertain"] = json!([sent]);
+        });
+    };
+    provide(&site, "lab people.csv --column ssn=removed --column age=text");
+    unconfirm(None);
+    let refreshed = site.owner.run_json("data provide lab people.csv");
+    let columns = json!([{"name": "patient", "type": "integer"}, {"name": "age", "type": "text"}]);
+    assert_eq!(refreshed["table"]["columns"], columns);
+    unconfirm(Some("another"));
+    site.owner.run_line("data provide lab people.csv").expect_exit(5);
+}
+
+#[test]
+#[ignore = "slow"]
+fn d209_hidden_cells_need_one_decision_in_any_interface() {
+    let site = site();
+    let server = Server::start(Interface::Portal, &site.owner, "me");
+    let browser = server.client("lea");
+    let form = browser.get("/ui/contracts/study/data");
+    let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, form.field(name)));
+    let path = format!("@{}", site.path("book.xlsx").display());
+    let (file, omit) = (("file", path.as_str()), ("hidden-cells", "omit"));
+    for contract in ["lab", "study"] {
+        let said =
+            site.owner.run_line(&format!("data provide {contract} book.xlsx --allow-trusted-host")).expect_exit(1);
+        assert!(said.contains("20 hidden or filtered rows and 1 hidden column"), "{said}");
+    }
+
+    let here = browser.upload("/ui/contracts/lab/data", &[token, host, file]).location;
+    let page = browser.get(&here).text;
+    assert!(page.contains("20 hidden or filtered rows") && !page.contains("name=\"seen\""), "{page}");
+    let preview = browser.post(&format!("{here}/look"), &[token, omit]);
+    let signed = browser.post(&format!("{here}/provide-table"), &[token, omit, ("seen", preview.field("seen"))]);
+    assert_eq!(signed.status, 303, "{signed:#?}");
+    assert_eq!(provide(&site, "lab book.xlsx"), "email ward");
+    assert_eq!(site.read_table("lab", "book").unwrap().report().rows, 100);
+
+    let refused = browser.upload("/ui/contracts/study/tables", &[token, host, file]).text;
+    assert!(refused.contains("20 hidden or filtered rows"), "{refused}");
+    let here = browser.upload("/ui/contracts/study/tables", &[token, host, omit, file]).location;
+    let preview = browser.post(&format!("{here}/look"), &[token, host]);
+    assert!(!preview.text.contains("opted out") && !preview.text.contains("national_id"), "{}", preview.text);
+    let signed = browser.post(&format!("{here}/describe"), &[token, host, ("seen", preview.field("seen"))]);
+    assert_eq!(signed.status, 303, "{signed:#?}");
+    forget(&site);
+    let replaced = browser.upload("/ui/contracts/study/tables/book/newer", &[token, host, file]).text;
+    assert!(replaced.contains("The new file was encrypted."), "{replaced}");
+    assert_eq!(site.owner.run_json("data provide study book.xlsx")["table"]["report"]["rows"], 100);
+}
+
+#[test]
+#[ignore = "slow"]
+fn d210_script_confirms_each_new_list_and_an_amendment_adds_no_column() {
+    let site = site();
+    let write = |nurse: &str| {
+        let rows: String = (0..60).map(|number| format!("p{number}@mail.example,{nurse},heart\n")).collect();
+        site.write("visits.csv", &format!("email,nurse,ward\n{rows}"));
+    };
+    let assert_refused = |line: &str| {
+        let said = site.owner.run_line(&format!("{line} --allow-trusted-host")).expect_exit(1);
+        assert!(said.contains("--publish-values"), "{line}: {said}");
+    };
+    write("Orla");
+    let mut description = site.owner.run_json("table describe visits.csv --data member0/visits --contract study");
+    description["table"]["columns"].as_object_mut().unwrap().remove("ward").unwrap();
+    site.owner.write("visits.json", &description);
+    site.owner.run_line("data keygen").expect_exit(0);
+    assert_refused("data provide study visits.csv");
+    assert_refused("data provide study visits.csv --description visits.json");
+    assert_refused("table publish study visits.json");
+    assert_eq!(site.owner.run_json("table list study"), json!([]));
+
+    site.owner
+        .run_json("data provide study visits.csv --description visits.json --publish-values --allow-trusted-host");
+    site.owner.run_json("data provide study visits.csv --widen");
+    write("Tavish");
+    assert_refused("data provide study visits.csv --widen");
+
+    site.owner.run_json(&format!("contract create next --file text.json --replaces study --for queries {ROLES}"));
+    site.owner.decide("contract propose next");
+    site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+    site.owner.run_json("data provide next visits.csv --person email --publish-values --allow-trusted-host");
+    let rows = site.read("next", "visits").unwrap();
+    assert!(rows.contains("Tavish") && !rows.contains("heart"), "{rows}");
+}
