@@ -71,7 +71,7 @@ DECISIONS = [
     Decision(
         "query",
         [
-            ("ada", "cgs data provide stats patients.csv --allow-trusted-host --person patient"),
+            ("ada", "cgs data provide stats patients.csv --allow-trusted-host --person patient --publish-values"),
             ("birch", "cgs query propose stats wards.txt --rho 0.05"),
         ],
         ["by patients.ward", "Groups the people by patients.ward", "each answer uses rho 0.05"],

@@ -28,7 +28,7 @@ def ada(tmp_path: Path) -> Iterator[Organisation]:
         owner = everybody["ada"]
         (owner.home / "patients.csv").write_text(PATIENTS)
         owner.run("cgs data provide study patients.csv --allow-trusted-host --share-columns")
-        owner.run("cgs data provide stats patients.csv --allow-trusted-host --person patient")
+        owner.run("cgs data provide stats patients.csv --allow-trusted-host --person patient --publish-values")
         yield owner
 
 

@@ -69,7 +69,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
         let line = format!("data encrypt patients.csv --table patients.json --contract study --to {to}");
         me.run_line(&line).expect_exit(0);
     };
-    let publish = "table publish study patients.json";
+    let publish = "table publish study patients.json --publish-values";
     create("study", "");
     me.run_line("data keygen").expect_exit(0);
     describe(&["heart"]);
