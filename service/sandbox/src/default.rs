@@ -47,11 +47,12 @@ constitution![
 ];
 
 /// SHA-256 hashes of the previous built-in constitutions that have the current recovery rules.
-const RECENT_CONSTITUTION_HASHES: [&str; 4] = [
+const RECENT_CONSTITUTION_HASHES: [&str; 5] = [
     "15391202d99b47c9cade3010569c8061b3b1473e071c6cd53392f3586ac84781",
     "b85127431b4706c40d1b5dbcb34538cd4a66c57bd929beb41e81410cbd94b984",
     "a3dc6239502b79f55f15282e9097c6cd5e0dbd7e5354c81006c93bcd09f99c53",
     "d5ccd750f7f056a270fa8179e7963a89552fbdbbc4ba979fe9cd409ca45552b6",
+    "80f35ebc363251422ed295a93d83dcd587d40d4cea9e15dd4d1b2ab63446d8c9",
 ];
 
 /// SHA-256 hashes of the previous built-in constitutions under which every member must vote to open a recovered

@@ -394,7 +394,7 @@ async fn new_format_waits_until_last_old_node_is_retired() {
     record(&service, 2, r#"{"status":"Retired"}"#).await;
     assert!(raise(&service).await);
     failpoints::enable(None);
-    assert_eq!(format_level(&service.first.committed().state), 9);
+    assert_eq!(format_level(&service.first.committed().state), 10);
     // An old node that is still following stops, and nodes running the old version can no longer join or start.
     let why = timeout(Duration::from_secs(20), old.stopped()).await.unwrap().unwrap_err();
     assert!(why.contains("Install a newer version"), "{why}");
@@ -402,7 +402,7 @@ async fn new_format_waits_until_last_old_node_is_retired() {
     let disk = new_disk();
     service.fetch(&disk, &[1]).await.unwrap();
     let why = service.open(&disk).map(|_| ()).unwrap_err();
-    assert!(matches!(why, ReplicationError::NewerFormat { level: 9, supported: 8 }), "{why}");
+    assert!(matches!(why, ReplicationError::NewerFormat { level: 10, supported: 9 }), "{why}");
 }
 
 /// Submits a rekey whose secret is sent only to `node`.
