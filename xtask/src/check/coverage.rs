@@ -71,7 +71,10 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("tests/data/member-removed.tar.xz", &["recompute::"]),
     ("tests/data/query-templates.json", &["packages::sql_translator"]),
     ("tests/data/released-api/", &["packages::sdk"]),
-    ("tests/data/released/", &["command_line::released::", "drill::", "recompute::"]),
+    (
+        "tests/data/released/",
+        &["command_line::released::", "drill::", "recompute::", "packages::stored_collaborations"],
+    ),
     ("tests/hardware-check/", &["packages::hardware_check"]),
     ("tests/support/servers.py", &["admin::alerts", "packages::pilot"]),
     ("tests/support/src/", COMMANDS),

@@ -16,6 +16,7 @@ fn ledger_of_every_release_verifies_and_passes_audit() {
         ("afc90b5", "3.484"),
         ("2401cc3", "3.484"),
         ("8c8bc1f", "3.484"),
+        ("37a44d1", "3.484"),
     ] {
         let scratch = tempfile::tempdir().unwrap();
         let mut tar = Command::new("tar");
