@@ -58,6 +58,20 @@ const setOidcKeyWaitingTime = {
   },
 };
 
+// The contracts whose clean rooms can get tokens with a subject, each with its replacements. Where nothing was voted,
+// that is the contract that uses the subject first.
+const setTokenSubject = {
+  validate(args) {
+    checkType(args.subject, "string", "subject");
+    checkType(args.contracts, "array", "contracts");
+    args.contracts.forEach((contract, at) => checkType(contract, "string", `contracts[${at}]`));
+  },
+  apply(args) {
+    args.contracts.forEach((contract) => checkAccepted(contract, "a token subject"));
+    writeRecord("token_subjects", args.subject, args.contracts);
+  },
+};
+
 // A key is enabled once, under a name (kid) that the names of all its successors begin with.
 function enablementOf(table) {
   return {

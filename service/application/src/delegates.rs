@@ -145,7 +145,9 @@ pub fn put_delegate(
              the contract's policy.";
         return Err(invalid(format!("The delegation was rejected: {why}. {advice}")).into());
     }
-    oidc::update_subject_index(tx, contract, delegate, !delegated.claims.is_empty())?;
+    if change == PolicyChange::Add && delegate.kind == oidc::FEDERATION {
+        oidc::claim_subject(tx, contract, delegate.id)?;
+    }
     if !delegated.claims.is_empty() {
         delegated.add_delegator(matching::relevant_claims(&policy, verified.kind(), verified.claims()))?;
     }

@@ -3,6 +3,7 @@
 
 mod owner_tokens;
 mod rotation;
+mod subjects;
 mod token;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -22,8 +23,8 @@ use crate::{
 pub use owner_tokens::{access_grant, get_owner_identity};
 pub use rotation::generate_key;
 pub(crate) use rotation::{published_keys, replace_stale_key};
+pub(crate) use subjects::{FEDERATION, claim_subject};
 pub use token::issue_token;
-pub(crate) use token::{FEDERATION, update_subject_index};
 
 /// Placeholder for the required authorization endpoint, without which strict relying parties reject the discovery
 /// document. Clean rooms request tokens with evidence, so there is no sign-in endpoint. Kubernetes issuers also use a

@@ -36,8 +36,7 @@ pub(crate) enum DelegatorStatus {
     Admitted,
     /// The clean rooms that set the delegate's policy meet the voted claims, but their recorded claims lack the UVM
     /// endorsement that the contract's policy implicitly requires (D54). Any SEV-SNP machine could have created such a
-    /// delegation, so it admits no clean room. The delegation remains readable, and its token subject stays reserved
-    /// (D36).
+    /// delegation, so it admits no clean room. The delegation remains readable.
     EndorsementUnknown,
     /// A delegator no longer meets the voted claims, or a party has withdrawn a delegator's software.
     Lapsed,

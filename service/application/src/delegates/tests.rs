@@ -155,7 +155,6 @@ fn d36_contract_cannot_delegate_another_contracts_id_as_subject() {
     tx.put("public:ccf.gov.accepted_contracts", "d", "{}");
     assert_eq!(refused(put(&mut tx, federation, "d", &add_host_data("bb"))), (403, "SubjectNotAllowed"));
     put(&mut tx, federation, "d", &json!({"type": "remove", "claims": {HOST_DATA: "aa"}})).unwrap();
-    assert_eq!(tx.get("public:cgs.federation_subjects", b"d"), None);
     put(&mut tx, federation, "c", &add_host_data("aa")).unwrap();
     put(&mut tx, "secrets", "d", &add_host_data("aa")).unwrap();
 }

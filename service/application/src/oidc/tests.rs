@@ -4,7 +4,7 @@ use handler::{ApiError, Caller, Input, Query, Result};
 use kv::Tx;
 use serde_json::{Value, json};
 
-use super::{KEY, token, *};
+use super::{KEY, *};
 use crate::{
     oidc,
     testing::{
@@ -287,7 +287,7 @@ fn delegate(tx: &mut Tx, contract: &str, subject: &str, (change, value): (&str, 
     let data = json!({"type": change, "claims": {"x-ms-sevsnpvm-hostdata": value}}).to_string();
     let params = vec![
         ("contractId", contract.to_owned()),
-        ("delegateType", token::FEDERATION.to_owned()),
+        ("delegateType", FEDERATION.to_owned()),
         ("delegateId", subject.to_owned()),
     ];
     let input = Input { params, body: container().signed_request(&data).to_string().into(), ..Input::default() };
@@ -324,18 +324,23 @@ fn d36_token_cannot_use_another_contracts_subject() {
     for subject in ["c", "free"] {
         assert!(request_token(&mut tx, &token_query(&[("sub", subject)])).is_ok(), "{subject}");
     }
-    delegate(&mut tx, "c", "theirs", ("add", HOST_DATA));
-    assert!(request_token(&mut tx, &token_query(&[("sub", "theirs")])).is_ok(), "both contracts have a policy");
-    delegate(&mut tx, "c", "theirs", ("remove", HOST_DATA));
-    assert_eq!(refused(request_token(&mut tx, &token_query(&[("sub", "theirs")]))), (403, "SubjectNotAllowed"));
-    tx.put(policy, "x-ms-sevsnpvm-hostdata", r#"["aa"]"#);
-    assert!(
-        request_token(&mut tx, &token_query(&[("sub", "theirs")])).is_ok(),
-        "the delegation of the other contract is not in force"
-    );
-    tx.put(policy, "x-ms-sevsnpvm-hostdata", json!([HOST_DATA]).to_string());
     delegate(&mut tx, "d", "theirs", ("remove", HOST_DATA));
-    assert_eq!(tx.get("public:cgs.federation_subjects", b"theirs"), None);
+    assert_eq!(refused(request_token(&mut tx, &token_query(&[("sub", "theirs")]))), (403, "SubjectNotAllowed"));
+    assert_eq!(refused(claim_subject(&mut tx, "d", "free")), (403, "SubjectNotAllowed"), "a token reserves it too");
+}
+
+#[test]
+fn d36_subject_is_shared_only_by_a_vote() {
+    let mut tx = with_issuer_enabled();
+    tx.put("public:ccf.gov.accepted_contracts", "d", "{}");
+    // Before format level 9, a contract could add itself to this list.
+    tx.put("public:cgs.federation_subjects", "s", r#"["d","c"]"#);
+    let may_use = |tx: &mut Tx| ["c", "d"].map(|contract| claim_subject(tx, contract, "s").is_ok());
+    assert_eq!(may_use(&mut tx), [false, true]);
+    for (voted, expected) in [(r#"["c","d"]"#, [true, true]), (r#"["c"]"#, [true, false]), ("[]", [false, false])] {
+        tx.put("public:ccf.gov.token_subjects", "s", voted);
+        assert_eq!(may_use(&mut tx), expected, "{voted}");
+    }
 }
 
 #[test]
@@ -346,12 +351,8 @@ fn d36_contract_can_always_use_own_id_as_subject() {
     tx.put("public:cgs.federation_subjects", "c", r#"["d"]"#);
     let vouchers = json!([{"x-ms-sevsnpvm-hostdata": HOST_DATA}]);
     let claims = json!({"x-ms-sevsnpvm-hostdata": ["aa"]});
-    let row = json!({"delegateType": token::FEDERATION, "delegateId": "c", "claims": claims, "vouchers": vouchers});
-    tx.put(
-        "public:policies.cleanroom-delegates-d",
-        crate::records::composite_key(token::FEDERATION, "c"),
-        row.to_string(),
-    );
+    let row = json!({"delegateType": FEDERATION, "delegateId": "c", "claims": claims, "vouchers": vouchers});
+    tx.put("public:policies.cleanroom-delegates-d", crate::records::composite_key(FEDERATION, "c"), row.to_string());
     tx.put("public:ccf.gov.policies.cleanroom-d", "x-ms-sevsnpvm-hostdata", json!([HOST_DATA]).to_string());
     assert!(request_token(&mut tx, &token_query(&[("sub", "c")])).is_ok());
 }

@@ -1,22 +1,17 @@
-//! Issuing ID tokens: their claims and signature, and the subjects that a contract may use.
+//! Issuing ID tokens: their claims and signature.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use crypto::{RsaKey, Zeroizing};
-use handler::{ApiError, Caller, Input, Query, Result, Table, to_js_text};
+use handler::{ApiError, Caller, Input, Query, Result, to_js_text};
 use kv::Tx;
-use protocol::{
-    codes,
-    owner_access::{RESERVED_PREFIX, is_reserved, trusted_host_subject},
-};
+use protocol::{codes, owner_access::trusted_host_subject};
 use serde_json::{Map, Value, json};
 
-use super::{KEY, MEMBER_ISSUERS, USER_ISSUERS, now_seconds, rotation};
+use super::{FEDERATION, KEY, MEMBER_ISSUERS, USER_ISSUERS, now_seconds, rotation, subjects};
 use crate::{
-    attested::{
-        AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, delegation, matching::DelegateName, release,
-    },
-    records::{self, ACCEPTED_CONTRACTS, add_some, invalid},
-    terms, trusted_host, unconfirmed_members,
+    attested::{AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, matching::DelegateName, release},
+    records::{self, add_some, invalid},
+    trusted_host, unconfirmed_members,
 };
 
 /// Default maximum lifetime of a token, in seconds (D24).
@@ -27,13 +22,6 @@ const CLOCK_SKEW: u64 = 3600;
 
 /// Maximum accepted timestamp, in seconds since the Unix epoch: the last second of the year 9999.
 const MAX_TIME: u64 = 253_402_300_799;
-
-/// Maps a token subject to the contracts that have a federation policy for it. This is only an index. The delegation
-/// records are authoritative.
-const SUBJECTS: Table = Table::new("public:cgs.federation_subjects");
-
-/// The delegate kind for token subjects.
-pub(crate) const FEDERATION: &str = "oauth-federation-subjects";
 
 struct TokenRequest {
     exp: u64,
@@ -66,7 +54,7 @@ pub fn issue_token(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut At
     let delegate = DelegateName { kind: FEDERATION, id: required_parameter(&input.query, "sub")? };
     let verified = request.verify(tx, context, contract, Some(delegate))?;
     let mut token = TokenRequest::parse(&input.query)?;
-    check_subject(tx, contract, &token.sub, context.now())?;
+    subjects::claim_subject(tx, contract, &token.sub)?;
     unconfirmed_members::check_contract_identity(tx, contract)?;
     if verified.trusted_host_operator().is_some() {
         token.sub = trusted_host_subject(&token.sub);
@@ -238,104 +226,4 @@ impl Algorithm {
             Self::Rs256 => key.sign_pkcs1(message),
         }
     }
-}
-
-// Token subjects. A token must not be mistaken for another contract's token (D36).
-
-/// Updates the subject index after a contract's delegation is set or removed. Delegates that are not token subjects are
-/// ignored.
-///
-/// # Errors
-/// 403 `SubjectNotAllowed` if the subject is another contract's ID (D36); 500 if a record is invalid.
-pub(crate) fn update_subject_index(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, exists: bool) -> Result {
-    let DelegateName { kind: FEDERATION, id } = delegate else {
-        return Ok(());
-    };
-    if exists {
-        check_contract(tx, contract, id)?;
-    }
-    let mut contracts = contracts_with_subject(tx, id)?;
-    if contracts.iter().any(|indexed| indexed == contract) == exists {
-        return Ok(());
-    }
-    contracts.retain(|indexed| indexed != contract);
-    contracts.extend(exists.then(|| contract.to_owned()));
-    if contracts.is_empty() {
-        SUBJECTS.remove(tx, id);
-    } else {
-        SUBJECTS.put(tx, id, &contracts.into());
-    }
-    Ok(())
-}
-
-/// Rejects a token subject that is reserved, is another accepted contract's ID, or has a federation policy only under
-/// another contract. A contract can use its own ID and the IDs of the contracts that it replaced. `clock` is the node's
-/// clock, in milliseconds since the Unix epoch.
-///
-/// # Errors
-/// 403 `SubjectNotAllowed` or `NotParty`
-pub(super) fn check_subject(tx: &mut Tx, contract: &str, subject: &str, clock: u64) -> Result {
-    // This comes first, because a contract's ID or a delegate could also start with the reserved prefix.
-    if is_reserved(subject) {
-        return Err(not_allowed(format!(
-            "The subject '{subject}' cannot be requested, because only the service chooses subjects that start with \
-             '{RESERVED_PREFIX}'."
-        )));
-    }
-    // MinIO expands the policy variables within a subject, which could turn it into a reserved subject.
-    if subject.contains("${") {
-        return Err(not_allowed(format!(
-            "The subject '{subject}' cannot be requested, because relying parties can take '${{' for a policy variable."
-        )));
-    }
-    let own = terms::lineage(tx, contract)?;
-    if own.iter().any(|own| own == subject) {
-        return Ok(());
-    }
-    check_contract(tx, contract, subject)?;
-    unconfirmed_members::check_foreign_subject(tx, subject)?;
-    if has_policy(tx, contract, subject, clock)? {
-        return Ok(());
-    }
-    for other in contracts_with_subject(tx, subject)? {
-        if !own.contains(&other) && has_policy(tx, &other, subject, clock)? {
-            return Err(not_allowed(format!(
-                "The subject '{subject}' has a federation policy for another contract, but not for contract \
-                 '{contract}'."
-            )));
-        }
-    }
-    Ok(())
-}
-
-fn has_policy(tx: &mut Tx, contract: &str, subject: &str, clock: u64) -> Result<bool> {
-    Ok(!delegation::find(tx, contract, DelegateName { kind: FEDERATION, id: subject }, clock)?.claims.is_empty())
-}
-
-/// Rejects a token subject that is another accepted contract's ID. If some voting members are not parties to the
-/// contract, only the contract's own ID is allowed, because relying parties may trust other subjects as representing
-/// the whole consortium.
-fn check_contract(tx: &mut Tx, contract: &str, subject: &str) -> Result {
-    if subject != contract {
-        terms::require_unanimous(tx, contract, &format!("The subject '{subject}'"))?;
-    }
-    if subject == contract || !tx.has(ACCEPTED_CONTRACTS, subject) {
-        return Ok(());
-    }
-    Err(not_allowed(format!(
-        "Contract '{contract}' cannot request tokens for the subject '{subject}', which is the ID of another \
-         contract."
-    )))
-}
-
-fn not_allowed(message: String) -> ApiError {
-    ApiError::forbidden(codes::SUBJECT_NOT_ALLOWED, message)
-}
-
-fn contracts_with_subject(tx: &mut Tx, subject: &str) -> Result<Vec<String>> {
-    let Some(list) = SUBJECTS.get(tx, subject)? else {
-        return Ok(Vec::new());
-    };
-    let list = list.as_array().and_then(|list| list.iter().map(|item| item.as_str().map(str::to_owned)).collect());
-    list.ok_or_else(|| SUBJECTS.invalid(format!("{subject} has no list of contracts")))
 }

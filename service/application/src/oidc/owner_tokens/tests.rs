@@ -179,7 +179,7 @@ fn the_ordinary_route_never_issues_an_owner_subject() {
     // A contract can otherwise always use its own ID.
     let id = "urn:cgs:owner:ada:c";
     tx.put(ACCEPTED_CONTRACTS, id, r#"{"data":1}"#);
-    assert_eq!(refused(super::super::token::check_subject(&mut tx, id, id, NOW)), (403, "SubjectNotAllowed"));
+    assert_eq!(refused(crate::oidc::claim_subject(&mut tx, id, id)), (403, "SubjectNotAllowed"));
 }
 
 #[test]
