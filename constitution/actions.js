@@ -6,7 +6,7 @@
 //
 //   validate(args, actions)   throws when the arguments cannot be right. It runs once, when the proposal is made, and is
 //                             given all actions of the proposal.
-//   apply(args, proposalId)   carries the action out. It runs once, when the proposal is accepted.
+//   apply(args, id, actions)  carries the action out. It runs once, when the proposal with this id is accepted.
 //   phrase                    what the proposal asks for, in words. Those in braces are arguments: {@…} is the id of a
 //                             member, and of {#…} the beginning is enough. Where there are several phrases, the first
 //                             counts whose arguments are all given.
@@ -465,6 +465,11 @@ const ACTIONS = new Map([
   ["set_oidc_key_waiting_time", {
     ...setOidcKeyWaitingTime,
     phrase: "use new keys for tokens after {seconds} seconds",
+  }],
+  ["set_token_subject", {
+    ...setTokenSubject,
+    phrase: "choose the contracts that can use the token subject {subject}",
+    replaces: "the contracts that can use the token subject {subject}",
   }],
   ["oidc_issuer_enable_rotate_signing_key", {
     ...rotateOidcSigningKey,

@@ -11,7 +11,7 @@ export function apply(proposal, proposalId) {
   for (const action of actions) {
     const definition = ACTIONS.get(action.name);
     check(definition !== undefined, `${action.name}: no such action`);
-    definition.apply(action.args, proposalId);
+    definition.apply(action.args, proposalId, actions);
   }
   if (othersEnd) {
     forEachOpenProposal(dropUnless(proposalId));

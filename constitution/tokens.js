@@ -34,7 +34,7 @@ const removeCaCertBundle = {
 // The keys of an issuer are given by the members, or fetched from the issuer by the service itself (auto_refresh), or
 // both: then those given serve until others were fetched. Setting an issuer again without keys leaves its keys.
 const setJwtIssuer = {
-  validate(args) {
+  validate(args, actions) {
     checkType(args.issuer, "string", "issuer");
     checkType(args.auto_refresh, "boolean?", "auto_refresh");
     checkType(args.ca_cert_bundle_name, "string?", "ca_cert_bundle_name");
@@ -45,8 +45,11 @@ const setJwtIssuer = {
       check(args.ca_cert_bundle_name, "ca_cert_bundle_name is missing but required if auto_refresh is true");
       checkAddress(args.issuer);
     }
+    checkAudiencesAreChosen(args, actions);
   },
-  apply(args) {
+  apply(args, _, actions) {
+    // The issuer may have been removed since the proposal was made.
+    checkAudiencesAreChosen(args, actions);
     const bundle = args.ca_cert_bundle_name;
     check(
       !args.auto_refresh || hasRecord("tls.ca_cert_bundles", bundle),
@@ -59,6 +62,17 @@ const setJwtIssuer = {
     writeRecord("jwt.issuers", args.issuer, issuer);
   },
 };
+
+// A new issuer has no list of audiences, so the proposal must go on to set one, or say that it wants none.
+function checkAudiencesAreChosen(args, actions) {
+  const later = actions.slice(actions.findIndex((action) => action?.args === args));
+  const isChoice = (action) => action?.name === "set_jwt_issuer_audiences" && action.args?.issuer === args.issuer;
+  check(
+    hasRecord("jwt.issuers", args.issuer) || args.any_audience === true || later.some(isChoice),
+    "a new issuer must be followed by set_jwt_issuer_audiences, or have any_audience: true to accept its tokens for " +
+      "other services too",
+  );
+}
 
 // What is kept of an issuer; nothing else of the arguments is.
 function issuerRecord(args) {

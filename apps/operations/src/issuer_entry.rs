@@ -17,8 +17,7 @@ pub struct IssuerEntry {
     #[arg(long, value_name = "NAME")]
     pub ca_bundle: Option<String>,
     /// Accept tokens with this `aud` claim (can be repeated). For a new issuer, pass either this option or
-    /// --any-audience. If you omit both, the command fails in an interactive terminal, and otherwise continues with a
-    /// warning
+    /// --any-audience
     #[arg(long = "audience", value_name = "AUDIENCE")]
     pub audiences: Vec<String>,
     /// Accept tokens for any audience. This allows other services to replay their users' tokens against this service

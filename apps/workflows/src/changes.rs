@@ -6,7 +6,7 @@ use strict_input::json::unquoted;
 use crate::Phrase;
 
 /// Maps governance table names, without their prefix, to a readable name for their records.
-const RECORDS: [(&str, &str); 40] = [
+const RECORDS: [(&str, &str); 41] = [
     ("accepted_contracts", "accepted contract"),
     ("accepted_member_documents", "accepted document"),
     ("accepted_user_invitations", "accepted invitation"),
@@ -42,6 +42,7 @@ const RECORDS: [(&str, &str); 40] = [
     ("service.info", "service status"),
     ("software_rules", "software holds and withdrawals for contract"),
     ("tls.ca_cert_bundles", "CA bundle"),
+    ("token_subjects", "contracts that can use the token subject"),
     ("transparency_ledgers", "keys for transparency ledger"),
     ("user_identities", "user identity"),
     ("user_invitations", "invitation"),

@@ -157,7 +157,10 @@ impl World {
         let identity = json!({"id": USER, "accountType": "microsoft", "data": {"tenantId": TENANT}});
         let user = json!({"cert": certificate(&self.user)?, "user_data": {"tenantId": TENANT}});
         self.pass(&[
-            action("set_jwt_issuer", &json!({"issuer": ISSUER, "jwks": {"keys": [self.tokens.jwk(KID)?]}})),
+            action(
+                "set_jwt_issuer",
+                &json!({"issuer": ISSUER, "any_audience": true, "jwks": {"keys": [self.tokens.jwk(KID)?]}}),
+            ),
             action("set_user_identity", &identity),
             action("set_user", &user),
             invitation("i", "invitee"),

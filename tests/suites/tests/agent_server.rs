@@ -407,3 +407,20 @@ async fn agent_uses_identity_from_profile() -> Result<()> {
     assert!(body_text(&answer).contains("uses the profile ada"), "{answer:?}");
     Ok(())
 }
+
+#[tokio::test]
+async fn d224_agent_gives_only_entra_the_audiences_of_azures_clients() -> Result<()> {
+    let stage = AgentFixture::start("agent-audiences").await?;
+    let agent = stage.member_agent(&[])?;
+    let trust = |issuer: &str| {
+        let proposal = json!({"actions": [action("set_jwt_issuer", &json!({ "issuer": issuer }))]});
+        agent.ask("POST", "/proposals/create", Some(&proposal))
+    };
+    assert_eq!(error_code(trust("https://idp.example")?, 400)?, "ProposalFailedToValidate");
+    let proposal = trust("https://login.microsoftonline.com/common/v2.0")?.expect_status(200)?.json()?;
+    let path = format!("/proposals/{}/actions", proposal["proposalId"].as_str().ok_or("no proposal ID")?);
+    let added = &agent.ask("GET", &path, None)?.expect_status(200)?.json()?["actions"][1];
+    assert_eq!(added["name"], "set_jwt_issuer_audiences");
+    assert_eq!(added["args"]["audiences"][0], "https://management.azure.com");
+    Ok(())
+}

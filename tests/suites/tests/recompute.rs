@@ -151,7 +151,7 @@ fn both_audits_accept_ledgers_from_older_versions() -> Result<()> {
     let mut audited = HashSet::new();
     for archive in std::fs::read_dir(repository().join("tests/data/released"))? {
         let archive = archive?.path();
-        if archive.ends_with("README.md") {
+        if archive.extension() != Some("xz".as_ref()) {
             continue;
         }
         let stored = directory.join(archive.file_name().unwrap_or_default());
@@ -187,7 +187,7 @@ async fn failed_proposal_that_issued_certificate_is_recomputed() -> Result<()> {
     });
     for renewal in ["set_service_certificate_validity", "set_all_nodes_certificate_validity"] {
         let actions = json!({"actions": [
-            {"name": "set_jwt_issuer", "args": {"issuer": issuer, "auto_refresh": false}},
+            {"name": "set_jwt_issuer", "args": {"issuer": issuer, "auto_refresh": false, "any_audience": true}},
             {"name": renewal, "args": validity},
             {"name": "set_jwt_public_signing_keys", "args": {"issuer": issuer, "jwks": {"keys": [foreign]}}},
         ]});

@@ -1,5 +1,6 @@
 //! Endpoints for proposals and ballots, including proposals that try to install an application.
 
+mod audiences;
 mod hosted_app;
 
 use client::Ballot;

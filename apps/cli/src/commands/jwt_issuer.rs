@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use toolkit::{
     error::{Result, bail},
     files,
-    output::{Table, confirmation},
+    output::Table,
 };
 
 use crate::{
@@ -121,7 +121,10 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
             let known = session.token_issuers().await?;
             let is_known = known.issuers.contains_key(issuer);
             if !is_known && entry.audiences.is_empty() && !entry.any_audience {
-                require_audience_choice(issuer, context)?;
+                bail!(
+                    "no audience was specified for {issuer}. Pass --audience with the `aud` claim that identifies this \
+                     service, or --any-audience to also accept tokens issued for other services"
+                );
             }
             // Add the `set_jwt_issuer_audiences` action only when needed: a new issuer has no audiences to clear, and
             // other services' constitutions do not define this action.
@@ -141,18 +144,6 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
         .await
 }
 
-/// Rejects a new issuer that has no audience. Non-interactive callers only get a note, so that scripts written for
-/// older versions keep working.
-fn require_audience_choice(issuer: &str, context: &Context) -> Result {
-    const CHOICE: &str = "pass --audience with the `aud` claim that identifies this service, or --any-audience to also \
-                          accept tokens issued for other services";
-    if confirmation::has_terminal() {
-        bail!("no audience was specified for {issuer}: {CHOICE}");
-    }
-    context.note(format!("note: no audience was specified for {issuer}. To make the choice explicit, {CHOICE}"));
-    Ok(())
-}
-
 fn arguments(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Value> {
     entry.check(issuer)?;
     let keys = entry.jwks.as_deref();
@@ -162,6 +153,7 @@ fn arguments(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Val
         "auto_refresh": entry.auto_refresh.then_some(true),
         "ca_cert_bundle_name": entry.ca_bundle,
         "jwks": keys,
+        "any_audience": entry.any_audience.then_some(true),
     })))
 }
 

@@ -187,11 +187,8 @@ fn token_issuers_and_ca_bundles_are_managed_by_vote() {
     founder.run_line("member keygen root").expect_exit(0);
     founder.decide("ca-bundle set example --file root_cert.pem");
     assert!(founder.run_json("ca-bundle list")["example"].as_str().unwrap().contains("BEGIN CERTIFICATE"));
-    let open = founder.run_line(add).expect_exit(0);
-    assert!(
-        open.contains("warning: ") && open.contains("pass --audience") && open.contains("--any-audience"),
-        "{open}"
-    );
+    let refusal = founder.run_line(add).expect_exit(1);
+    assert!(refusal.contains("Pass --audience") && refusal.contains("--any-audience"), "{refusal}");
     founder.decide(&format!("{add} --any-audience"));
     founder.decide(add);
     let issuers = founder.run_json("jwt-issuer list")["issuers"].clone();

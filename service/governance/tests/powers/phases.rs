@@ -33,8 +33,8 @@ const COMMON_ACTIONS: [&str; 14] = [
     "add_snp_uvm_endorsement {\"did\": \"did:x509:known\", \"feed\": \"uvm\", \"svn\": \"101\"}",
     "set_snp_minimum_tcb_version_hex {\"cpuid\": \"00a00f11\", \"tcb_version\": \"db18000000000004\"}",
     "set_ca_cert_bundle {\"name\": \"roots\", \"cert_bundle\": \"<roots.pem>\"} && set_ca_cert_bundle {\"name\": \"spare\", \"cert_bundle\": \"<spare.pem>\"}",
-    "set_jwt_issuer {\"issuer\": \"https://auto.example\", \"auto_refresh\": true, \"ca_cert_bundle_name\": \"roots\", \"jwks\": \"<jwks.k1>\"}",
-    "set_jwt_issuer {\"issuer\": \"https://still.example\", \"jwks\": \"<jwks.k2>\"}",
+    "set_jwt_issuer {\"issuer\": \"https://auto.example\", \"any_audience\": true, \"auto_refresh\": true, \"ca_cert_bundle_name\": \"roots\", \"jwks\": \"<jwks.k1>\"}",
+    "set_jwt_issuer {\"issuer\": \"https://still.example\", \"any_audience\": true, \"jwks\": \"<jwks.k2>\"}",
 ];
 /// The tables that `COMMON_ACTIONS` populates, which are copied into the test service of every phase.
 const COPIED_TABLES: [&str; 20] = [

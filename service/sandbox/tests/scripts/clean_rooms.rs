@@ -312,6 +312,12 @@ fn key_actions_reject_invalid_arguments() {
         ("set_oidc_token_lifetime", json!({"maximum_seconds": 86_401}), "maximum_seconds must be lower than 86400"),
         ("set_oidc_token_algorithm", json!({}), "algorithm must be of type string but is undefined"),
         ("set_oidc_token_algorithm", json!({"algorithm": "HS256"}), "algorithm must be one of PS256,RS256"),
+        ("set_token_subject", json!({"contracts": []}), "subject must be of type string but is undefined"),
+        (
+            "set_token_subject",
+            json!({"subject": "s", "contracts": [1]}),
+            "contracts[0] must be of type string but is number",
+        ),
         ("set_oidc_key_waiting_time", json!({"seconds": "60"}), "seconds must be an integer"),
         ("set_oidc_key_waiting_time", json!({"seconds": -1}), "seconds must be greater than 0"),
         ("set_oidc_key_waiting_time", json!({"seconds": 2_592_001}), "seconds must be lower than 2592000"),

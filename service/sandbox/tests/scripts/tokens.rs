@@ -92,13 +92,14 @@ fn issuer_actions_reject_invalid_arguments() {
             "{name} {args}"
         );
     }
-    for args in [
+    for mut args in [
         json!({"issuer": "not a URL"}),
         json!({"issuer": "x", "auto_refresh": null, "ca_cert_bundle_name": null, "jwks": null}),
         json!({"issuer": "https://x", "auto_refresh": false, "jwks": {"keys": []}}),
         refresh("https://x"),
         refresh("https://x:8443/tenant/v2.0"),
     ] {
+        args["any_audience"] = true.into();
         assert_eq!(consortium.validation_error(set, args.clone()), None, "{args}");
     }
 }
@@ -157,7 +158,8 @@ fn ca_bundles_are_stored_by_name() {
 #[test]
 fn unknown_issuer_fields_are_dropped() {
     let (mut consortium, pem) = consortium();
-    let refreshed = json!({"issuer": "https://i", "auto_refresh": true, "ca_cert_bundle_name": "b", "more": 1});
+    let refreshed =
+        json!({"issuer": "https://i", "auto_refresh": true, "ca_cert_bundle_name": "b", "any_audience": true});
     assert_eq!(
         failure(&mut consortium, "set_jwt_issuer", refreshed.clone()).unwrap(),
         "Error: No CA cert bundle found with name 'b'"
@@ -197,7 +199,7 @@ fn set_keys(issuer: &str, jwks: &Value) -> [Effect; 1] {
 fn issuer_keys_are_replaced_and_removed_with_issuer() {
     let (mut consortium, _) = consortium();
     let jwks = json!({"keys": [key_with(json!({"issuer": "https://i"}))]});
-    let with_keys = json!({"issuer": "https://i", "jwks": jwks});
+    let with_keys = json!({"issuer": "https://i", "jwks": jwks, "any_audience": true});
     let without = json!({"issuer": "https://i"});
     assert_eq!(effects(&mut consortium, "set_jwt_issuer", with_keys.clone()), set_keys("https://i", &jwks));
     assert_eq!(consortium.get("jwt.issuers", "https://i"), without);
@@ -217,10 +219,28 @@ fn issuer_names_can_match_object_prototype_properties() {
     for issuer in ["constructor", "__proto__"] {
         let args = json!({"issuer": issuer});
         assert!(failure(&mut consortium, "set_jwt_public_signing_keys", keys_of(issuer)).is_some());
-        consortium.apply(&single_action("set_jwt_issuer", args.clone())).unwrap();
+        consortium.apply(&single_action("set_jwt_issuer", json!({"issuer": issuer, "any_audience": true}))).unwrap();
         assert_eq!(consortium.get("jwt.issuers", issuer), args);
         assert_eq!(failure(&mut consortium, "set_jwt_public_signing_keys", keys_of(issuer)), None);
     }
+}
+
+#[test]
+fn d224_new_issuer_needs_a_choice_of_audiences() {
+    let (mut consortium, _) = consortium();
+    let issuer = |name: &str| action(name, json!({"issuer": "https://i"}));
+    let audiences = |of: &str| action("set_jwt_issuer_audiences", json!({"issuer": of, "audiences": ["a"]}));
+    let [trust, remove] = ["set_jwt_issuer", "remove_jwt_issuer"].map(issuer);
+    for actions in [
+        json!([trust]),
+        json!([trust, audiences("https://other")]),
+        json!([trust, audiences("https://i"), remove, trust]),
+    ] {
+        let why = consortium.apply(&actions).unwrap_err().to_string();
+        assert!(why.contains("any_audience"), "{actions}: {why}");
+    }
+    consortium.apply(&json!([trust, audiences("https://i")])).unwrap();
+    assert_eq!(consortium.get("jwt.issuer_audiences", "https://i"), json!(["a"]));
 }
 
 #[test]
@@ -230,8 +250,7 @@ fn token_audiences_are_set_for_each_issuer() {
     let set = "set_jwt_issuer_audiences";
     assert_eq!(failure(&mut consortium, set, of(json!(["a"]))).unwrap(), "Error: issuer https://i not found");
     let issuer = json!({"issuer": "https://i"});
-    consortium.apply(&single_action("set_jwt_issuer", issuer.clone())).unwrap();
-    consortium.apply(&single_action(set, of(json!(["a", "b"])))).unwrap();
+    consortium.apply(&json!([action("set_jwt_issuer", issuer.clone()), action(set, of(json!(["a", "b"])))])).unwrap();
     consortium.apply(&single_action("set_jwt_issuer", issuer.clone())).unwrap();
     assert_eq!(
         consortium.get("jwt.issuer_audiences", "https://i"),

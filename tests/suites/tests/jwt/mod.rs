@@ -41,7 +41,7 @@ impl World {
     /// Votes to trust the mock issuer, with `authority` as the CA bundle for fetching its keys.
     async fn trust(&self, authority: &str) -> Result<()> {
         let bundle = json!({"name": "idp", "cert_bundle": authority});
-        let issuer = json!({"issuer": self.idp.issuer, "auto_refresh": true, "ca_cert_bundle_name": "idp"});
+        let issuer = json!({"issuer": self.idp.issuer, "auto_refresh": true, "ca_cert_bundle_name": "idp", "any_audience": true});
         self.pass(&[action("set_ca_cert_bundle", &bundle), action("set_jwt_issuer", &issuer)]).await
     }
 

@@ -113,8 +113,10 @@ fn tokens(world: &mut World, name: &str) -> GeneratedArguments {
             json!({"name": "bundle", "cert_bundle": world.certificate(0)? + &world.certificate(1)?})
         }
         "remove_ca_cert_bundle" => json!({"name": "bundle"}),
-        "set_jwt_issuer" if world.dice.chance(50) => json!({"issuer": issuer}),
-        "set_jwt_issuer" => json!({"issuer": issuer, "auto_refresh": false, "jwks": key_set(world)?}),
+        "set_jwt_issuer" if world.dice.chance(50) => json!({"issuer": issuer, "any_audience": true}),
+        "set_jwt_issuer" => {
+            json!({"issuer": issuer, "any_audience": true, "auto_refresh": false, "jwks": key_set(world)?})
+        }
         "set_jwt_public_signing_keys" => json!({"issuer": issuer, "jwks": key_set(world)?}),
         "set_jwt_issuer_audiences" => {
             let audiences = *world.dice.pick(&[&[][..], &["api://é"], &["a", "b"]]);
@@ -190,6 +192,7 @@ fn keys(world: &mut World, name: &str) -> GeneratedArguments {
         "set_oidc_token_lifetime" => json!({"maximum_seconds": 60 + world.dice.below(600)}),
         "set_oidc_token_algorithm" => json!({"algorithm": *world.dice.pick(&["PS256", "RS256"])}),
         "set_oidc_key_waiting_time" => json!({"seconds": world.dice.below(600)}),
+        "set_token_subject" => json!({"subject": "shared", "contracts": []}),
         _ => return Ok(None),
     }))
 }

@@ -90,7 +90,8 @@ async fn refresh_token_keys(group: &Group) -> Result<()> {
     let api = anonymous_api(group)?;
     issuer.publish("first", &TokenKey::ec()?);
     let bundle = json!({"name": "idp", "cert_bundle": issuer.authority});
-    let trusted = json!({"issuer": issuer.issuer, "auto_refresh": true, "ca_cert_bundle_name": "idp"});
+    let trusted =
+        json!({"issuer": issuer.issuer, "auto_refresh": true, "ca_cert_bundle_name": "idp", "any_audience": true});
     let actions = [action("set_ca_cert_bundle", &bundle), action("set_jwt_issuer", &trusted)];
     group.consortium.pass(&api, &actions).await?;
     let path = format!("/gov/service/jwk?{API_VERSION}");

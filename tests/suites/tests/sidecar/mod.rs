@@ -197,7 +197,8 @@ async fn tokens_identify_users() -> Result<()> {
     let key = TokenKey::ec()?;
     issuer.publish("one", &key);
     let bundle = json!({"name": "idp", "cert_bundle": issuer.authority});
-    let trusted = json!({"issuer": issuer.issuer, "auto_refresh": true, "ca_cert_bundle_name": "idp"});
+    let trusted =
+        json!({"issuer": issuer.issuer, "auto_refresh": true, "ca_cert_bundle_name": "idp", "any_audience": true});
     let user = json!({"id": "o1", "accountType": "microsoft", "data": {"tenantId": "t1"}});
     world
         .pass(&[

@@ -56,7 +56,7 @@ pub(crate) async fn propose(call: &Call) -> Result<Answer, Failure> {
         };
         return Err(Failure::invalid("ProposalFailedToValidate", format!("{ADVICE}{left}")));
     }
-    let answer = call.upstream.propose(&call.body).await?;
+    let answer = call.upstream.propose(&super::audiences::complete(call).await?).await?;
     if let (Some(action), Some(id)) = (single_action(&call.body), proposal_id(&answer)) {
         remember(service, action, id);
     }

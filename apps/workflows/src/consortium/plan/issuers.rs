@@ -48,6 +48,8 @@ pub(super) fn plan_issuer(wanted: &WantedIssuer, present: &CurrentState) -> Plan
     add_some(&mut arguments, "auto_refresh", wanted.auto_refresh.then_some(true));
     add_some(&mut arguments, "ca_cert_bundle_name", bundle_name);
     add_some(&mut arguments, "jwks", wanted.keys.clone());
+    let accepts_any_audience = wanted.audiences.as_ref().is_some_and(Vec::is_empty);
+    add_some(&mut arguments, "any_audience", (known.is_none() && accepts_any_audience).then_some(true));
     let action = Action::new("set_jwt_issuer", arguments.into());
     if is_same && has_keys {
         entry.also.push(action);

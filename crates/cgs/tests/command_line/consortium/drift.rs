@@ -335,6 +335,9 @@ impl Consortium {
             _ => ("remove_jwt_issuer", json!({})),
         };
         arguments["issuer"] = url.as_str().into();
+        if action == "set_jwt_issuer" {
+            arguments["any_audience"] = true.into();
+        }
         accept(service, action, arguments).await.map(|()| url)
     }
 }

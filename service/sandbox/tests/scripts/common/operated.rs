@@ -70,7 +70,8 @@ pub fn bundle(name: &str, pem: &str) -> Value {
 
 /// Returns a `set_jwt_issuer` action for the existing issuer, with the fields in `changes` overridden.
 pub fn issuer(changes: Value) -> Value {
-    let mut args = json!({"issuer": "https://i", "auto_refresh": true, "ca_cert_bundle_name": "bundle"});
+    let mut args =
+        json!({"issuer": "https://i", "auto_refresh": true, "ca_cert_bundle_name": "bundle", "any_audience": true});
     for (name, value) in changes.as_object().unwrap() {
         args[name] = value.clone();
     }
@@ -135,6 +136,7 @@ pub fn trust_extension_cases() -> Vec<Case> {
         ("set_oidc_issuer_url", json!({"issuer_url": "https://x"})),
         ("set_oidc_token_algorithm", json!({"algorithm": "RS256"})),
         ("set_oidc_key_waiting_time", json!({"seconds": 60})),
+        ("set_token_subject", json!({"subject": "s", "contracts": []})),
         ("constructor", json!({})),
         ("__proto__", json!({})),
     ];
