@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from typing import TYPE_CHECKING
 
@@ -160,3 +161,74 @@ def test_d189_web_ui_signs_the_choices_of_an_early_vote_with_one_button(everybod
     browser.submit("/ui", "vote", vote="yes")
     assert jobs(ada, "web-2") == {"declined": "draft", "kept": "proposed"}
     assert "is accepted. With your vote" not in browser.read("/ui")
+
+
+def amend_after_an_early_vote(everybody: Partners, contract: str) -> None:
+    """Replaces a contract, so that Ada has chosen to carry everything over, but has not signed it yet."""
+    everybody[HOST].run(f"cgs contract amend {contract} --until 2099-01-01 --vote")
+    everybody["ada"].type(f"cgs review {contract}-2")
+    vote_by_script(everybody["birch"], f"{contract}-2")
+
+
+@pytest.mark.parametrize("verdict", ["reject", "approve"])
+def test_d221_any_ballot_ends_the_choice_for_its_item(everybody: Partners, verdict: str) -> None:
+    ada, birch = everybody["ada"], everybody["birch"]
+    agree(everybody, verdict, "jobs")
+    approve_jobs(everybody, verdict, "kept", "rows")
+    amend_after_an_early_vote(everybody, verdict)
+    [file] = ada.home.rglob("carry-over.json")
+    both = file.read_text()
+    [command] = re.findall(rf"^to {verdict}: +(.*)$", ada.run(f"cgs review {verdict}-2 rows"), re.MULTILINE)
+    ada.run(command)
+    assert [len(chosen) for chosen in json.loads(file.read_text()).values()] == [1]
+
+    # A restored profile, like another machine, still has the choice. The job returns as a later version.
+    file.write_text(both)
+    birch.run(f"cgs job propose {verdict}-2 rows.sql --runs 2")
+    birch.run(f"cgs job propose {verdict}-2 rows.sql --runs 3 --vote")
+    said = ada.type(f"cgs review {verdict}-2", lambda _: "")
+    assert re.findall(r"carried over to \S+ the job (\w+)", said) == ["kept"]
+    assert jobs(ada, f"{verdict}-2") == {"kept": "proposed", "rows": "proposed"}
+
+
+def test_d222_rejection_ends_the_lineage_of_a_table_and_a_query(everybody: Partners) -> None:
+    ada, birch = everybody["ada"], everybody["birch"]
+    agree(everybody, "line", "queries")
+    (birch.home / "wards.txt").write_text("people in patients and claims\nby patients.ward\n")
+    for name in ("declined", "kept"):
+        birch.run(f"cgs query propose line wards.txt --name {name} --vote")
+    ada.type("cgs review line")
+    amend_after_an_early_vote(everybody, "line")
+    for item in ("patients", "declined"):
+        ada.run(f"cgs review line-2 {item} --reject")
+    # Any party can erase the rejection from the draft.
+    birch.run("cgs user-document delete line-2.declined")
+    assert ada.json("cgs table carry-over line-2 --dry-run")["analyses"] == ["line-2.kept"]
+
+    (everybody[HOST].home / "third.md").write_text("Only counts leave the clean room.\n")
+    everybody[HOST].run("cgs contract amend line-2 --file third.md --vote")
+    for member in (birch, ada):
+        vote_by_script(member, "line-3")
+    plan = ada.json("cgs table carry-over line-3 --dry-run")
+    assert (plan["tables"], plan["analyses"]) == ([], ["line-3.kept"])
+    assert [left["document"] for left in plan["leftBehind"]] == ["line.patients", "line.declined"]
+
+
+@pytest.mark.parametrize("purpose", ["jobs", "queries"])
+def test_d222_copy_that_was_left_as_a_draft_is_resumed(everybody: Partners, purpose: str) -> None:
+    ada, birch = everybody["ada"], everybody["birch"]
+    contract = f"cut-{purpose}"
+    agree(everybody, contract, purpose)
+    if purpose == "jobs":
+        approve_jobs(everybody, contract, "rows")
+    name, approvers = (
+        ("rows.job-1", "--approver ada --approver birch") if purpose == "jobs" else ("patients", "--approver ada")
+    )
+    amend_after_an_early_vote(everybody, contract)
+    # This is the state after the first of the three writes.
+    (ada.home / "copy.json").write_text(json.dumps(ada.json(f"cgs user-document show {contract}.{name}")["data"]))
+    copy = f"{contract}-2.{name}"
+    ada.run(f"cgs user-document create {copy} --contract {contract}-2 --file copy.json {approvers}")
+    assert "carried over to" in ada.type(f"cgs review {contract}-2", lambda _: "")
+    birch.type(f"cgs review {contract}-2")
+    assert ada.json(f"cgs user-document show {copy}")["state"] == "Accepted"

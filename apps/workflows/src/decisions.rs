@@ -24,7 +24,7 @@ use client::{InboxItem, InboxKind, UserDocument};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-pub use carry_over::{CARRY_OVER_NOTE, CarryChoices, CarryOffer, OfferedItem};
+pub use carry_over::{CARRY_OVER_NOTE, CarryOffer, OfferedItem};
 pub use details::{ProposalDetails, Viewer, Voter, is_majority_enough, required_approvers};
 pub use document::{DocumentDecision, takes_reason};
 pub use outlook::failure_reason;

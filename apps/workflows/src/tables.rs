@@ -1,6 +1,7 @@
 //! Signs and withdraws table descriptions. A data owner describes a table in a document that only that owner approves,
 //! and whose text can never change afterwards. A wider version of the description is another document.
 
+pub(crate) mod ballots;
 mod carry_over;
 mod join_key;
 mod new_table;

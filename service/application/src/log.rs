@@ -94,7 +94,7 @@ pub struct Log {
 }
 
 /// `GET
-/// /app/log?contract=&proposal=&since=&to_seqno=&limit=`: lists the activity log, newest first. `since` is a time in seconds since the Unix epoch. `limit`
+/// /app/log?contract=&proposal=&kind=&since=&to_seqno=&limit=`: lists the activity log, newest first. `since` is a time in seconds since the Unix epoch. `limit`
 /// counts transactions, each of which can produce any number of entries.
 ///
 /// # Errors
@@ -112,18 +112,21 @@ pub fn list_entries(
     if contract.is_some() && proposal.is_some() {
         return Err(invalid_query_value("contract and proposal cannot be used together").into());
     }
+    let kind = text("kind");
     let since = query_number::<i64>(input, "since")?;
     let limit = page_size(input, DEFAULT_PER_PAGE, MAX_PER_PAGE)?;
     let to = query_number::<u64>(input, "to_seqno")?.unwrap_or(input.committed.seqno);
     let selection = LogFilter::new(tx, contract, proposal);
-    let keys = |table: &str| selection.keys(table);
+    // Carry-overs read all of a contract's ballots, which its runs and events must not spread over many pages.
+    let is_skipped = |table: &str| kind == Some("documentBallot") && table != user_proposals::PROPOSALS_INFO;
+    let keys = |table: &str| if is_skipped(table) { Keys::None } else { selection.keys(table) };
     let (transactions, next) = ledger.search(&Search { to, since, at_most: limit, keys: &keys })?;
     let mut proposals = ProposalSummaryCache::default();
     let mut entries = Vec::new();
     for transaction in &transactions {
         entries.extend(describe::describe(transaction, tx, &mut proposals, ledger)?);
     }
-    entries.retain(|entry| selection.matches(entry));
+    entries.retain(|entry| selection.matches(entry) && kind.is_none_or(|kind| kind == entry.kind));
     for entry in entries.iter_mut().filter(|entry| entry.kind == "release") {
         let withheld = undelivered(tx, entry.contract.as_deref().unwrap_or_default())?;
         entry.reason = withheld.iter().any(|(_, id)| *id == entry.transaction_id).then(|| "NotDelivered".into());
@@ -131,7 +134,9 @@ pub fn list_entries(
     let next_link = next.map(|next| {
         let mut link = format!("/app/log?to_seqno={next}&limit={limit}");
         let since = since.map(|since| since.to_string());
-        for (name, value) in [("contract", contract), ("proposal", proposal), ("since", since.as_deref())] {
+        for (name, value) in
+            [("contract", contract), ("proposal", proposal), ("kind", kind), ("since", since.as_deref())]
+        {
             link.extend(value.map(|value| format!("&{name}={}", encode_url_component(value))));
         }
         link

@@ -1,12 +1,11 @@
-//! Keeps what a vote for a replacement carries over in the agent's notes, until it can be signed (D189).
+//! Asks what a vote for a replacement carries over, and signs it (D189).
 
 use std::collections::BTreeMap;
 
-use workflows::decisions::{CarryChoices, CarryOffer, ProposalDetails};
+use workflows::decisions::{CarryOffer, ProposalDetails};
 
-use crate::{context::PartContext, read_marks::shown, user};
+use crate::{context::PartContext, user};
 
-const NOTE: &str = "carry-over";
 /// Prefix of the voting form's fields, which is followed by an item's digest.
 const FIELD_PREFIX: &str = "carry.";
 
@@ -26,31 +25,28 @@ pub(super) fn chosen(fields: &BTreeMap<String, String>) -> BTreeMap<String, bool
     fields.iter().filter_map(choice).collect()
 }
 
-/// Stores the choices of a member that has voted for the proposal.
-pub(super) fn keep(proposal: &str, chosen: BTreeMap<String, bool>, context: &PartContext) {
-    if !chosen.is_empty() && user::current_user().is_none() {
-        let mut choices: CarryChoices = shown::last(context, NOTE).unwrap_or_default();
-        choices.insert(proposal.to_owned(), chosen);
-        shown::mark_shown(context, NOTE, choices);
-    }
-}
-
 /// Returns the stored choices that can be signed now. A failure hides nothing, because each item is also a task.
 pub(crate) async fn due(context: &PartContext) -> Vec<CarryOffer> {
-    let Some(mut choices) = shown::last::<CarryChoices>(context, NOTE) else {
+    if user::current_user().is_some() {
         return Vec::new();
-    };
-    let due = CarryOffer::due(&mut choices, context.service()).await;
-    shown::mark_shown(context, NOTE, choices);
-    due.unwrap_or_default()
+    }
+    CarryOffer::due(context.service()).await.unwrap_or_default()
 }
 
-/// Signs the stored choices for one proposal, if it is accepted. The next call of [`due`] removes them.
-pub(super) async fn sign(proposal: &str, context: &PartContext) -> Result<(), agent::Failure> {
-    let mut choices: CarryChoices = shown::last(context, NOTE).unwrap_or_default();
-    choices.retain(|id, _| id == proposal);
-    if !choices.is_empty() {
-        context.session.signed(|service| async move { CarryOffer::sign_due(&mut choices, &service).await }).await?;
+/// Stores any `chosen` items of a member that has voted for the proposal, and signs its choices if it is accepted.
+pub(super) async fn sign(
+    proposal: &str,
+    chosen: BTreeMap<String, bool>,
+    context: &PartContext,
+) -> Result<(), agent::Failure> {
+    if user::current_user().is_some() {
+        return Ok(());
+    }
+    if !chosen.is_empty() {
+        CarryOffer::keep(proposal, chosen, context.service())?;
+    }
+    if context.service().carry_choices()?.contains_key(proposal) {
+        context.session.signed(|service| async move { CarryOffer::sign_due(Some(proposal), &service).await }).await?;
     }
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! The page for a single proposal, and the handlers for voting and withdrawing.
 
+use std::collections::BTreeMap;
+
 use askama::{Template, filters::Safe};
 use axum::{extract::Path, response::Response};
 use client::Ballot;
@@ -148,7 +150,7 @@ pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given)
         |details: &ProposalDetails| visit.session.member_id().and_then(|me| details.vote_of(me)) == Some(is_yes);
     if has_signed(details) {
         // The form was submitted twice, or the inbox's form asks for what the vote has left to sign.
-        carry_over::sign(&id, &visit).await?;
+        carry_over::sign(&id, BTreeMap::new(), &visit).await?;
         return Ok(redirect_to(&proposal_url(&id)));
     }
     if !details.proposal.is_open() {
@@ -184,13 +186,10 @@ pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given)
         return render(&visit, &decision, &again(crate::error_page::user_message(&why))).await;
     }
     visit.site.forget_rules();
-    if is_yes {
-        carry_over::keep(&id, chosen, &visit);
-        if let Err(why) = carry_over::sign(&id, &visit).await {
-            tracing::warn!(why = why.message(), "failed to carry over the chosen items");
-            // The vote is recorded, and the inbox offers the items again.
-            return Ok(redirect_to("/ui"));
-        }
+    if is_yes && let Err(why) = carry_over::sign(&id, chosen, &visit).await {
+        tracing::warn!(why = why.message(), "failed to carry over the chosen items");
+        // The vote is recorded, and the inbox offers the items again.
+        return Ok(redirect_to("/ui"));
     }
     Ok(redirect_to(&proposal_url(&id)))
 }

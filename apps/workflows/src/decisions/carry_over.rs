@@ -1,7 +1,8 @@
 //! The tables, queries and jobs that an owner carries over by approving a replacement (D189).
 //!
-//! The copies can be signed only once the replacement is accepted. The front end therefore stores the owner's choice for
-//! each item under the item's digest, and the offer is computed again before anything is signed.
+//! The copies can be signed only once the replacement is accepted. The profile therefore stores the owner's choice for
+//! each item under the item's digest, and the offer is computed again before anything is signed. Any ballot of the owner
+//! on an item ends the choice (D221).
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,10 @@ use crate::{
     check::unless_refused,
     if_available, if_found,
     jobs::{CarriedJob, NewJob},
-    tables::{CarryOver, accepted_documents},
+    tables::{
+        CarryOver, accepted_documents,
+        ballots::{CastBallots, Item},
+    },
     tasks::caller,
     terms::{comparison::readers, in_force},
 };
@@ -23,9 +27,6 @@ use crate::{
 /// What every front end says about an offer.
 pub const CARRY_OVER_NOTE: &str = "You signed these items before. Each gets its own signature once the replacement is \
     accepted, unless it has been paused, withdrawn or changed by then.";
-
-/// The choices that have not been signed yet: for each proposal's ID, whether the item with each digest is approved.
-pub type CarryChoices = BTreeMap<String, BTreeMap<String, bool>>;
 
 /// What the caller can carry over to the replacement in one proposal.
 #[derive(Debug, Clone)]
@@ -44,7 +45,7 @@ pub struct OfferedItem {
     pub label: String,
     /// ID of the document that the caller has signed.
     pub original: String,
-    /// Identifies the item's content, the replacement and its readers.
+    /// The key of the caller's choice, which identifies the item, its content, the replacement and its readers.
     pub digest: String,
     /// A declined item is rejected, so that the other parties do not wait for it.
     pub is_approved: bool,
@@ -72,15 +73,20 @@ impl CarryOffer {
         Ok(items.map(|items| Self { proposal: proposal.to_owned(), contract: contract.to_owned(), items }))
     }
 
-    /// Returns the entry of [`CarryChoices`] for this offer.
+    /// Returns whether each item is approved, by its digest.
     pub fn choices(&self) -> BTreeMap<String, bool> {
         self.items.iter().map(|item| (item.digest.clone(), item.is_approved)).collect()
     }
 
+    /// Stores the [choices](Self::choices) of a member that has voted for the proposal.
+    pub fn keep(proposal: &str, chosen: BTreeMap<String, bool>, service: &Service) -> client::Result<()> {
+        service.update_carry_choices(|choices| drop(choices.insert(proposal.to_owned(), chosen)))
+    }
+
     /// Returns the chosen items of the accepted proposals, and removes the choices that can no longer be signed.
-    pub async fn due(choices: &mut CarryChoices, service: &Service) -> client::Result<Vec<Self>> {
+    pub async fn due(service: &Service) -> client::Result<Vec<Self>> {
         let mut due = Vec::new();
-        for (id, chosen) in choices.clone() {
+        for (id, chosen) in service.carry_choices()? {
             let offer = match if_found(service.proposal(&id).await)? {
                 Some(proposal) if proposal.is_open() => continue,
                 Some(proposal) if proposal.state == "Accepted" => {
@@ -90,20 +96,22 @@ impl CarryOffer {
             };
             match offer.and_then(|offer| offer.restrict_to(&chosen)) {
                 Some(offer) => due.push(offer),
-                None => drop(choices.remove(&id)),
+                None => Self::keep(&id, BTreeMap::new(), service)?,
             }
         }
         Ok(due)
     }
 
-    /// Signs and returns whatever is [due](Self::due). It is safe to retry after an error.
-    pub async fn sign_due(choices: &mut CarryChoices, service: &Service) -> client::Result<Vec<Self>> {
-        let due = Self::due(choices, service).await?;
+    /// Signs and returns whatever is [due](Self::due), for every proposal or `only` for one. It is safe to retry after
+    /// an error.
+    pub async fn sign_due(only: Option<&str>, service: &Service) -> client::Result<Vec<Self>> {
+        let mut due = Self::due(service).await?;
+        due.retain(|offer| only.is_none_or(|only| only == offer.proposal));
         for offer in &due {
             for item in &offer.items {
                 Box::pin(item.sign(service)).await?;
             }
-            choices.remove(&offer.proposal);
+            Self::keep(&offer.proposal, BTreeMap::new(), service)?;
         }
         Ok(due)
     }
@@ -149,14 +157,28 @@ async fn read_items(contract: &str, proposed: Terms, service: &Service) -> clien
         return Ok(Vec::new());
     }
     let accepted: Vec<&UserDocument> = accepted.iter().collect();
-    let plan = Box::pin(CarryOver::read_under(service, contract, &terms, current, me, &accepted)).await?;
-    let plan = plan.without_rejected(service).await?;
+    // A contract that is only proposed has no ballots yet.
+    let decided = (contract == current).then_some(contract);
+    let (plan, ballots) = tokio::try_join!(
+        Box::pin(CarryOver::read_under(service, contract, &terms, current, me, &accepted)),
+        CastBallots::read(service, decided.as_slice())
+    )?;
+    let stored = service.carry_choices()?;
 
     let mut items = Vec::new();
-    let mut add = |label: String, original: &str, content: Value, copy: ItemCopy| {
-        let digest = digest(&json!([contract, readers(&terms), original, content]));
-        items.push(OfferedItem { label, original: original.to_owned(), digest, is_approved: true, copy });
-    };
+    let mut add =
+        |item: Item<'_>, label: String, original: &str, content: Value, copy: ItemCopy| -> client::Result<()> {
+            let prefix = |contract: &str| service.carry_choice_prefix(contract, &item.first_document(contract));
+            // The caller may have declined the item at the previous amendment, and not have signed the rejection yet.
+            let earlier = prefix(&replaced)?;
+            let is_declined =
+                stored.values().flatten().any(|(key, is_approved)| !is_approved && key.starts_with(&earlier));
+            if !is_declined && !ballots.has_voted(contract, item, me) {
+                let digest = prefix(contract)? + &digest(&json!([contract, readers(&terms), original, content]));
+                items.push(OfferedItem { label, original: original.to_owned(), digest, is_approved: true, copy });
+            }
+            Ok(())
+        };
     let only = |name: &String| {
         let mut one = plan.clone();
         one.keep_only(std::slice::from_ref(name));
@@ -165,11 +187,11 @@ async fn read_items(contract: &str, proposed: Terms, service: &Service) -> clien
     for table in &plan.tables {
         let content = table.versions.iter().map(|version| version.data.clone()).collect();
         let newest = table.versions.last().map_or("", |version| version.document.as_str());
-        add(format!("the table {}", table.name), newest, content, only(&table.name));
+        add(Item::Table(&table.name), format!("the table {}", table.name), newest, content, only(&table.name))?;
     }
     for query in &plan.analyses {
         let content = json!([query.document, query.data, query.approvers]);
-        add(format!("the query {}", query.name), &query.from, content, only(&query.name));
+        add(Item::Query(&query.name), format!("the query {}", query.name), &query.from, content, only(&query.name))?;
     }
     for CarriedJob { job, original, existing, .. } in jobs {
         // Another party can have proposed anything under the job's name.
@@ -179,7 +201,8 @@ async fn read_items(contract: &str, proposed: Terms, service: &Service) -> clien
             let runs = original.definition.job.runs;
             let label = format!("the job {}, with {left} of {runs} runs left", job.name);
             // The digest is the original's, so that the job can keep running while the vote is open.
-            add(label, &original.document.id, original.digest.into(), ItemCopy::Job(Box::new(job)));
+            let copy = ItemCopy::Job(Box::new(job));
+            add(Item::Job(&original.name), label, &original.document.id, original.digest.into(), copy)?;
         }
     }
     Ok(items)

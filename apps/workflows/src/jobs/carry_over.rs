@@ -5,8 +5,19 @@
 use client::Service;
 use protocol::{ResultTerms, jobs::GrantedInput, terms::Terms};
 
-use super::{catalogue::Catalogue, outdated::outdated_note, proposal::NewJob, version::JobVersion};
-use crate::tables::read_terms;
+use super::{
+    catalogue::Catalogue,
+    outdated::outdated_note,
+    proposal::NewJob,
+    version::{JobVersion, VersionState},
+};
+use crate::{
+    batches::fetch_all,
+    tables::{
+        ballots::{CastBallots, Item},
+        read_terms,
+    },
+};
 
 /// An approved job of a replaced contract that has runs left.
 #[derive(Debug, Clone)]
@@ -16,7 +27,8 @@ pub struct CarriedJob {
     /// The copy, which has the replacement's reviewers and recipients, and only the runs that were left.
     pub job: NewJob,
     pub original: JobVersion,
-    /// The replacement's newest job with this name.
+    /// The replacement's newest proposed or approved job with this name. A draft does not count, because an
+    /// interrupted carry-over leaves one behind.
     pub(crate) existing: Option<JobVersion>,
 }
 
@@ -30,7 +42,7 @@ impl CarriedJob {
     }
 
     /// Like [`Self::read_all`], for a contract that may only be proposed, and including the jobs whose names it already
-    /// has. `current` is the version that is in force.
+    /// has. `current` is the version that is in force. A job that an owner has rejected under `contract` is omitted (D222).
     pub(crate) async fn read_under(
         service: &Service,
         contract: &str,
@@ -40,20 +52,27 @@ impl CarriedJob {
         let (Some(from), Some(results)) = (&terms.replaces, &terms.results) else {
             return Ok(Vec::new());
         };
-        let jobs = async |contract| Catalogue::read(service, contract).await?.jobs().await;
+        let earlier = async { Catalogue::read(service, from).await?.jobs().await };
         let (earlier, present, granted) =
-            tokio::try_join!(jobs(from), jobs(contract), service.granted_inputs(current))?;
-        let copies = earlier.into_iter().filter_map(|job| {
-            let original = job.approved?;
-            let existing = present.iter().map(|job| &job.newest).find(|newest| newest.name == original.name).cloned();
-            let job = copy(original.clone(), contract, results, &granted)?;
-            Some(Self { from: from.clone(), job, original, existing })
-        });
+            tokio::try_join!(earlier, Catalogue::read(service, contract), service.granted_inputs(current))?;
+        let originals = earlier.into_iter().filter_map(|job| job.approved);
+        let copies: Vec<_> = originals
+            .filter_map(|original| Some((copy(original.clone(), contract, results, &granted)?, original)))
+            .collect();
+        let is_proposed = |version: &JobVersion| version.state != VersionState::Draft;
+        let existing = copies.iter().map(|(job, _)| present.newest_where(&job.name, u32::MAX, is_proposed)).collect();
+        let decided = (contract == current && !copies.is_empty()).then_some(contract);
+        let (existing, ballots) =
+            tokio::try_join!(fetch_all(existing), CastBallots::read(service, decided.as_slice()))?;
+        let copies = copies.into_iter().zip(existing);
+        let copies = copies.map(|((job, original), existing)| Self { from: from.clone(), job, original, existing });
         let allowed = copies.filter(|copy| {
             let job = &copy.job.definition.job;
-            job.owners().into_iter().all(|owner| terms.has_party(owner) != Some(false))
+            let owners = Vec::from_iter(job.owners());
+            owners.iter().all(|owner| terms.has_party(owner) != Some(false))
                 && (job.workers.is_none() || terms.spark)
                 && job.check(&copy.job.definition.script).is_ok()
+                && !ballots.is_rejected(contract, Item::Job(&copy.job.name), &owners)
         });
         Ok(allowed.collect())
     }

@@ -13,6 +13,7 @@ use protocol::{
 use serde_json::{Map, Value};
 
 use super::{
+    ballots::{CastBallots, Item},
     new_table::{NewTable, Progress, write_and_propose},
     published::{PublishedTable, TableVersion, find_document, read_terms, replaced_contracts, signing_members},
 };
@@ -56,6 +57,8 @@ pub struct CarriedAnalysis {
     pub sql: Option<SqlSource>,
     /// Everyone who must approve the copy.
     pub approvers: Vec<Approver>,
+    /// The contract under which the analysis was approved.
+    from_contract: String,
     /// The copy, if another approver or an earlier attempt has already written it.
     existing: Option<UserDocument>,
 }
@@ -72,6 +75,7 @@ struct Source<'a> {
 
 const NO_BUDGET: &str = "the new contract does not have its budget";
 const IS_JOB: &str = "it is a job, which must be proposed and approved again under the new contract's terms";
+const REJECTED: &str = "an approver has rejected it since, so it must be proposed anew";
 const NAME_TAKEN: &str = "another document in the new contract has its name";
 
 impl CarryOver {
@@ -111,12 +115,12 @@ impl CarryOver {
         let mut lineage = Vec::new();
         let mut earlier = replaced_contracts(service, previous).await?;
         earlier.insert(0, previous.clone());
-        for replaced in earlier {
-            let terms = read_terms(service, &replaced).await?;
-            let tables = PublishedTable::all_in(&replaced, &terms, accepted.iter().copied());
+        for replaced in &earlier {
+            let terms = read_terms(service, replaced).await?;
+            let tables = PublishedTable::all_in(replaced, &terms, accepted.iter().copied());
             for table in &tables {
                 if table_names.insert(table.name.clone()) && table.owner == member {
-                    plan.add_table(&source, &replaced, table).await?;
+                    plan.add_table(&source, replaced, table).await?;
                 }
             }
             lineage.push((replaced, tables));
@@ -126,14 +130,14 @@ impl CarryOver {
         accepted.sort_by(|first, second| first.id.cmp(&second.id));
         let mut analysis_names = BTreeSet::new();
         for (replaced, tables) in lineage {
-            for document in accepted.iter().filter(|document| document.contract_id == replaced) {
+            for document in accepted.iter().filter(|document| document.contract_id == *replaced) {
                 if plan.leave_job(document, &accepted) {
                     continue;
                 }
                 let Some(data) = pinned_copy(&document.data, &tables) else {
                     continue;
                 };
-                let name = name_of_copy(&document.id, &replaced, &table_names);
+                let name = name_of_copy(&document.id, replaced, &table_names);
                 let copy = format!("{contract}.{name}");
                 let is_done = accepted.iter().any(|other| other.id == copy && other.data == data);
                 if analysis_names.insert(name.clone()) && !is_done && signing_members(document).contains(&member) {
@@ -144,36 +148,40 @@ impl CarryOver {
                         approvers: approvers_under(source.terms, document),
                         data,
                         sql: SqlSource::from_labels(document.labels.as_ref()),
+                        from_contract: replaced.clone(),
                         existing: None,
                     };
-                    plan.add_analysis(&source, &replaced, analysis).await?;
+                    plan.add_analysis(&source, analysis).await?;
                 }
             }
         }
+        // A contract that is only proposed has no ballots yet.
+        let mut versions = Vec::from_iter((contract == current).then_some(contract));
+        versions.extend(earlier.iter().map(String::as_str));
+        plan.leave_rejected(service, &versions).await?;
         Ok(plan)
     }
 
-    /// Like [`Self::read`], but omits the copies that an approver has rejected, which are drafts again.
-    pub async fn read_undecided(
-        service: &Service,
-        contract: &str,
-        member: &str,
-        accepted: &[&UserDocument],
-    ) -> client::Result<Self> {
-        Self::read(service, contract, member, accepted).await?.without_rejected(service).await
-    }
-
-    pub(crate) async fn without_rejected(mut self, service: &Service) -> client::Result<Self> {
-        let is_draft =
-            |copy: &Option<UserDocument>| copy.as_ref().is_some_and(|copy| copy.state == ContractState::Draft);
-        self.analyses.retain(|analysis| !is_draft(&analysis.existing));
-        for table in std::mem::take(&mut self.tables) {
-            let first = protocol::table_documents::document_id(&self.contract, &table.name, 1);
-            if !is_draft(&find_document(service, &first).await?) {
-                self.tables.push(table);
-            }
-        }
-        Ok(self)
+    /// Leaves behind each item that was rejected under a later contract than its own (D222). `versions` lists the
+    /// contracts, most recent first.
+    async fn leave_rejected(&mut self, service: &Service, versions: &[&str]) -> client::Result<()> {
+        let after = |from: &str| versions.iter().copied().take_while(|version| *version != from).collect::<Vec<_>>();
+        let origins = self.tables.iter().map(|table| &table.from);
+        let origins = origins.chain(self.analyses.iter().map(|analysis| &analysis.from_contract));
+        let later = origins.map(|from| after(from)).max_by_key(Vec::len).unwrap_or_default();
+        let ballots = CastBallots::read(service, &later).await?;
+        let is_rejected = |from: &str, item: Item<'_>, approvers: &[&str]| {
+            after(from).into_iter().any(|contract| ballots.is_rejected(contract, item, approvers))
+        };
+        let tables =
+            self.tables.extract_if(.., |table| is_rejected(&table.from, Item::Table(&table.name), &[&self.member]));
+        self.left_behind.extend(tables.map(|table| (super::document(&table.from, &table.name), REJECTED)));
+        let analyses = self.analyses.extract_if(.., |analysis| {
+            let approvers: Vec<&str> = analysis.approvers.iter().map(|approver| approver.id.as_str()).collect();
+            is_rejected(&analysis.from_contract, Item::Query(&analysis.name), &approvers)
+        });
+        self.left_behind.extend(analyses.map(|analysis| (analysis.from, REJECTED)));
+        Ok(())
     }
 
     /// Reports a job that the member signed, until a job with its name is approved under the new contract. A job's
@@ -233,12 +241,7 @@ impl CarryOver {
         Ok(matches!(copy.progress(service).await?, Progress::Taken(_)))
     }
 
-    async fn add_analysis(
-        &mut self,
-        source: &Source<'_>,
-        from: &str,
-        mut analysis: CarriedAnalysis,
-    ) -> client::Result<()> {
+    async fn add_analysis(&mut self, source: &Source<'_>, mut analysis: CarriedAnalysis) -> client::Result<()> {
         let service = source.service;
         analysis.existing = find_document(service, &analysis.document).await?;
         let is_other = |found: &UserDocument| {
@@ -250,7 +253,7 @@ impl CarryOver {
             obstacle
         } else if analysis.existing.as_ref().is_some_and(is_other) {
             NAME_TAKEN
-        } else if !service.document_consent(from, &analysis.from).await?.disabled_by.is_empty() {
+        } else if !service.document_consent(&analysis.from_contract, &analysis.from).await?.disabled_by.is_empty() {
             "an approver has paused it"
         } else {
             if !analysis.has_vote_of(&self.member, service).await? {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{Service, UserDocument};
+use client::{ClientError, Service, UserDocument};
 use futures_util::future::try_join_all;
 
 use crate::{
@@ -14,11 +14,19 @@ use crate::{
 /// The members that can carry over each table, analysis and job.
 pub(super) type CarryOvers = BTreeMap<(CarriedKind, String), Vec<String>>;
 
+/// Finds nothing while the service rebuilds the index of its log, so that the other tasks are still listed.
 pub(super) async fn read(service: &Service, contract: &str, parties: &[String]) -> client::Result<CarryOvers> {
+    match find(service, contract, parties).await {
+        Err(ClientError::NotYet { .. }) => Ok(CarryOvers::new()),
+        found => found,
+    }
+}
+
+async fn find(service: &Service, contract: &str, parties: &[String]) -> client::Result<CarryOvers> {
     let (accepted, jobs) =
         tokio::try_join!(accepted_documents(service), Box::pin(CarriedJob::read_all(service, contract)))?;
     let accepted: Vec<&UserDocument> = accepted.iter().collect();
-    let plans = parties.iter().map(|party| Box::pin(CarryOver::read_undecided(service, contract, party, &accepted)));
+    let plans = parties.iter().map(|party| Box::pin(CarryOver::read(service, contract, party, &accepted)));
     let plans = try_join_all(plans.collect::<Vec<_>>()).await?;
     let mut found = CarryOvers::new();
     for (party, plan) in parties.iter().zip(plans) {

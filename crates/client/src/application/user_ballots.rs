@@ -3,6 +3,8 @@
 //! The signature is an additional field of the ballot. A service that cannot store signatures ignores the field and
 //! records an unsigned ballot.
 
+mod carry_choices;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use protocol::{DocumentBallot, add_some, jobs};
 use serde::Deserialize;
@@ -149,6 +151,7 @@ impl Service {
             let ProposedContent { contract_id, data } = &proposed.document;
             check_output_keys(identity, contract_id, data.get()).await?;
         }
+        self.spend_carry_choice(&proposed.document.contract_id, &proposed.document_id)?;
         let payload = DocumentBallot {
             digest: crypto::sha256_hex(proposed.document.data.get()),
             contract_id: proposed.document.contract_id,

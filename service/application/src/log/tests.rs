@@ -98,6 +98,15 @@ fn entries_are_listed_newest_first() {
 }
 
 #[test]
+fn kind_selects_entries_on_every_page() {
+    let (ledger, mut tx) = sample_ledger();
+    let drafts = entries(&mut tx, "kind=draft&limit=1", &ledger);
+    assert_eq!(drafts.iter().map(|entry| &entry["kind"]).collect::<Vec<_>>(), ["draft", "draft"]);
+    let ballots = read(&mut tx, "contract=trial&kind=documentBallot&limit=1", &ledger).unwrap();
+    assert_eq!(ballots, json!({"value": []}), "other transactions fill no pages");
+}
+
+#[test]
 fn asker_appears_only_in_first_question_entry() {
     let mut ledger = MockLedger::default();
     let mut tx = world();

@@ -127,7 +127,7 @@ impl Carried {
         let me = session.require_me()?;
         let accepted = accepted_documents(session).await?;
         let accepted: Vec<&UserDocument> = accepted.iter().collect();
-        let mut plan = Box::pin(CarryOver::read_undecided(session, contract, me, &accepted)).await?;
+        let mut plan = Box::pin(CarryOver::read(session, contract, me, &accepted)).await?;
         plan.keep_only(&[name.to_owned()]);
         if kind == CarriedKind::Table {
             plan.analyses.clear();

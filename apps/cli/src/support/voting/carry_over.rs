@@ -5,11 +5,9 @@ use toolkit::{
     error::Result,
     output::{confirmation, one_line},
 };
-use workflows::decisions::{CARRY_OVER_NOTE, CarryChoices, CarryOffer};
+use workflows::decisions::{CARRY_OVER_NOTE, CarryOffer};
 
 use crate::context::{Context, Session};
-
-const CHOICES_FILE: &str = "carry-over.json";
 
 /// Prints and returns what the caller can carry over.
 pub(crate) async fn offer(
@@ -63,11 +61,9 @@ pub(super) async fn ask_proposer(proposal: &str, actions: &[Action], session: &S
 
 /// Stores the choices of a member that has voted for the proposal, and signs them if it is already accepted.
 pub(crate) async fn keep(offer: &CarryOffer, session: &Session, context: &Context) -> Result {
-    let mut choices = recall(session, context)?;
-    choices.insert(offer.proposal.clone(), offer.choices());
-    context.profiles()?.remember(&session.profile, CHOICES_FILE, &choices)?;
+    CarryOffer::keep(&offer.proposal, offer.choices(), session)?;
     sign_due(session, context).await;
-    if recall(session, context)?.contains_key(&offer.proposal) {
+    if session.carry_choices()?.contains_key(&offer.proposal) {
         let contract = one_line(&offer.contract);
         context.remark(&format!("once {contract} is accepted, `cgs review` signs these items without asking again"));
     }
@@ -77,7 +73,7 @@ pub(crate) async fn keep(offer: &CarryOffer, session: &Session, context: &Contex
 /// Signs the stored choices for the accepted replacements, and returns whether there were any. After a failure, each
 /// item is still a decision of its own.
 pub(crate) async fn sign_due(session: &Session, context: &Context) -> bool {
-    let signed = Box::pin(sign_stored(session, context)).await.unwrap_or_else(|why| {
+    let signed = Box::pin(CarryOffer::sign_due(None, session)).await.unwrap_or_else(|why| {
         context.note(format!("warning: could not carry over what you chose: {why}"));
         Vec::new()
     });
@@ -92,26 +88,11 @@ pub(crate) async fn sign_due(session: &Session, context: &Context) -> bool {
 
 /// Reminds the caller of the stored choices that can now be signed, in every contract or `only` in one.
 pub(crate) async fn describe_due(only: Option<&str>, session: &Session, context: &Context) -> String {
-    let mut choices = recall(session, context).unwrap_or_default();
-    let due = CarryOffer::due(&mut choices, session).await.unwrap_or_default();
+    let due = CarryOffer::due(session).await.unwrap_or_default();
     let describe = |offer: &CarryOffer| {
         let contract = one_line(&offer.contract);
         let review = context.command("review");
         format!("your turn in {contract}: sign what you have already chosen to carry over\n  {review}\n")
     };
     due.iter().filter(|offer| only.is_none_or(|only| only == offer.contract)).map(describe).collect()
-}
-
-async fn sign_stored(session: &Session, context: &Context) -> Result<Vec<CarryOffer>> {
-    let mut choices = recall(session, context)?;
-    let count = choices.len();
-    let signed = CarryOffer::sign_due(&mut choices, session).await?;
-    if choices.len() < count {
-        context.profiles()?.remember(&session.profile, CHOICES_FILE, &choices)?;
-    }
-    Ok(signed)
-}
-
-fn recall(session: &Session, context: &Context) -> Result<CarryChoices> {
-    Ok(context.profiles()?.recall(&session.profile, CHOICES_FILE)?.unwrap_or_default())
 }
