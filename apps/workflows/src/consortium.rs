@@ -91,6 +91,8 @@ pub struct WantedContract {
     pub purpose: Option<Purpose>,
     /// The terms that the service enforces.
     pub terms: Option<Value>,
+    /// Whether the contract can be proposed without reviewers.
+    pub allows_unreviewed: bool,
     /// The clean room attestation policy, with one part for each kind of evidence. Empty if the consortium file does
     /// not specify a policy.
     pub policy: Vec<PolicyChange>,

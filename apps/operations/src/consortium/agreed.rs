@@ -119,6 +119,7 @@ fn contract(id: &str, known: &CurrentContract) -> WantedContract {
         data: known.text.data.clone(),
         purpose: known.text.purpose,
         terms: terms.filter(|terms| *terms != json!({})),
+        allows_unreviewed: false,
         policy: policy.by_kind(),
         next_policy: known
             .next_policy

@@ -290,6 +290,7 @@ fn read_contract(id: &str, entry: &Value, around: &EntryContext<'_>, reporter: &
         data,
         purpose: chosen.unwrap_or(in_file),
         terms,
+        allows_unreviewed: entry.terms.allow_unreviewed,
         policy: entry.policy.parts(reporter)?,
         next_policy: next_policy.map(|(file, from)| read_next_policy(file, from)).transpose()?,
         options: entry.options,

@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use client::{Identity, Names, Service};
 use protocol::{
     Principal, PrincipalKind, ResultTerms,
-    terms::{Terms, member_list_pointers},
+    terms::{Terms, TermsDocument, member_list_pointers},
 };
 use serde_json::{Value, json};
 use toolkit::{
-    error::{Result, argument},
+    error::{Result, argument, bail},
     files,
     members::MemberDirectory,
 };
-use workflows::terms::{budget_option, limit_option};
+use workflows::terms::{amendment, budget_option, limit_option};
 
 use super::parse;
 
@@ -28,7 +28,7 @@ pub struct TermsArgs {
     #[command(flatten)]
     ends: ExpiryAndLimitArgs,
     /// Replace this accepted contract, which ends when the new one is accepted. The new contract inherits the old
-    /// contract's secrets, consent and keys
+    /// contract's secrets, consent and keys, and every term that you do not specify
     #[arg(long, value_name = "CONTRACT")]
     replaces: Option<String>,
     /// Seal the text, so that only the parties and their clean rooms can read it
@@ -44,6 +44,9 @@ pub struct TermsArgs {
     /// a malicious script can signal rows. The owner of every input must still sign each job
     #[arg(long, requires = "reviewers")]
     allow_spark: bool,
+    /// Allow a draft without reviewers, under which the workload alone decides what leaves the clean room
+    #[arg(long)]
+    pub allow_unreviewed: bool,
     /// Read all terms from this JSON file instead of the options above; `{}` removes all terms
     #[arg(long, value_name = "FILE", conflicts_with_all = ["parties", "until", "limits", "budgets", "replaces", "sealed", "reviewers", "allow_private_outputs", "allow_spark"])]
     terms: Option<PathBuf>,
@@ -162,8 +165,8 @@ impl TermsArgs {
         self.ends.remark()
     }
 
-    /// Builds the terms from the options, or returns `None` if none were given. Fails if the expiry date is in the
-    /// past.
+    /// Builds the terms from the options, or returns `None` if none were given. With `--replaces`, the options change
+    /// the terms in force. Fails if the expiry date is in the past.
     pub async fn read(&self, service: &Service) -> Result<Option<Value>> {
         if self.is_empty() {
             return Ok(None);
@@ -171,15 +174,35 @@ impl TermsArgs {
         self.ends.check_not_expired()?;
         let people = MemberDirectory::new(service.members().await?);
         let me = service.connection().identity().ok().map(Identity::id);
-        self.ends.check_windows(&people, me)?;
-        self.terms(&people, me)
+        let Some(replaced) = &self.replaces else {
+            self.ends.check_windows(&people, me)?;
+            return self.terms(&people, me);
+        };
+        let status = service.contract_terms(replaced).await?;
+        let in_force = status.terms.as_ref().map(TermsDocument::from).unwrap_or_default();
+        if in_force.unknown().next().is_some() {
+            bail!("{replaced} has terms that this version of cgs cannot copy. Upgrade cgs");
+        }
+        Ok(Some(amendment::replacing(replaced, in_force.known, self.options(&people, me)?).to_json().into()))
+    }
+
+    /// Fails if the `terms` of a draft have no reviewers, unless its author has allowed that (D223).
+    pub fn require_review(&self, terms: Option<&Value>) -> Result {
+        if self.allow_unreviewed || amendment::has_reviewers(terms) {
+            return Ok(());
+        }
+        Err(argument!(
+            "the terms list no reviewers, so the workload alone would decide what leaves the clean room. Add --party, \
+             --reviewer and --recipient, or use `cgs contract propose --owner`. To do without a review, pass \
+             --allow-unreviewed"
+        ))
     }
 
     fn is_empty(&self) -> bool {
         self.terms.is_none() && self.parties.is_empty() && self.ends.is_empty() && self.replaces.is_none()
     }
 
-    /// Like [`Self::read`], but resolves names against `people` and allows any expiry date. Secrets without an explicit
+    /// Like [`Self::read`], but resolves names against `people`, copies no terms and allows any expiry date. Secrets without an explicit
     /// owner belong to the member `me`.
     pub fn terms(&self, people: &MemberDirectory, me: Option<&str>) -> Result<Option<Value>> {
         if self.is_empty() {
@@ -188,9 +211,13 @@ impl TermsArgs {
         if let Some(file) = &self.terms {
             return with_ids(files::object(file)?.into(), people).map(Some);
         }
+        Ok(Some(self.options(people, me)?.to_json().into()))
+    }
+
+    fn options(&self, people: &MemberDirectory, me: Option<&str>) -> Result<Terms> {
         let mut ends = Terms::default();
         self.ends.add_to(&mut ends, people, me)?;
-        let terms = Terms {
+        Ok(Terms {
             parties: Some(people.ids(&self.parties)?).filter(|parties| !parties.is_empty()),
             sealed: self.sealed,
             valid_until: ends.valid_until,
@@ -200,8 +227,7 @@ impl TermsArgs {
             replaces: self.replaces.clone(),
             private_outputs: self.allow_private_outputs,
             spark: self.allow_spark,
-        };
-        Ok(Some(terms.to_json().into()))
+        })
     }
 }
 

@@ -6,7 +6,12 @@ use client::{ContractState, Service, TxId, sealed_commitment};
 use itertools::Itertools;
 use serde::{Deserialize, de::value::MapDeserializer};
 use serde_json::Value;
-use workflows::{DraftDetails, TextKind, purpose::Purpose, terms::is_sealed, title};
+use workflows::{
+    DraftDetails, TextKind,
+    purpose::Purpose,
+    terms::{amendment::has_reviewers, is_sealed},
+    title,
+};
 
 use super::{
     effect::UploadPreview,
@@ -46,6 +51,8 @@ pub(super) struct NewDraftForm {
     beside: String,
     /// Set to `yes` to confirm that all members may read an annex to a sealed contract.
     open: String,
+    /// Set to `yes` to allow a contract without reviewers.
+    unreviewed: String,
     /// Whether the contract to which the document belongs is sealed.
     #[serde(skip)]
     has_sealed_contract: bool,
@@ -217,6 +224,9 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         }
         Err(why) => return Ok(render_form(&visit, &new, &fields, Some(&why))),
     };
+    if new.kind() == TextKind::Contract && new.unreviewed != "yes" && !has_reviewers(terms.as_ref()) {
+        return Ok(render_form(&visit, &new, &fields, Some(terms::NO_REVIEWERS)));
+    }
     let name = new.name();
     if !is_valid_name(new.kind(), &name, visit.service()) {
         let is_sealed = is_sealed(terms.as_ref());

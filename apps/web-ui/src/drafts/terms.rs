@@ -5,7 +5,7 @@ use axum::{extract::Path, response::Response};
 use client::{ClientError, ContractState, Member, Service};
 use protocol::{JsonFields as _, terms::key};
 use serde_json::Value;
-use workflows::{CurrentText, TextKind};
+use workflows::{CurrentText, TextKind, terms::amendment::has_reviewers};
 
 use super::{
     fields::TermFields,
@@ -21,6 +21,10 @@ use crate::{
     proposals::change::{StatedTerms, terms_section},
     text_pages::TextPages as _,
 };
+
+/// Why a draft without reviewers was not saved (D223).
+pub(super) const NO_REVIEWERS: &str = "Select the parties, and who approves and receives results. Otherwise, tick the \
+    box that lets results leave without a review.";
 
 #[derive(Template)]
 #[template(path = "drafts/terms.html")]
@@ -112,6 +116,10 @@ pub(super) async fn save(
         Ok(terms) => terms,
         Err(why) => return Ok(render_form(&visit, &id, &fields, has_parties, (None, Some(&why)))),
     };
+    let is_allowed = crate::form::value_of(&form, "unreviewed") == Some("yes");
+    if has_reviewers(now.terms.as_ref()) && !has_reviewers(Some(&terms)) && !is_allowed {
+        return Ok(render_form(&visit, &id, &fields, has_parties, (None, Some(NO_REVIEWERS))));
+    }
     if disclosure == Disclosure::Asked
         && let Some(readers) = NewReaders::from_terms_change(now.terms.as_ref(), Some(&terms))
     {

@@ -82,7 +82,8 @@ pub(super) fn items(consortium: &Consortium) -> BTreeMap<(EntryKind, String), It
         add(EntryKind::Issuer, &issuer.url, issuer_values(issuer));
     }
     for contract in contracts {
-        let WantedContract { id, data, purpose, terms, policy: _, next_policy, options } = contract;
+        let WantedContract { id, data, purpose, terms, allows_unreviewed: _, policy: _, next_policy, options } =
+            contract;
         let values = vec![
             ("text", json!([same::data(data)])),
             ("purpose", json!(purpose)),

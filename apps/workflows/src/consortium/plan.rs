@@ -118,6 +118,8 @@ pub enum Obstacle {
     Terms,
     /// The contract is sealed, so only its parties can read it.
     Sealed,
+    /// The new contract has no reviewers, and the consortium file does not allow that (D223).
+    Unreviewed,
     /// The consortium file gives only the new member's ID, without its certificate.
     Certificate,
     /// The open proposal with this ID concerns the same item but has a different effect.

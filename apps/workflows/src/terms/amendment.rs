@@ -6,12 +6,17 @@ use serde_json::{Map, Value};
 
 use crate::policy_change::PolicyChange;
 
-/// Returns the terms that replace those of `contract`. The expiry date, limits and budgets in `changes` take the place of
-/// their counterparts. A changed budget keeps whatever the change does not specify.
+/// Returns the terms that replace those of `contract`. The terms in `changes` take the place of their counterparts. A
+/// changed budget keeps whatever the change does not specify.
 pub fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
     let mut terms = Terms {
         replaces: Some(contract.to_owned()),
+        parties: changes.parties.or(in_force.parties),
+        results: changes.results.or(in_force.results),
         valid_until: changes.valid_until.or(in_force.valid_until),
+        sealed: changes.sealed || in_force.sealed,
+        private_outputs: changes.private_outputs || in_force.private_outputs,
+        spark: changes.spark || in_force.spark,
         ..in_force
     };
     for limit in changes.limits {
@@ -33,6 +38,11 @@ pub fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
         }
     }
     terms
+}
+
+/// Returns whether results need approval under these terms. Drafts keep their reviewers unless the author says otherwise.
+pub fn has_reviewers(terms: Option<&Value>) -> bool {
+    terms.is_some_and(|terms| Terms::from_json_lossy(terms).results.is_some())
 }
 
 /// Returns whether `changes` introduce an expiry date or a kind of limit, which an extension cannot do. Another limit of a
@@ -93,6 +103,11 @@ mod tests {
         let changes = Terms::from_json_lossy(&json!({"budgets": [{"name": "privacy", "most": 2000}]}));
         assert_eq!(replacing("b", terms(1000, "a"), Terms::default()), terms(1000, "b"));
         assert_eq!(replacing("b", terms(1000, "a"), changes), terms(2000, "b"));
+        let alone = Terms { parties: Some(vec!["ada".into()]), ..Terms::default() };
+        assert_eq!(
+            replacing("b", terms(1000, "a"), alone.clone()),
+            Terms { parties: alone.parties, ..terms(1000, "b") }
+        );
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::{
     support::{Node, TestUser, open_service, write_keys},
 };
 
-const TERMS: &str = "party: [member0, ada], until: 2099-06-30, limit: [\"tokens: 5 an hour\"]";
+const TERMS: &str = "party: [member0, ada], allow-unreviewed: true, until: 2099-06-30, limit: [\"tokens: 5 an hour\"]";
 
 /// Host data of the allow-all container policy.
 const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
@@ -188,7 +188,8 @@ fn plan_refuses_what_the_service_would_refuse(text: &ConsortiumFixture, ci: &Tes
 ";
     let documents =
         "documents:\n  annex-2: {file: annex.md, contract: valid}\n  a/b: {file: annex.md, contract: valid}\n";
-    let rest = all.replace("contracts:\n", contracts).replace("documents:\n", documents);
+    let contracts = contracts.replace("{file:", "{allow-unreviewed: true, file:");
+    let rest = all.replace("contracts:\n", &contracts).replace("documents:\n", documents);
     text.write(&format!("{birch}{rest}service: {{recovery-threshold: 4}}\n"));
     let before = (text.proposal_count(), text.founder.run_json("contract list"));
     for (person, command) in [(ci, "plan ."), (&text.founder, "apply . --vote")] {

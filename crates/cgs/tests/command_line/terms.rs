@@ -87,11 +87,9 @@ fn renewal_requires_parties_of_both_contracts() {
         .run_line("contract create one --file c.json --party ada --party member0 --budget privacy:2 --until 2099-06-30")
         .expect_exit(0);
     founder.decide_with(&ada, "one");
-    founder
-        .run_line(
-            "contract create two --file c.json --party member0 --replaces one --budget privacy:3 --budget Privacy:rho1",
-        )
-        .expect_exit(0);
+    let budgets = json!([{"name": "privacy", "most": 3000}, {"name": "Privacy", "most": 1000, "unit": "rho"}]);
+    founder.write("two.json", &json!({"parties": ["member0"], "replaces": "one", "budgets": budgets}));
+    founder.run_line("contract create two --file c.json --terms two.json").expect_exit(0);
     assert!(!ada.run_line("contract show two").expect_exit(0).contains("next: "), "she is no party");
     let removal = "[-the last day is 29 June 2099";
     let proposed = founder.run_line("contract propose two --vote --output json");
@@ -122,8 +120,9 @@ fn renewal_requires_parties_of_both_contracts() {
     founder.run_json("contract extend two --budget Privacy:2 --vote");
     let extended = founder.run_line("contract show two").expect_exit(0);
     assert!(extended.contains("Privacy: rho 2 (epsilon 11.7"), "{extended}");
-    let changed =
-        founder.run_line("contract create three --file c.json --party member0 --replaces two --budget Privacy:2");
+    let budgets = json!([{"name": "Privacy", "most": 2000}]);
+    founder.write("three.json", &json!({"parties": ["member0"], "replaces": "two", "budgets": budgets}));
+    let changed = founder.run_line("contract create three --file c.json --terms three.json");
     assert!(changed.code != 0 && changed.err.contains("unit cannot change"), "{changed:?}");
 }
 
@@ -168,9 +167,10 @@ fn web_ui_shows_removed_terms_even_if_the_dry_run_fails() {
     me.write("c.json", &json!({"purpose": "trial"}));
     me.run_json("contract create one --file c.json --until 2099-06-30");
     me.decide("contract propose one");
+    me.write("terms.json", &json!({"replaces": "one"}));
     // The second action fails, because the first has already replaced the contract.
     let actions = ["two", "three"].map(|id| {
-        me.run_json(&format!("contract create {id} --file c.json --replaces one"));
+        me.run_json(&format!("contract create {id} --file c.json --terms terms.json"));
         let mut draft = json!(me.online("me", async |service| service.contract(id).await));
         draft["terms"] = json!({"replaces": "one"});
         json!({"name": "set_contract", "args": {"contractId": id, "contract": draft}})
@@ -186,5 +186,59 @@ fn web_ui_shows_removed_terms_even_if_the_dry_run_fails() {
         assert!(page.contains("was replaced by"), "{page}");
         let mut removed = page.split("<del>").filter_map(|rest| rest.split_once("</del>"));
         assert!(removed.any(|(term, _)| term.contains("2099")), "{page}");
+    });
+}
+
+const REVIEW: &str = "--party member0 --reviewer member0 --recipient member0";
+
+#[test]
+#[ignore = "slow"]
+fn d223_replacement_copies_every_term_that_is_not_specified() {
+    let (_scratch, _node, me) = open_service();
+    me.write("c.json", &json!({"purpose": "trial"}));
+    me.run_json(&format!("contract create one --file c.json {REVIEW} --limit tokens:5 --until 2098-01-01"));
+    me.decide("contract propose one");
+    me.paste("cgs contract create two --file c.json --replaces one --until 2099-01-01").expect_exit(0);
+    let mut expected = me.run_json("contract show one")["terms"].take();
+    assert!(expected["results"].is_object() && expected["limits"].is_array(), "{expected}");
+    expected["replaces"] = "one".into();
+    expected["validUntil"] = "2099-01-01T00:00:00Z".into();
+    assert_eq!(me.run_json("contract show two")["terms"], expected);
+}
+
+#[test]
+#[ignore = "slow"]
+fn d223_draft_without_reviewers_needs_an_option() {
+    let (_scratch, _node, me) = open_service();
+    me.write("c.json", &json!({"purpose": "trial"}));
+    me.write("none.json", &json!({}));
+    let created = me.run_json(&format!("contract create reviewed --file c.json {REVIEW}"));
+    let update = format!("update reviewed --version {}", created["version"].as_str().unwrap());
+    for command in ["create bare", "create parties --party member0", &format!("{update} --terms none.json")] {
+        let line = format!("cgs contract {command} --file c.json");
+        assert!(me.paste(&line).expect_exit(2).contains("--allow-unreviewed"), "{line}");
+        me.paste(&format!("{line} --allow-unreviewed")).expect_exit(0);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn d223_web_ui_saves_a_draft_without_reviewers_only_if_the_box_is_ticked() {
+    let (_scratch, _node, me) = open_service();
+    me.write("c.json", &json!({"purpose": "trial"}));
+    let created = me.run_json(&format!("contract create reviewed --file c.json {REVIEW}"));
+    let id = me.online("me", async |service| service.members().await)[0].id.clone();
+    with_web_ui(&me, &[], |address| {
+        let browser = Browser::open(address);
+        let form = browser.get("/ui/drafts/new");
+        for (to, fields) in [
+            ("/ui/drafts/new", "id=bare&text=Counts".to_owned()),
+            ("/ui/contracts/reviewed/terms", format!("party={id}&version={}", created["version"].as_str().unwrap())),
+        ] {
+            let refused = browser.post(&form, to, &fields);
+            assert!(refused.starts_with("HTTP/1.1 422") && refused.contains("tick the box"), "{refused}");
+            let saved = browser.post(&form, to, &format!("{fields}&unreviewed=yes"));
+            assert!(saved.starts_with("HTTP/1.1 303"), "{saved}");
+        }
     });
 }

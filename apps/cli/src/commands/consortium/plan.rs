@@ -432,6 +432,9 @@ fn describe_obstacle(entry: &PlannedEntry, obstacle: &Obstacle, follow_up: &Foll
              accepted terms into consortium.yaml, or rename your entry and add `replaces: {name}`"
         ),
         Obstacle::Sealed => "the contract is sealed, and this entry would disclose its text. Remove the entry".into(),
+        Obstacle::Unreviewed => "the workload alone would decide what leaves the clean room. Add `party`, `reviewer` \
+            and `recipient`, or `allow-unreviewed: true`"
+            .into(),
         Obstacle::Certificate => format!("this member does not exist. To admit it, write `{name}: {{cert: FILE}}`"),
         Obstacle::Invalid => "the entry would be refused. Resolve the error below, or remove the entry".into(),
         Obstacle::Proposal(id) => {

@@ -37,6 +37,9 @@ use crate::{
 /// Returns draft details with the terms given on the command line.
 pub(super) async fn details(args: &TermsArgs, session: &Session, context: &Context) -> Result<DraftDetails> {
     let terms = args.read(session).await?;
+    if terms.is_some() {
+        args.require_review(terms.as_ref())?;
+    }
     context.note_each(args.remark());
     Ok(DraftDetails { terms, ..DraftDetails::default() })
 }

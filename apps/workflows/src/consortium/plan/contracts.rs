@@ -11,7 +11,7 @@ use crate::{
     consortium::{Consortium, CurrentContract, CurrentState, WantedContract, WantedDocument},
     policy_change::{Operation, PolicyChange},
     purpose,
-    terms::{document_in_force, extension::ContractExtension},
+    terms::{amendment::has_reviewers, document_in_force, extension::ContractExtension},
 };
 
 pub(super) fn plan_contract(wanted: &WantedContract, all: &Consortium, present: &CurrentState) -> PlannedEntry {
@@ -19,6 +19,9 @@ pub(super) fn plan_contract(wanted: &WantedContract, all: &Consortium, present: 
     match present.contracts.get(&wanted.id) {
         Some(known) if known.text.seal != Seal::None => entry.step = Step::Blocked(Obstacle::Sealed),
         Some(known) if known.is_accepted() => plan_accepted_contract(&mut entry, wanted, known),
+        _ if !wanted.allows_unreviewed && !has_reviewers(wanted.terms.as_ref()) => {
+            entry.step = Step::Blocked(Obstacle::Unreviewed);
+        }
         known => plan_draft_contract(&mut entry, wanted, known.map(|known| &known.text), all, present),
     }
     entry

@@ -44,6 +44,7 @@ fn contract(id: &str, text: &str, terms: Value) -> WantedContract {
         data: text.into(),
         purpose: None,
         terms: Some(terms),
+        allows_unreviewed: true,
         policy: Vec::new(),
         next_policy: None,
         options: Vec::new(),
@@ -515,4 +516,18 @@ proptest! {
             prop_assert!(*step == Step::Nothing || is_final, "{name}: {step:?}");
         }
     }
+}
+
+#[test]
+fn d223_only_a_new_contract_must_allow_unreviewed_results() {
+    let mut present = empty();
+    let mut wanted = sample();
+    let step = |wanted: &Consortium, present: &CurrentState| {
+        let plan = Plan::new(wanted, &[], present);
+        plan.entries.into_iter().find(|entry| entry.kind == EntryKind::Contract).unwrap().step
+    };
+    wanted.contracts[0].allows_unreviewed = false;
+    assert_eq!(step(&wanted, &present), Step::Blocked(Obstacle::Unreviewed));
+    present.apply(&sample());
+    assert_eq!(step(&wanted, &present), Step::Nothing);
 }

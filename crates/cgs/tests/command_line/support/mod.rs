@@ -82,6 +82,10 @@ impl TestUser {
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(CGS);
         command.args(arguments).current_dir(&self.directory).stdin(Stdio::null());
+        // Few tests concern results. Those of this option use `paste`, which runs a line exactly as it is written.
+        if arguments.windows(2).any(|words| matches!(words, ["contract", "create" | "update"])) {
+            command.arg("--allow-unreviewed");
+        }
         self.set_environment(&mut command);
         command
     }
