@@ -76,7 +76,7 @@ REASON = "The reviewers of our paper asked for ten more training runs."
 
 def prepare(consortium: Consortium) -> None:
     """Has all parties accept a contract, and two of them accept a higher limit, which awaits Ada Hospital."""
-    terms = ["--limit", "secret Ada Hospital/vitals: 20"]
+    terms = ["--limit", "secret Ada Hospital/vitals: 20", "--allow-unreviewed"]
     consortium.cgs("helio", "contract", "create", "sepsis", "--file", "-", "--text", *terms, stdin=TEXT)
     consortium.cgs("helio", "contract", "propose", "sepsis", "--vote")
     for other in ("birch", "ada-hospital"):

@@ -66,7 +66,8 @@ def check(page: Page) -> None:
 def propose(people: People, contract: str) -> None:
     """Has Helio Insights propose a contract, and leads everybody to it."""
     helio = people.consortium
-    helio.cgs("helio", "contract", "create", contract, "--file", "-", "--text", stdin="1. Purpose.\n\n2. Data.\n")
+    options = ("--file", "-", "--text", "--allow-unreviewed")
+    helio.cgs("helio", "contract", "create", contract, *options, stdin="1. Purpose.\n\n2. Data.\n")
     helio.cgs("helio", "contract", "propose", contract)
     for page in (people.lea, people.lou, people.eve):
         page.goto("/ui")
@@ -84,6 +85,7 @@ def test_a_signature_takes_two_lawyers(people: People) -> None:
     eve.goto("/ui/drafts/new")
     eve.get_by_role("textbox", name=re.compile("^Name")).fill("an-idea")
     eve.get_by_role("textbox", name="The text").fill("Purpose. Falls are counted by district.")
+    eve.get_by_label("Let results leave without a review").check()
     eve.get_by_role("button", name="Save the draft").click()
     expect(eve.get_by_role("heading", level=1)).to_contain_text("an-idea")
     propose(people, "falls")

@@ -83,6 +83,7 @@ def test_an_annex_to_a_sealed_contract_says_who_reads_it(browser: Browser, conso
     ada.get_by_role("link", name="create it as a sealed contract").click()
     expect(ada.get_by_role("checkbox", name="Helio Insights is a party")).to_be_checked()
     fill(ada, "sealed-prices")
+    ada.get_by_label("Let results leave without a review").check()
     ada.get_by_role("button", name="Save the draft").click()
     expect(ada.get_by_role("heading", level=1)).to_have_text("sealed-prices")
     assert not has_text(consortium, "birch", "contract", "sealed-prices")

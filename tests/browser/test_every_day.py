@@ -109,9 +109,8 @@ def test_d56_a_form_from_before_a_withdrawal_gives_no_consent(people: People) ->
 
 def test_a_veto_ends_a_proposal_with_its_reason(people: People) -> None:
     """Ada Hospital rejects on the first page, and the proposer reads why."""
-    people.consortium.cgs(
-        "helio", "contract", "create", "falls", "--file", "-", "--text", stdin="1. Purpose.\n\n2. Data.\n"
-    )
+    options = ("--file", "-", "--text", "--allow-unreviewed")
+    people.consortium.cgs("helio", "contract", "create", "falls", *options, stdin="1. Purpose.\n\n2. Data.\n")
     people.consortium.cgs("helio", "contract", "propose", "falls")
     people.helio.goto("/ui")
     people.ada.goto("/ui")

@@ -127,6 +127,7 @@ def test_from_the_first_run_to_an_accepted_contract(founding: Founding) -> None:
     helio.get_by_role("link", name="Write the first draft").click()
     helio.get_by_role("textbox", name=re.compile("^Name")).fill("falls-by-district")
     helio.get_by_role("textbox", name="The text").fill(TEXT)
+    helio.get_by_label("Let results leave without a review").check()
     helio.get_by_role("button", name="Save the draft").click()
 
     for page in (ada, birch):

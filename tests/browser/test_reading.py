@@ -40,6 +40,7 @@ def draft(page: Page, name: str, text: str, parties: tuple[str, ...] = (), seale
     for party in parties:
         page.get_by_role("checkbox", name=f"{party} is a party").check()
     page.get_by_role("checkbox", name="Seal the text").set_checked(sealed)
+    page.get_by_label("Let results leave without a review").check()
     page.get_by_role("button", name="Save the draft").click()
 
 
@@ -116,6 +117,7 @@ def test_a_form_that_is_sent_twice_counts_once(browser: Browser, consortium: Con
     ada.goto("/ui/drafts/new")
     ada.get_by_role("textbox", name=re.compile("^Name")).fill("twice")
     ada.get_by_role("textbox", name="The text").fill(TEXT)
+    ada.get_by_label("Let results leave without a review").check()
     ada.get_by_role("button", name="Save the draft").dblclick()
     expect(ada.get_by_role("heading", level=1)).to_have_text("twice")
     ada.get_by_text("Propose", exact=True).click()
@@ -157,6 +159,7 @@ def test_an_end_is_one_day_for_all(browser: Browser, consortium: Consortium) -> 
     york.get_by_role("textbox", name=re.compile("^Name")).fill("ends")
     york.get_by_role("textbox", name="The text").fill(TEXT)
     york.get_by_label("Last day").fill("2099-06-30")
+    york.get_by_label("Let results leave without a review").check()
     york.get_by_role("button", name="Save the draft").click()
     expect(york.get_by_role("region", name="Terms")).to_contain_text("The last day is 30 June 2099")
     terms = consortium.cgs("ada-hospital", "contract", "show", "ends", "--output", "json")
@@ -231,7 +234,7 @@ def test_an_open_inbox_gets_a_new_request(browser: Browser, consortium: Consorti
     """The request at the top stays there alone, the new one appears below it, and the title counts both."""
     ada = arrive(browser, consortium, "ada-hospital")
     for name in ("first", "second"):
-        consortium.cgs("helio", "contract", "create", name, "--file", "-", "--text", stdin=TEXT)
+        consortium.cgs("helio", "contract", "create", name, "--file", "-", "--text", "--allow-unreviewed", stdin=TEXT)
     consortium.cgs("helio", "contract", "propose", "first")
     ada.goto("/ui")
     expect(ada.get_by_role("heading", level=1)).to_contain_text("first")
@@ -364,6 +367,7 @@ def test_an_accepted_contract_has_a_next_version(browser: Browser, consortium: C
     ada.get_by_role("link", name="Draft a new version").click()
     expect(ada.get_by_label("Contract to replace")).to_have_value("sepsis-early-warning")
     expect(ada.get_by_label("Last day")).to_have_value("2028-12-31")
+    ada.get_by_label("Let results leave without a review").check()
     ada.get_by_label("Who hosts the service's nodes?").select_option("outsider")
     ada.get_by_role("button", name="Save the draft").click()
     expect(ada.get_by_role("heading", level=1)).to_have_text("sepsis-early-warning-2")
@@ -374,7 +378,8 @@ def test_an_accepted_contract_has_a_next_version(browser: Browser, consortium: C
 def test_a_long_draft_leads_to_its_changes(browser: Browser, consortium: Consortium) -> None:
     """Without scripts: the changed clauses come first, each leads to the next one, and the rest is one press away."""
     text = "\n\n".join(f"{number}. Clause {number} has some words." for number in range(1, 100))
-    made = consortium.cgs("helio", "contract", "create", "long", "--file", "-", "--text", stdin=text)
+    options = ("--file", "-", "--text", "--allow-unreviewed")
+    made = consortium.cgs("helio", "contract", "create", "long", *options, stdin=text)
     version = re.findall(r"version (\d+\.\d+)", made)[0]
     context = browser.new_context(base_url=consortium.page("birch").removesuffix("/ui"), java_script_enabled=False)
     birch = context.new_page()

@@ -187,6 +187,7 @@ class Service:
     def agree(self) -> None:
         """Has the members accept a contract and its policy, and store a secret for its clean rooms."""
         terms = ["--budget", f"{BUDGET}: {self.budget / 1000:.3f}"] if self.budget else []
+        terms.append("--allow-unreviewed")
         self.cgs("ada", "contract", "create", CONTRACT, "--file", "-", *terms, stdin='{"purpose": "trial"}')
         self.cgs("ada", "contract", "propose", CONTRACT, "--vote")
         for member in self.members[1:]:

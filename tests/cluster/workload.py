@@ -252,7 +252,7 @@ class CommandLine(Worker):
         self.count += 1
         name = f"{self.name}-{self.count}"
         commands: list[tuple[list[str], str]] = [
-            (["contract", "create", name, "--file", "-"], json.dumps(name)),
+            (["contract", "create", name, "--file", "-", "--allow-unreviewed"], json.dumps(name)),
             (["contract", "list"], ""),
             (["status"], ""),
             (["log", "--since", "1h"], ""),

@@ -40,7 +40,7 @@ def test_rolling_restart_keeps_the_address_and_every_acknowledged_write() -> Non
     Path("draft.json").write_text("{}")
     stop = Event()
     with ThreadPoolExecutor() as threads:
-        writes = threads.submit(repeat, "cgs contract create draft-$N --file draft.json", stop)
+        writes = threads.submit(repeat, "cgs contract create draft-$N --file draft.json --allow-unreviewed", stop)
         reads = threads.submit(repeat, f"{CURL} https://cgs.example:8080/node/network", stop)
         try:
             shell(restart)

@@ -61,7 +61,7 @@ kill "$pid"
 soon test ! -e "/proc/$pid" || fail "its node does not stop"
 mkdir -p /var/lib/cgs && mv service /var/lib/cgs/my-service
 systemctl enable --now cgs@my-service
-echo '"a draft"' | cgs --profile helio contract create moved --file - || fail "it accepts no write"
+echo '"a draft"' | cgs --profile helio contract create moved --file - --allow-unreviewed || fail "it accepts no write"
 
 step "two services"
 echo "correct horse" >passphrase
@@ -72,7 +72,7 @@ found second 8090
 
 step "a vote, decided by a script process"
 echo '{"purpose": "trial"}' >contract.json
-cgs --profile first contract create trial --file contract.json
+cgs --profile first contract create trial --file contract.json --allow-unreviewed
 cgs --profile first contract propose trial --vote
 cgs --profile first contract show trial | grep -q Accepted || fail "the contract is not accepted"
 

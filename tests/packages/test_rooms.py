@@ -115,7 +115,7 @@ def test_d207_host_runs_only_under_a_policy_that_it_voted_for(tmp_path: Path) ->
         agree(everybody, "study")
         # The host votes for a replacement to which it is no party, so Ada alone decides on its policy.
         (ada.home / "text.md").write_text("Helio is no party to this contract.\n")
-        roles = "--party ada --reviewer ada --recipient ada"
+        roles = "--party ada --reviewer ada --recipient ada --budget 'privacy of people: rho 1; protects ada'"
         ada.run(f"cgs contract create study-2 --file text.md --replaces study {roles} --for queries")
         ada.type("cgs contract propose study-2 --vote")
         for name in (HOST, "birch"):

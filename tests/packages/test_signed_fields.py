@@ -70,7 +70,8 @@ class Cases:
         (birch.home / "signed.json").write_text(json.dumps(signed.get("data", signed)))
         if "terms" in signed:
             (birch.home / "terms.json").write_text(json.dumps(signed["terms"]))
-            commands = [f"contract create {name} {file} --terms terms.json", f"contract propose {name}"]
+            create = f"contract create {name} {file} --terms terms.json --allow-unreviewed"
+            commands = [create, f"contract propose {name}"]
         elif "analysis" in signed:
             contract, document = ("study", f"study.{name}.job-1") if kind == "job" else ("stats", f"stats.{name}")
             create = f"user-document create {document} --contract {contract} {file}"

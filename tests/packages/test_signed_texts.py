@@ -76,13 +76,13 @@ def test_amendment_leads_with_its_marked_changes(everybody: Partners, browser: B
 def test_word_export_can_be_proposed(everybody: Partners, browser: Browser) -> None:
     ada = everybody["ada"]
     (ada.home / "word.md").write_text("Lease\n\n1. The data stay in Zürich.\n")
-    ada.run("cgs contract create original --file word.md")
+    ada.run("cgs contract create original --file word.md --allow-unreviewed")
     exported = browser.opener.open(f"{browser.origin}/ui/contracts/original/text/docx").read()
     (ada.home / "Lease.DOCX").write_bytes(exported)
-    ada.run("cgs contract create imported --file Lease.DOCX")
+    ada.run("cgs contract create imported --file Lease.DOCX --allow-unreviewed")
     assert "1. The data stay in Zürich." in ada.run("cgs contract show imported")
     (ada.home / "broken.docx").write_bytes(exported[:100])
-    assert "broken.docx" in ada.run("cgs contract create broken --file broken.docx", code=1)
+    assert "broken.docx" in ada.run("cgs contract create broken --file broken.docx --allow-unreviewed", code=1)
 
 
 @pytest.mark.parametrize("is_sealed", [False, True])
@@ -95,7 +95,7 @@ def test_each_voter_supplies_its_own_pdf(everybody: Partners, browser: Browser, 
         (member.home / "lease.pdf").write_text(content)
     (birch.home / "other.pdf").write_text("%PDF-1.7 other")
     parties = "--party helio --party ada --party birch" + " --sealed" * is_sealed
-    helio.run(f"cgs contract create {contract} --file lease.pdf {parties}")
+    helio.run(f"cgs contract create {contract} --file lease.pdf {parties} --allow-unreviewed")
     assert "copy of" in helio.run(f"cgs contract propose {contract} --vote", code=1)
     helio.run(f"cgs contract propose {contract}")
     page = page_of(ada, contract)

@@ -16,7 +16,7 @@ BLOCK = re.compile(r"^```(\w+) (\w+)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTAL
 # A network of its own, since the node has a fixed port, in which all processes end with the first one.
 NAMESPACES = ["unshare", "--user", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
 SETUP = """cgs service create --name ada --address 127.0.0.1:8080 --accept virtual-platform
-echo 'Count the rows.' | cgs contract create readmissions --file - --text --party ada
+echo 'Count the rows.' | cgs contract create readmissions --file - --text --party ada --allow-unreviewed
 cgs room keygen operator.key
 cgs contract propose readmissions --trusted-host operator.key.pub --operator Ada --vote
 mkdir patients && seq 48211 > patients/readmissions.csv

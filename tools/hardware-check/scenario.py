@@ -194,7 +194,7 @@ class Scenario:
         """Saves a draft that must survive all later steps, and updates the backup."""
         data = {"purpose": f"hardware check {secrets.token_hex(8)}"}
         (self._workspace.directory / "contract.json").write_text(json.dumps(data))
-        self._operator.cgs("contract create", contract, "--file", "contract.json")
+        self._operator.cgs("contract create", contract, "--file", "contract.json", "--allow-unreviewed")
         self._contracts[contract] = data
         self._operator.cgs("service backup", self._backup)
 

@@ -258,7 +258,7 @@ def restart_without_outsider(deployment: Deployment) -> None:
         run("member activate", name)
     run("service open", "ada")
     run("review", "birch", "cedar")
-    run("contract create study --file ../helio/study.md --party ada --party birch", "ada")
+    run("contract create study --file ../helio/study.md --party ada --party birch --allow-unreviewed", "ada")
     run("contract propose study --vote", "ada")
     run("review", "birch")
     prometheus.scrape(ada.machine.address)

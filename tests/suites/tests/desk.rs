@@ -191,7 +191,7 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     let eve = desk.sign_in(&company, "eve")?;
     let token = eve.get("/ui/drafts/new")?.field("form_token")?;
     let draft = [("form_token", token.as_str()), ("kind", ""), ("after", ""), ("id", "trial"), ("text", "We agree.")];
-    let saved = eve.post("/ui/drafts/new", &draft)?;
+    let saved = eve.post("/ui/drafts/new", &[&draft[..], &[("unreviewed", "yes")]].concat())?;
     assert_eq!(saved.location, "/ui/contracts/trial", "{}", saved.text);
     let text = eve.get("/ui/contracts/trial")?.text;
     assert!(!text.contains("class=\"pen\"") && text.contains("You need signing permission to do this."), "{text}");

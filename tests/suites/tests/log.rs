@@ -94,7 +94,7 @@ impl LogFixture {
         let file = self.directory.join("text.txt");
         std::fs::write(&file, format!("the text of {contract}"))?;
         let create = ["contract", "create", contract, "--file", &file.display().to_string(), "--text"];
-        self.run("ada", &[&create[..], terms].concat())?;
+        self.run("ada", &[&create[..], terms, &["--allow-unreviewed"]].concat())?;
         self.run("ada", &["contract", "propose", contract]).map(drop)
     }
 }

@@ -154,7 +154,7 @@ impl Years {
     /// Creates a contract and has all members accept it.
     fn agree(&self, contract: &str) -> Result<()> {
         std::fs::write(self.directory.join("contract.json"), r#"{"purpose": "trial"}"#)?;
-        self.run_ok(&format!("--profile ada contract create {contract} --file contract.json"))?;
+        self.run_ok(&format!("--profile ada contract create {contract} --file contract.json --allow-unreviewed"))?;
         self.run_ok(&format!("--profile ada contract propose {contract} --vote"))?;
         for name in ["birch", "cedar"] {
             self.run_ok(&format!("--profile {name} contract show {contract}"))?;
@@ -240,12 +240,13 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
     suites::copy_directory(&years.directory.join("profiles"), &years.directory.join("thief"))?;
     let thief = "--profile-dir thief --profile birch";
     years.run_ok(&format!("{thief} member renew --dir stolen"))?;
-    let refused = years.try_run("--profile birch contract create mine --file contract.json")?;
+    let refused = years.try_run("--profile birch contract create mine --file contract.json --allow-unreviewed")?;
     assert!(refused.code == 4 && refused.stderr.contains("member renew --spare-key"), "{}", refused.stderr);
     let refused = years.try_run(&format!("{thief} member spare"))?;
     assert!(refused.code == 1 && refused.stderr.contains("you already have a spare key"), "{}", refused.stderr);
     years.run_ok("--profile birch member renew --spare-key safe/birch_spare_privk.pem")?;
-    assert_eq!(years.try_run(&format!("{thief} contract create theirs --file contract.json"))?.code, 4);
+    let create = "contract create theirs --file contract.json --allow-unreviewed";
+    assert_eq!(years.try_run(&format!("{thief} {create}"))?.code, 4);
     years.agree("after-the-theft")?;
     assert_eq!(years.ids()?, ids);
     let log = years.run_ok("--profile cedar log --count 40")?;

@@ -182,18 +182,19 @@ impl From<ListedState> for ContractState {
 /// edit the draft. A sealed text is checked like a secret before it is sent (see
 /// `cgs secret put --help`).
 ///
+/// A draft needs --party, --reviewer and --recipient, unless you pass --allow-unreviewed.
+///
 /// Use --for to say whether the contract is for jobs or for queries. The parties vote on that too. A
 /// replacement has the purpose of the contract that it replaces, unless you pass --for.
 ///
-///   cgs contract create trial --file trial.json
 ///   cgs contract create study --file study.md --for queries --party ada --party birch \
 ///       --reviewer ada --recipient birch
 ///   cgs contract create trial --file trial.json --party ada --party birch --until 2027-06-30 \
-///       --limit "secret data-key: 20" --limit "tokens: 1 an hour" \
+///       --reviewer ada --recipient birch --limit "secret data-key: 20" --limit "tokens: 1 an hour" \
 ///       --budget "privacy of vitals-2025: 8; warning at 80%; only approved analyses"
 ///
-/// To change an accepted contract, see `cgs contract amend`. With --replaces, every term that you do
-/// not repeat is lost.
+/// To change an accepted contract, see `cgs contract amend`. With --replaces, the draft copies every term
+/// that you do not specify.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct CreateArgs {
@@ -262,6 +263,7 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::VerifyText { .. } => Ok(()),
                 ContractCommand::Create(args) => {
                     let given = write::details(&args.terms, session, context).await?;
+                    args.terms.require_review(given.terms.as_ref())?;
                     let draft = target(&args.id).with_details(given).with_purpose(args.purpose.purpose);
                     args.risks.deposit(context, draft.write(&args.source, None)).await
                 }

@@ -16,7 +16,8 @@ fn command<'a>(output: &'a str, label: &str) -> &'a str {
 /// profile.
 fn follow(person: &TestUser, options: &str, name: &str) {
     person.write("trial.json", &json!({"purpose": "trial"}));
-    let created = person.paste(&format!("cgs {options} contract create {name} --file trial.json")).expect_exit(0);
+    let create = format!("cgs {options} contract create {name} --file trial.json --allow-unreviewed");
+    let created = person.paste(&create).expect_exit(0);
     let proposed = person.paste(command(&created, "next: ")).expect_exit(0);
     let reviewed = person.paste(command(&proposed, "they can vote with: ")).expect_exit(0);
     let voted = person.paste(command(&reviewed, "to approve: ")).expect_exit(0);

@@ -102,7 +102,7 @@ fn invalid_argument_values_exit_with_2() {
     let (_scratch, _node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
     for line in [
-        "cgs contract create 'My Study' --file trial.json",
+        "cgs contract create 'My Study' --file trial.json --allow-unreviewed",
         "cgs --profile 'my profile' status",
         "cgs login new --url ftp://127.0.0.1 --service-cert node/service_cert.pem",
         "cgs login new --service-cert node/service_cert.pem",

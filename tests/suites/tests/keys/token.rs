@@ -67,10 +67,10 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     let at = |object: &str| key.replace("object=ada", &format!("object={object}"));
     std::fs::write(stage.directory.join("contract.json"), "{}")?;
     stage.run(&["member", "renew"])?;
-    stage.run(&["contract", "create", "of-ada", "--file", "contract.json"])?;
+    stage.run(&["contract", "create", "of-ada", "--file", "contract.json", "--allow-unreviewed"])?;
     stage.run(&["member", "spare", "--key", &at("spare")])?;
     stage.run(&["member", "renew", "--spare-key", &at("spare"), "--key", &at("later")])?;
-    stage.run(&["contract", "create", "of-ada-too", "--file", "contract.json"])?;
+    stage.run(&["contract", "create", "of-ada-too", "--file", "contract.json", "--allow-unreviewed"])?;
 
     // Without `--key`, the renewal writes the new key to a file instead of the token. The member may not expect that,
     // so the command must say so.
@@ -81,7 +81,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
         "{renewed:?}"
     );
     stage.run(&["member", "renew", "--key", &at("later")])?;
-    stage.run(&["contract", "create", "of-ada-again", "--file", "contract.json"])?;
+    stage.run(&["contract", "create", "of-ada-again", "--file", "contract.json", "--allow-unreviewed"])?;
 
     // Generate a new certificate for the existing key.
     std::fs::remove_file(stage.directory.join("ada_cert.pem"))?;

@@ -18,7 +18,7 @@ impl KeyFixture {
     /// Creates a contract, which only succeeds if the caller is authenticated as a member.
     fn create_contract(&self, contract: &str) -> Result<String> {
         std::fs::write(self.directory.join("contract.json"), "{}")?;
-        self.run(&["contract", "create", contract, "--file", "contract.json"])
+        self.run(&["contract", "create", contract, "--file", "contract.json", "--allow-unreviewed"])
     }
 }
 
@@ -64,7 +64,8 @@ async fn member_identity_survives_new_vault_key_versions() -> Result<()> {
     stage.log_in("ada", &["--member-key", &earlier])?;
     stage.forget_version(&first)?;
     let said =
-        stage.expect_failure(&["contract", "create", "refused", "--file", "contract.json"], "The vault renewed")?;
+        let create = ["contract", "create", "refused", "--file", "contract.json", "--allow-unreviewed"];
+        stage.expect_failure(&create, "The vault renewed")?;
     assert!(said.contains(&format!("now uses {certificate}/{second}")), "{said}");
     let (_, command) = said.split_once(" login ").ok_or("no command")?;
     assert!(command.contains(&earlier), "{command}");

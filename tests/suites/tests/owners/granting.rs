@@ -60,7 +60,8 @@ pub async fn later_grants_keep_the_key_service_and_the_store(scene: &Scene) -> R
     assert!(widened.contains("--replace"), "{widened}");
 
     fs::write(birch.home.join("next.json"), "{}")?;
-    birch.cgs(service, &["contract", "create", "next", "--file", "next.json", "--replaces", CONTRACT])?;
+    let create = ["contract", "create", "next", "--file", "next.json", "--replaces", CONTRACT, "--allow-unreviewed"];
+    birch.cgs(service, &create)?;
     birch.cgs(service, &["data", "keygen", "next.key"])?;
     let draft = refusal(scene, "birch", &["data", "grant", "next", "visits", "--key", "next.key", "--no-store"])?;
     assert!(draft.contains("--key-in-service"), "{draft}");

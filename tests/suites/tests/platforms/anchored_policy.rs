@@ -45,7 +45,7 @@ fn d157_voter_recomputes_the_anchor_of_a_generated_policy() -> Result<()> {
             ("kvm", "", &guest, "to this service, with an anchor"),
             ("azure", "--jobs registry.example/cgs ", &release, "all of the anchor's signers"),
         ] {
-            succeed(&format!("contract create {contract} --file {directory}/text.json"))?;
+            succeed(&format!("contract create {contract} --file {directory}/text.json --allow-unreviewed"))?;
             succeed(&format!("contract propose {contract} --vote"))?;
             succeed(&format!(
                 "deployment generate {contract} {workload}{own_copy} --anchor --to {directory}/{contract} --propose"

@@ -57,7 +57,7 @@ pub(super) async fn list(state: Option<ContractState>, session: &Session, contex
     let value: Vec<_> = found.iter().map(with_change).collect();
     context.show(&value, || {
         if found.is_empty() {
-            return context.complete("no contracts found. To create one, run: cgs contract create ID --file FILE");
+            return context.complete("no contracts found. To propose one, see: cgs contract propose --help");
         }
         let mut table = Table::new(["CONTRACT", "STATE", "CHANGED", "BY"]);
         for (id, state) in found {

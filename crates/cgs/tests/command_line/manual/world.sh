@@ -157,7 +157,7 @@ two_members() {
 # The contract from docs/members/join.md.
 pledge_is_proposed() {
     as ada
-    echo 'Neither party will sell the data.' | cgs contract create pledge --file - --text
+    echo 'Neither party will sell the data.' | cgs contract create pledge --file - --text --allow-unreviewed
     cgs contract propose pledge --vote
 }
 

@@ -56,8 +56,9 @@ impl Consortium {
     /// Prepares every command that deposits.
     fn deposits(&self) -> Vec<Deposit> {
         let mut deposits = self.deposits_into_contracts();
+        let terms = "--sealed --party member0 --party birch --allow-unreviewed";
         deposits.push(Deposit {
-            command: "cgs contract create own --file secret.json --sealed --party member0 --party birch".to_owned(),
+            command: format!("cgs contract create own --file secret.json {terms}"),
             secret: SECRET.to_owned(),
         });
         deposits

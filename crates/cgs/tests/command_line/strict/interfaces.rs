@@ -79,7 +79,8 @@ impl Consortium {
             }
             Deposit::SealedText => {
                 let [first, second] = parties.map(|party| ("party", party));
-                let fields = [token, ("id", name), ("text", SECRET), ("sealed", "yes"), first, second];
+                let [sealed, unreviewed] = ["sealed", "unreviewed"].map(|option| (option, "yes"));
+                let fields = [token, ("id", name), ("text", SECRET), sealed, unreviewed, first, second];
                 client.post("/ui/drafts/new", &fields)
             }
             Deposit::Table => {

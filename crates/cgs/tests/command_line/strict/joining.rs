@@ -138,7 +138,8 @@ fn only_a_strict_profile_is_warned_of_a_policy_file_without_a_nonce() {
     let is_warned = |contract: &str, claims: &Value| {
         founder.write("agreed/policy.json", claims);
         let text = format!(
-            "cgs: 1\ncontracts:\n  {contract}:\n    file: text.json\n    party: member0\n    policy: policy.json\n"
+            "cgs: 1\ncontracts:\n  {contract}:\n    file: text.json\n    party: member0\n    policy: policy.json\n    \
+             allow-unreviewed: true\n"
         );
         fs::write(founder.directory.join("agreed/consortium.yaml"), text).unwrap();
         founder.run_line("apply agreed").expect_exit(0).contains("does not require fresh evidence")

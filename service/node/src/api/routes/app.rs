@@ -418,7 +418,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             ),
         ledger("/log", log::list_entries)
             .served_while_closed()
-            .query(&["contract", "proposal", "log_since", "to_seqno", "limit"])
+            .query(&["contract", "proposal", "log_kind", "log_since", "to_seqno", "limit"])
             .summary(
                 "Lists recent activity, newest first, including proposals, ballots, drafts, consent changes, key \
                  releases, queries, results and events.",

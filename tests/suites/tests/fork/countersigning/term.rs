@@ -42,8 +42,9 @@ async fn d182_term_covers_the_first_deposit_and_replacements_name_the_countersig
     assert_eq!(Profiles::in_directory(own).countersigned_contracts("owner")?, [CONTRACT]);
     assert!(show(CONTRACT)?.contains("countersigner:"));
 
-    let create =
-        ["contract", "create", "next", "--file", &file, "--text", "--party", &asker.id, "--replaces", CONTRACT];
+    let terms = directory.join("terms.json").display().to_string();
+    std::fs::write(&terms, json!({"parties": [asker.id], "replaces": CONTRACT}).to_string())?;
+    let create = ["contract", "create", "next", "--file", &file, "--text", "--terms", &terms, "--allow-unreviewed"];
     cgs(&other, &create)?.expect_success("cgs contract create")?;
     let draft = show("next")?;
     let proposed = cgs(&other, &["contract", "propose", "next"])?.stderr;
