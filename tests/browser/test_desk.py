@@ -184,7 +184,8 @@ def test_a_table_is_signed_by_two_people_and_restored_by_consent(people: People)
 
     lou.goto("/ui/contracts/wards/tables/patients")
     lou.get_by_text("Withdraw", exact=True).click()
-    lou.get_by_role("button", name="Sign: withdraw the table patients").click()
+    lou.get_by_role("button", name="Pause patients and continue").click()
+    lou.get_by_role("button", name="Sign: remove patients").click()
     expect(lou.get_by_text("You have withdrawn this table.")).to_be_visible()
     # The withdrawal has emptied the folder. A file in its place makes the next upload fail.
     store.rmdir()
