@@ -241,14 +241,16 @@ fn is_snapshot(name: &str) -> bool {
     name.starts_with("snapshot_") && name.ends_with(".committed")
 }
 
-/// Copies the wanted files to a new directory, which gets its final name only once it is complete.
+/// Copies the wanted files to a new private directory, which gets its final name only once it is complete.
 fn copy(from: &Path, to: &Path, is_wanted: impl Fn(&str) -> bool) -> Result {
     if to.exists() && fs::read_dir(to).map_err(CliError::file(to))?.next().is_some() {
         bail!("{} is not empty. Move its files elsewhere", to.display());
     }
     let parent = to.parent().unwrap_or(Path::new("."));
     make_directory(parent)?;
-    let partial = tempfile::Builder::new().prefix(".copy").tempdir_in(parent).map_err(CliError::file(parent))?;
+    let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+    let partial = tempfile::Builder::new().prefix(".copy").permissions(private).tempdir_in(parent);
+    let partial = partial.map_err(CliError::file(parent))?;
     for name in files::names(from)?.iter().filter(|name| is_wanted(name)) {
         let target = partial.path().join(name);
         fs::copy(from.join(name), &target).map_err(CliError::file(&target))?;
@@ -257,7 +259,5 @@ fn copy(from: &Path, to: &Path, is_wanted: impl Fn(&str) -> bool) -> Result {
     // Remove the target if it is an empty directory, so that the rename can succeed.
     let _ = fs::remove_dir(to);
     let partial = partial.keep();
-    fs::rename(&partial, to).map_err(CliError::file(to))?;
-    let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
-    fs::set_permissions(to, open).map_err(CliError::file(to))
+    fs::rename(&partial, to).map_err(CliError::file(to))
 }

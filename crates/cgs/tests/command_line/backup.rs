@@ -7,7 +7,7 @@
     reason = "a panic is the failure report of a test"
 )]
 
-use std::fs;
+use std::{fs, os::unix::fs::MetadataExt as _};
 
 use crate::support::{TestUser, copy, open_service};
 use serde_json::json;
@@ -48,6 +48,13 @@ fn backup_is_incremental_and_verifies() {
     me.run_line("audit report copy/ledger --service-cert node/service_cert.pem").expect_exit(0);
     let incoming = fs::read_dir(scratch.path().join("copy/incoming")).unwrap().count();
     assert_eq!(incoming, 0, "nothing is left behind");
+
+    me.run_line("audit report copy/ledger --service-cert node/service_cert.pem -o a.html -o a.json -o a.jsonl")
+        .expect_exit(0);
+    let chunks = fs::read_dir(scratch.path().join("copy/ledger")).unwrap().map(|file| file.unwrap().path());
+    for file in chunks.chain(["a.html", "a.json", "a.jsonl"].map(|name| me.directory.join(name))) {
+        assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600, "{}", file.display());
+    }
 }
 
 #[test]

@@ -59,6 +59,8 @@ fn prepare(scratch: &Path, me: &TestUser, copy: &str) -> String {
     let address = format!("127.0.0.1:{}", free_port());
     let prepared = me.run_line(&format!("service recover new --from {copy} --address {address}")).expect_exit(0);
     assert!(prepared.contains("cd new && cgs node --config node.json"), "{prepared}");
+    let ledger = scratch.join("new/ledger").metadata().unwrap();
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&ledger) & 0o777, 0o700);
     let file = scratch.join("new/node.json");
     let mut configuration: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     configuration["admin"]["bind_address"] = "127.0.0.1:0".into();
