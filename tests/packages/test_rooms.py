@@ -120,6 +120,8 @@ def test_d207_host_runs_only_under_a_policy_that_it_voted_for(tmp_path: Path) ->
         ada.type("cgs contract propose study-2 --vote")
         for name in (HOST, "birch"):
             everybody[name].type("cgs review study-2")
+        # Only the policy lacks the host's vote.
+        assert [vote["vote"] for vote in ada.json("cgs contract show study-2")["finalVotes"]] == [True] * 3
         (ada.home / "policy.json").write_text(json.dumps(ada.json("cgs policy show study")["policy"]))
         ada.type("cgs policy propose study-2 --file policy.json --kind trusted-host --vote")
         assert ada.json("cgs policy show study-2")["policy"]
