@@ -104,8 +104,9 @@ def check_old_names(everybody: Partners) -> None:
     assert refreshed.count(DELIVERED) == 2 and QUESTION not in refreshed
     asked = everybody["birch"].type("cgs query run stats wards --again --review")
     assert "This command applies to stats-2" in asked
-    again = everybody["birch"].type("cgs job run study spend --review", lambda _: "")
-    assert "This command applies to study-2" in again and "lungs,800,119100" in again
+    again = everybody["birch"].type("cgs job run study spend --review")
+    assert "This command applies to study-2" in again and "before birch can read it" in again
+    assert "lungs" not in again + everybody["birch"].run("cgs review")
     assert "has not been approved" in everybody["ada"].run("cgs result open study spend")
     for _ in range(2):
         for name in ("ada", "cedar", "birch"):
@@ -132,7 +133,8 @@ def test_pilot_from_nothing_to_a_fourth_party(tmp_path: Path) -> None:
         answer = reader.follow("## 6.", "## Next month")
         assert reader.commands["## 6."] + 5 == 15
         assert re.search(r"^heart +1[\d,]+ ± ", reader.said[-1], re.MULTILINE), answer
-        *reviews, opened = reader.said[-3:]
+        reviews = reader.said[-2:]
+        opened = everybody[HOST].type("cgs result open stats wards")
         for shown in (*(review.partition("needs your review.")[2] for review in reviews), opened):
             assert max(len(line) for line in shown.splitlines() if not INCIDENTAL.match(line)) <= 100, shown
             assert re.search(r"^  \| GROUP BY ward\n\nWard +Spent \[[\d, ]+\]\n", shown, re.MULTILINE), shown
@@ -145,7 +147,7 @@ def test_pilot_from_nothing_to_a_fourth_party(tmp_path: Path) -> None:
         month = reader.follow("## Next month", "## Add a partner")
         assert reader.commands["## Next month"] == 6
         assert month.count(DELIVERED) == 2 and QUESTION not in month
-        assert "lungs,800,119100" in reader.said[-2]
+        assert "lungs,800,119100" in reader.said[-1]
 
         reader.approvals = 0
         reader.follow("## Add a partner", "## End the pilot")
