@@ -106,6 +106,9 @@ export class Jobs {
     if (exposed !== undefined || after.state === "Answered") {
       return exposed;
     }
+    if (formatLevel(state) >= 9 && inForce.terms?.budgets?.length > 0) {
+      return "the contract has a budget, which a job would bypass";
+    }
     if (!(startedBefore < job.runs)) {
       return `the approval of job ${after.analysis} allows ${job.runs} runs, and ${startedBefore} had been started`;
     }

@@ -65,6 +65,15 @@ test("a job is listed with its approvals and runs", () => {
   });
 });
 
+test("from level 9, no job runs under a contract with a budget", () => {
+  const budgeted = [[CONTRACT_TERMS, "trial", { terms: { results: TERMS, budgets: [{ name: "privacy" }] } }]];
+  const level9 = [[FORMAT, ONLY, 9]];
+  assert.equal(faultOf(budgeted, accept(), run(ASKED), run(BEGUN)), "");
+  assert.match(faultOf(budgeted, accept(), level9, run(ASKED)), /has a budget/);
+  assert.match(faultOf(budgeted, accept(), run(ASKED), level9, run(BEGUN)), /has a budget/);
+  assert.equal(faultOf(accept(), level9, run(ASKED), run(BEGUN)), "");
+});
+
 test("each owner must have signed the job", () => {
   const unsigned = accept({ signedBy: ["ada", "cedar"] });
   assert.match(faultOf(unsigned), /birch owns an input, but has not signed/);

@@ -10,6 +10,7 @@ import { faultOfValues, membersWhoDecide } from "./charges.mjs";
 import { hasProjects, jobOf, ownersOf } from "./jobs.mjs";
 import { sha256Hex } from "./ledger.mjs";
 import { acceptedDocument, memberInfo, termsRecord } from "./lookups.mjs";
+import { faultOfRequester } from "./reading-order.mjs";
 import { isSignedPayload } from "./signed-payloads.mjs";
 import { binaryOf, jsonOf, recordIn, recordsIn, textOf } from "./state.mjs";
 import { CHARGES, QUESTIONS, RESULTS } from "./tables.mjs";
@@ -65,7 +66,10 @@ function faultOfStep({ contract, id }, value, entry, state) {
   const charge = chargeOf(entry, contract, id);
   switch (step) {
     case "Asked Begun":
-      return charge === undefined ? "it was begun without its charge" : faultOfCharge(charge, after);
+      if (charge === undefined) {
+        return "it was begun without its charge";
+      }
+      return faultOfCharge(charge, after) ?? faultOfRequester(state, contract, after.by);
     case "Asked Failed":
       return CAUSES.includes(after.failure) && charge === undefined ? undefined : `it failed with ${after.failure}`;
     case "Asked Cancelled":
@@ -99,7 +103,7 @@ function faultOfAsking({ contract, id }, question, state) {
   }
   const asked = { contractId: contract, questionId: id, analysis, digest, parameters };
   const isSigned = isSignedPayload(request, { member: by, type: "result_question", payload: asked }, state);
-  return isSigned ? undefined : `it is not signed by member ${by}`;
+  return isSigned ? faultOfRequester(state, contract, by) : `it is not signed by member ${by}`;
 }
 
 function faultOfCancellation({ contract, id }, run, state) {

@@ -8,6 +8,7 @@
 import { isDeepStrictEqual } from "node:util";
 
 import { memberInfo, termsRecord } from "./lookups.mjs";
+import { requesterOf } from "./reading-order.mjs";
 import { isSignedPayload } from "./signed-payloads.mjs";
 import { RESULT_STEPS, RESULTS } from "./tables.mjs";
 import { binaryOf, recordIn, recordsIn, textOf } from "./state.mjs";
@@ -45,6 +46,9 @@ function faultOf(contract, step, entry, state) {
     return "the step names another state or commitment than the result";
   }
   if (step.step === "announced") {
+    if (after?.requester !== requesterOf(state, contract, step.resultId ?? "")) {
+      return "the result does not record its requester as its last reader";
+    }
     const decisions = [...(before?.decisions ?? []), ...(after?.decisions ?? [])];
     const isNew = after?.state === "Pending" && decisions.length === 0;
     return isNew ? undefined : "a new result has decisions already";
@@ -69,7 +73,7 @@ function faultOfDecision({ contract, step, terms, before, after }, state) {
     return `the decision of member ${member} is forged: it is not signed by this member`;
   }
   const decisions = [...before.decisions, { ...decision, decision: signed.decision }];
-  const expected = { state: stateOf(decisions, terms), commitment: before.commitment, decisions };
+  const expected = { ...before, state: stateOf(decisions, terms), decisions };
   return isDeepStrictEqual(expected, after) ? undefined : "the result differs in more than this decision";
 }
 

@@ -15,7 +15,7 @@ use crate::{
     formatting::quoted,
     jobs,
     narrative::{self, Members},
-    records::{ANALYSES, AuditScope, contract_records, json, result_terms, table_writes, text, utf8},
+    records::{ANALYSES, AuditScope, contract_records, is_requester, json, result_terms, table_writes, text, utf8},
     report::Signature,
 };
 
@@ -195,11 +195,13 @@ impl ApprovalLog {
         let Some(row) = self.rows.get_mut(index) else { return };
         row.state = step.text("state").map(str::to_owned);
         let Some(by) = step.get("by").and_then(|by| Principal::from_record(by, "id", "idType")) else { return };
+        let is_sole_approval = || result_terms(state, contract).is_some_and(|terms| terms.needs == 1);
         let parties = match text(step, "step") {
             "approved" => &mut row.approved_by,
             "rejected" => &mut row.rejected_by,
             "opened" => &mut row.received_by,
             // A reviewer with early access receives the key together with its share.
+            "reviewed" if is_requester(state, contract, id, &by) && !is_sole_approval() => return,
             "reviewed" if result_terms(state, contract).is_some_and(|terms| terms.looks_early(&by)) => {
                 &mut row.received_by
             }

@@ -23,7 +23,7 @@ pub(crate) use protocol::tables::{
     ACCEPTED_USER_DOCUMENTS as ANALYSES, DELEGATES, DOCUMENT_CONSENT, EVENTS, EXECUTION_CONSENT as EXECUTION,
 };
 use protocol::{
-    JsonFields as _, ResultTerms,
+    JsonFields as _, Principal, ResultTerms,
     tables::{
         AWAITED_JOIN_POLICY, CUSTODY, CUSTODY_TIP, DEPARTURES, HANDOVER, HANDOVER_NODES, KEY_APPROVALS,
         MEMBER_CONFIRMATIONS, ORIGINS,
@@ -152,6 +152,12 @@ pub(crate) fn is_active(state: &State, member: &str) -> bool {
 
 pub(crate) fn result_terms(state: &State, contract: &str) -> Option<ResultTerms> {
     EffectiveTerms::read(&mut Tx::new(state.clone()), contract).ok()?.terms.results
+}
+
+/// Returns whether `reader` had to read the result last, because it had requested it.
+pub(crate) fn is_requester(state: &State, contract: &str, id: &str, reader: &Principal) -> bool {
+    let record = stored_json(state, &format!("{RESULTS}{contract}"), id);
+    reader.is_member(text(&record, "requester"))
 }
 
 /// Parses a record as JSON, returning `null` if it is invalid.

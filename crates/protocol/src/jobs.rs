@@ -21,6 +21,10 @@ pub use validation::check_script;
 /// The analysis language of jobs that consist of one script, and that use whichever libraries the runner has.
 pub const LANGUAGE: &str = "job_1";
 
+/// Why a contract with a budget, such as every contract for queries, refuses jobs.
+pub const BUDGET_BYPASSED: &str =
+    "A job would bypass this contract's budget. Jobs need a separate contract without a budget (--for jobs).";
+
 /// The analysis language of jobs with a locked environment, which can also have several files and private outputs.
 pub const PROJECT_LANGUAGE: &str = "job_2";
 

@@ -14,12 +14,15 @@ use std::collections::BTreeSet;
 use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::{
-    Principal, PrincipalKind, ResultTerms, codes,
+    LEVEL_9, Principal, PrincipalKind, ResultTerms, codes,
     jobs::{Job, LANGUAGE, LEVEL, PROJECT_LANGUAGE, PrivateOutput, SPARK_LANGUAGE, SPARK_LEVEL},
 };
 use serde_json::{Value, json};
 
-use crate::{format_level::has_level_2, terms::EffectiveTerms};
+use crate::{
+    format_level::{has_level, has_level_2},
+    terms::EffectiveTerms,
+};
 
 /// The field that marks a proposal's status record, and then its accepted document, as a job in [`PROJECT_LANGUAGE`] or
 /// [`SPARK_LANGUAGE`]. A document that was proposed before its language's format level never becomes such a job, because
@@ -86,6 +89,18 @@ pub(crate) fn check_approval(job: &Job, signers: &BTreeSet<String>, in_force: &E
     }
     check_terms(job, in_force)?;
     check_result_terms(&with_current_ids(&job.results, in_force), in_force)
+}
+
+/// Rejects a job under a contract with a budget, which the job would bypass (D203). Every contract for queries has one,
+/// whereas its stated purpose can be sealed from audits.
+///
+/// # Errors
+/// 403 `JobsNotAllowed`
+pub(crate) fn check_no_budget(tx: &mut Tx, in_force: &EffectiveTerms) -> Result {
+    if in_force.terms.budgets.is_empty() || !has_level(tx, LEVEL_9) {
+        return Ok(());
+    }
+    Err(ApiError::forbidden(codes::JOBS_NOT_ALLOWED, protocol::jobs::BUDGET_BYPASSED))
 }
 
 /// Rejects a job that uses Spark (D67) or private outputs (D66), unless the contract's terms allow that.

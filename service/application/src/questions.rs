@@ -124,7 +124,7 @@ pub fn register_indexes() {
 /// the contract's consent and terms and the document's consent; 403 `NotAsker`, `AnalysisEnded`,
 /// `ParameterNotApproved`, `OwnerNotAsked`, `BudgetUnitMismatch`, `BudgetExhausted`, `QuestionLimitReached`,
 /// `ResultLimitReached`, `ResultTermsMissing` or `ReviewerMissing`; 404 `BudgetNotFound`. For a job, also 403
-/// `RunLimitReached`, `JobTermsChanged`, `InputReplaced` or `TableKeyDeleted`.
+/// `JobsNotAllowed`, `RunLimitReached`, `JobTermsChanged`, `InputReplaced` or `TableKeyDeleted`.
 pub fn ask(
     tx: &mut Tx,
     caller: &Caller,
@@ -203,10 +203,11 @@ fn check_allowed(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now:
     approved.check_owners(tx, &lineage.in_force)?;
     approved.analysis.check_units(tx, &lineage.in_force.terms)?;
     if let Some(job) = approved.analysis.job() {
+        jobs::check_no_budget(tx, &lineage.in_force)?;
         let started = QuestionIndex::read(tx, contract).started_runs(&question.analysis);
         jobs::check_runs(job, &question.analysis, started)?;
     }
-    results::check_answerable(tx, contract)
+    results::check_answerable(tx, contract, &question.by)
 }
 
 /// Returns how many questions are waiting for a clean room, by analysis. `of_jobs` selects either the runs of jobs or

@@ -64,11 +64,14 @@ pub(crate) struct ResultRecord {
     pub(crate) commitment: String,
     /// The reviewers' decisions, in ledger order.
     pub(crate) decisions: Vec<Decision>,
+    /// The reviewer that reads the result last because it requested it, under its member ID at the announcement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) requester: Option<String>,
 }
 
 impl ResultRecord {
     pub(crate) fn new(commitment: String) -> Self {
-        Self { state: ResultState::Pending, commitment, decisions: Vec::new() }
+        Self { state: ResultState::Pending, commitment, decisions: Vec::new(), requester: None }
     }
 
     /// Reads a result's record, or returns `None` if it does not exist.

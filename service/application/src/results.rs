@@ -9,7 +9,7 @@
 //! 4. After enough approvals, the shares reconstruct the key, and the recipients can fetch it ([`open`]).
 //!
 //! The answer to a question is also a result. In that case the clean room sends the content to the service, which
-//! encrypts and stores it (`content`).
+//! encrypts and stores it (`content`), and the member that asked reads it last (`order`).
 //!
 //! Each step is one transaction, which checks consent to execute the contract and writes a record whose digest is in
 //! the receipt.
@@ -22,6 +22,7 @@ mod announcement;
 pub mod audit;
 mod content;
 mod list;
+mod order;
 mod proof;
 mod retention;
 mod review;
@@ -75,14 +76,15 @@ impl ResultRecord {
     }
 
     /// Returns the part of a result's status that every member and user may see.
-    fn status(&self, tx: &mut Tx, (contract, id): (&str, &str), terms: &ResultTerms) -> ResultStatus {
+    fn status(&self, tx: &mut Tx, (contract, id): (&str, &str), terms: &ResultTerms) -> Result<ResultStatus> {
         let rejected = self.decisions.iter().find(|entry| entry.decision == Verdict::Reject);
-        ResultStatus {
+        Ok(ResultStatus {
             id: id.to_owned(),
             state: self.state,
             commitment: self.commitment.clone(),
             needs: terms.needed(),
             approvals: self.approvals().map(str::to_owned).collect(),
+            requester: self.last_reader(tx, contract)?,
             rejected_by: rejected.map(|rejection| rejection.member_id.clone()),
             closed: None,
             name: None,
@@ -90,7 +92,7 @@ impl ResultRecord {
             salt: None,
             reasons: None,
             has_content: self.state != ResultState::Rejected && question_record::is_asked(tx, contract, id),
-        }
+        })
     }
 
     /// Returns why a removal of data has closed the result. A rejected result needs no second reason.
@@ -99,13 +101,16 @@ impl ResultRecord {
     }
 
     /// Returns whether `reader` may read the result's description and file. Unless the terms give a reviewer early
-    /// access, it can read a pending result only once its own approval is the only one missing.
-    fn is_readable_by(&self, terms: &ResultTerms, reader: &Principal) -> bool {
-        match self.state {
+    /// access and it is not the requester, it can read a pending result only once its own approval is the only one
+    /// missing.
+    fn is_readable_by(&self, tx: &mut Tx, contract: &str, terms: &ResultTerms, reader: &Principal) -> Result<bool> {
+        Ok(match self.state {
             ResultState::Approved => terms.is_reviewer(reader) || terms.recipients.contains(reader),
-            ResultState::Rejected => terms.looks_early(reader),
-            ResultState::Pending => terms.looks_early(reader) || self.awaits_only(terms, reader),
-        }
+            ResultState::Pending if self.awaits_only(terms, reader) => true,
+            ResultState::Pending | ResultState::Rejected => {
+                self.reading_terms(tx, contract, terms)?.looks_early(reader)
+            }
+        })
     }
 
     /// Returns whether this reviewer's approval is the only one still needed.
@@ -166,6 +171,9 @@ pub struct ResultStatus {
     needs: usize,
     /// The IDs of the members who have approved the result.
     approvals: Vec<String>,
+    /// The ID of the reviewer that reads the result last, because it requested the run or query.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    requester: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rejected_by: Option<String>,
     /// Why the result can never be approved or opened again: an owner has removed data from which it was computed.
@@ -204,9 +212,9 @@ pub fn get_result(
     let is_clean_room = authorise_or_verify(tx, caller, &input, contract, context)?.is_some();
     let terms = require_result_terms(tx, contract)?;
     let record = ResultRecord::require(tx, contract, id)?;
-    let mut result = record.status(tx, (contract, id), &terms);
+    let mut result = record.status(tx, (contract, id), &terms)?;
     result.closed = record.closure(tx, id, &mut Removals::new(contract))?;
-    if !is_clean_room && record.is_readable_by(&terms, &caller.principal()) {
+    if !is_clean_room && record.is_readable_by(tx, contract, &terms, &caller.principal())? {
         let private = PrivateRecord::read(tx, contract, id)?;
         // Withhold the description of an answer while consent to its data is withdrawn. The description contains the
         // answer's digest, from which a reader could recover a short answer by brute force.

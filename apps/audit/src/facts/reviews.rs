@@ -10,7 +10,7 @@ use crate::{
     findings::{ChecklistAnswer, FindingList, TableFinding, TransactionTally, pluralise},
     formatting::quoted,
     narrative::Members,
-    records::{result_terms, text},
+    records::{is_requester, result_terms, text},
 };
 
 /// Table names in the form that `cgs ledger show --table` accepts.
@@ -57,6 +57,12 @@ impl ResultReviews {
             ("rejected", _) => {
                 self.approvers.remove(&result);
                 return;
+            }
+            // The requester's share comes without the key, unless a single approval is enough.
+            ("reviewed", _)
+                if is_requester(state, contract, id, &by) && recipient_terms().is_some_and(|terms| terms.needs > 1) =>
+            {
+                None
             }
             ("opened" | "reviewed", "Pending") => {
                 let approvers = self.approvers.get(&result).into_iter().flatten();

@@ -47,6 +47,9 @@ pub struct CleanRoomResult {
     pub needs: usize,
     /// Member IDs of the reviewers that have approved the result.
     pub approvals: Vec<String>,
+    /// Member ID of the reviewer that reads the result last, because it requested the run or query.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requester: Option<String>,
     /// Member ID of the reviewer that rejected the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejected_by: Option<String>,

@@ -90,6 +90,20 @@ impl ResultTerms {
         let early = reviewers.filter(|reviewer| self.looks_early(reviewer)).count();
         early + 1 >= self.needed()
     }
+
+    /// Returns the terms of one result, which the reviewer `requester` can view only once no other approval is missing.
+    /// Any reviewer can open an approved result, so listing it as a recipient gives it no further access.
+    #[must_use]
+    pub fn with_last_reader(&self, requester: Option<&str>) -> Self {
+        let mut terms = self.clone();
+        if let Some(requester) = requester.map(Principal::member).filter(|requester| self.looks_early(requester)) {
+            terms.first_reviewers.iter_mut().for_each(|first| first.retain(|id| *id != requester.id));
+            if !terms.recipients.contains(&requester) {
+                terms.recipients.push(requester);
+            }
+        }
+        terms
+    }
 }
 
 #[cfg(test)]
@@ -112,6 +126,23 @@ mod tests {
         assert!(terms(&both, 1, &both, &[]));
         assert!(!terms(&all, 3, &all, &["ada"]));
         assert!(terms(&all, 3, &all, &["ada", "cedar"]));
+    }
+
+    #[test]
+    fn d201_requester_loses_early_access_whatever_gave_it() {
+        let ada = Principal::member("ada");
+        let terms = ResultTerms {
+            reviewers: vec!["ada".into(), "birch".into()],
+            needs: 2,
+            recipients: vec![ada],
+            first_reviewers: Some(vec!["ada".into()]),
+        };
+        let early = |requester| {
+            let terms = terms.with_last_reader(requester);
+            ["ada", "birch"].map(|id| terms.looks_early(&Principal::member(id)))
+        };
+        assert_eq!([Some("ada"), Some("birch"), None].map(early), [[false, true], [true, false], [true, true]]);
+        assert_eq!(terms.with_last_reader(Some("helio")), terms);
     }
 
     #[test]

@@ -16,6 +16,7 @@ FAILURE_CODES = {
     "DataExchanged": "InputReplaced",
     "InputReplaced": "InputReplaced",
     "JobTermsChanged": CONSENT_MISSING,
+    "JobsNotAllowed": CONSENT_MISSING,
     "OwnerNotAsked": CONSENT_MISSING,
     "RunLimitReached": CONSENT_MISSING,
     "SparkNotAllowed": CONSENT_MISSING,

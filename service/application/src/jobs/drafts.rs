@@ -9,7 +9,7 @@ use protocol::{
     jobs::{Job, MAX_VERSIONS, contract_of},
 };
 
-use super::{check_result_terms, check_terms, inputs};
+use super::{check_no_budget, check_result_terms, check_terms, inputs};
 use crate::{
     option_status::NOT_ACCEPTED,
     records::ACCEPTED_CONTRACTS,
@@ -21,7 +21,7 @@ use crate::{
 ///
 /// # Errors
 /// 403 `DocumentIdReserved`. For a job: 400 `InvalidAnalysis`, `ContractNotAccepted`, `ApproversMismatch` or
-/// `InputNotGranted`; 403 `ContractEnded`, `NotParty`, `ResultTermsMissing`, `JobTermsChanged`,
+/// `InputNotGranted`; 403 `ContractEnded`, `NotParty`, `JobsNotAllowed`, `ResultTermsMissing`, `JobTermsChanged`,
 /// `PrivateOutputsNotAllowed`, `SparkNotAllowed` or `InputReplaced`.
 pub(crate) fn check(tx: &mut Tx, caller: &Caller, document: &NewDocument<'_>, job: Option<&Job>) -> Result {
     let Some(job) = job else {
@@ -37,6 +37,7 @@ pub(crate) fn check(tx: &mut Tx, caller: &Caller, document: &NewDocument<'_>, jo
     let in_force = read_live_terms(tx, contract)?;
     // Only parties may learn from the later checks what the owners have granted.
     require_party(tx, contract, &caller.principal(), "propose a job")?;
+    check_no_budget(tx, &in_force)?;
     let parties = terms::effective_parties(tx, &in_force.terms)?;
     if let Some((name, _)) = job.inputs.iter().find(|(_, input)| !parties.contains(&input.owner)) {
         return Err(invalid(format!(

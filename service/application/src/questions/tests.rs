@@ -6,6 +6,7 @@ mod departures;
 mod endings;
 mod growth;
 mod jobs;
+mod order;
 mod removals;
 mod retention;
 mod units;

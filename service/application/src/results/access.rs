@@ -20,9 +20,8 @@ pub(crate) fn require_reader(tx: &mut Tx, caller: &Caller, contract: &str, id: &
     let reader = caller.principal();
     check_reader(contract, &terms, &reader)?;
     let record = ResultRecord::require(tx, contract, id)?;
-    let is_reviewing = terms.looks_early(&reader) || record.awaits_only(&terms, &reader);
-    if !(record.state == ResultState::Approved || (record.state == ResultState::Pending && is_reviewing)) {
-        return Err(not_approved(contract, id, &record, &terms, &reader));
+    if record.state == ResultState::Rejected || !record.is_readable_by(tx, contract, &terms, &reader)? {
+        return Err(not_approved(contract, id, &record, &record.reading_terms(tx, contract, &terms)?, &reader));
     }
     require_data_consent(tx, contract, id)?;
     require_signed_result(tx, contract, id)?;

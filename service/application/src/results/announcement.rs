@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     access::{require_result_terms, reviewer_missing},
+    order,
     runner::RunDigests,
     store,
 };
@@ -129,8 +130,9 @@ impl NewResult {
         let key = context.random("key of a result");
         let salt = context.random("salt of a result");
         let commitment = description.commitment(&salt);
-        let record = ResultRecord::new(hex::encode(commitment));
-        let split = SplitKey::new(tx, context, terms, (contract, id), &key)?;
+        let requester = order::requester_of(tx, contract, id, terms)?;
+        let split = SplitKey::new(tx, context, &terms.with_last_reader(requester.as_deref()), (contract, id), &key)?;
+        let record = ResultRecord { requester, ..ResultRecord::new(hex::encode(commitment)) };
         let private = PrivateRecord {
             description: description.0,
             salt: hex::encode(*salt),

@@ -7,7 +7,7 @@ use kv::Tx;
 use protocol::ResultTerms;
 use serde_json::Value;
 
-use super::{retention::require_consent_to_open, review::DecisionSubject};
+use super::{order, retention::require_consent_to_open, review::DecisionSubject};
 use crate::{
     authorisation::Principal,
     option_status::{self, EXECUTION},
@@ -46,7 +46,10 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<
         Err(why) => return Ok(Some(why.message)),
     };
     let fault = match (Action::from_name(text("step")), by) {
-        (Some(Action::Announced), None) => audit_announcement(before.as_ref(), after.as_ref()),
+        (Some(Action::Announced), None) => {
+            let requester = order::requester_of(tx, contract, id, &agreed)?;
+            audit_announcement(before.as_ref(), after.as_ref(), requester.as_deref())
+        }
         (Some(Action::Reviewed | Action::Opened), Some(by)) => {
             audit_read(&agreed, &by, before.as_ref(), after.as_ref(), text("step") == Action::Opened.name())
         }
@@ -61,7 +64,14 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<
     Ok(fault.or_else(|| (!is_same).then(|| "the record's state or commitment does not match the result".into())))
 }
 
-fn audit_announcement(before: Option<&ResultRecord>, after: Option<&ResultRecord>) -> Option<String> {
+fn audit_announcement(
+    before: Option<&ResultRecord>,
+    after: Option<&ResultRecord>,
+    requester: Option<&str>,
+) -> Option<String> {
+    if after.is_some_and(|after| after.requester.as_deref() != requester) {
+        return Some("the result does not record its requester as its last reader".into());
+    }
     if before.is_some_and(|before| !before.decisions.is_empty()) {
         return Some("a result was announced again after a reviewer had decided on it".into());
     }
@@ -85,7 +95,7 @@ fn audit_read(
         ResultState::Rejected => false,
         ResultState::Pending if opened => before.awaits_only(terms, by),
         ResultState::Pending => terms.is_reviewer(by),
-        ResultState::Approved => opened && before.is_readable_by(terms, by),
+        ResultState::Approved => opened && (terms.is_reviewer(by) || terms.recipients.contains(by)),
     };
     (!may).then(|| {
         format!("{} {} was not allowed to read the result, which was {}", by.kind.name(), by.id, before.state.name())

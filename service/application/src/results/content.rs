@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::{
     access::{check_reader, not_approved, require_result_terms, reviewer_missing},
     announcement::{Description, NewResult, PrivateRecord},
+    order,
     runner::RunDigests,
     store,
 };
@@ -31,11 +32,11 @@ const SUMMARY: &str = "The answer to a question";
 const JOB_SUMMARY: &str = "The output of a job";
 
 /// Checks that the contract's terms allow an answer to reach its recipients, before anything is charged for the
-/// question.
+/// question of `requester`.
 ///
 /// # Errors
-/// 403 `ResultTermsMissing` or `ReviewerMissing`.
-pub(crate) fn check_answerable(tx: &mut Tx, contract: &str) -> Result {
+/// 403 `ResultTermsMissing`, `ReviewerMissing` or `NotAsker`.
+pub(crate) fn check_answerable(tx: &mut Tx, contract: &str, requester: &str) -> Result {
     let terms = require_result_terms(tx, contract)?;
     if !terms.is_reviewable() {
         let message = format!(
@@ -49,7 +50,7 @@ pub(crate) fn check_answerable(tx: &mut Tx, contract: &str) -> Result {
             return Err(reviewer_missing(contract, reviewer));
         }
     }
-    Ok(())
+    order::check_requester(tx, contract, &terms, requester)
 }
 
 pub(crate) fn is_announced(tx: &mut Tx, contract: &str, id: &str) -> bool {
@@ -60,7 +61,7 @@ pub(crate) fn is_announced(tx: &mut Tx, contract: &str, id: &str) -> bool {
 /// the answer to a job.
 ///
 /// # Errors
-/// The same as [`check_answerable`].
+/// 403 `ResultTermsMissing` or `ReviewerMissing`.
 pub(crate) fn announce_answer(
     tx: &mut Tx,
     context: &AttestedContext,

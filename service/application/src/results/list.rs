@@ -79,12 +79,14 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     let mut value = Vec::new();
     for id in ids {
         let record = ResultRecord::require(tx, contract, &id)?;
-        let mut result = record.status(tx, (contract, &id), &terms);
+        let mut result = record.status(tx, (contract, &id), &terms)?;
         result.closed = record.closure(tx, &id, &mut removals)?;
         if paging.only_open && result.closed.is_some() {
             continue;
         }
-        if record.is_readable_by(&terms, &reader) && is_name_shown(tx, (contract, &id), &record, input.now)? {
+        if record.is_readable_by(tx, contract, &terms, &reader)?
+            && is_name_shown(tx, (contract, &id), &record, input.now)?
+        {
             result.name = Description::name(&PrivateRecord::read(tx, contract, &id)?.description);
         }
         value.push(result);
@@ -140,7 +142,9 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result
                 ("id".to_owned(), id.as_str().into()),
                 ("contractId".to_owned(), contract.as_str().into()),
             ]);
-            if record.is_readable_by(&terms, reader) && is_name_shown(tx, (&contract, &id), &record, input.now)? {
+            if record.is_readable_by(tx, &contract, &terms, reader)?
+                && is_name_shown(tx, (&contract, &id), &record, input.now)?
+            {
                 let name = Description::name(&PrivateRecord::read(tx, &contract, &id)?.description);
                 add_some(&mut item, "name", name);
             }

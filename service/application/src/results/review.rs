@@ -80,7 +80,7 @@ impl<'a> Review<'a> {
         Ok(output.into())
     }
 
-    fn status(&self, tx: &mut Tx) -> ResultStatus {
+    fn status(&self, tx: &mut Tx) -> Result<ResultStatus> {
         self.record.status(tx, (self.contract, self.id), &self.terms)
     }
 }
@@ -88,15 +88,15 @@ impl<'a> Review<'a> {
 /// A reviewer's encrypted share.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct SealedShare {
-    /// The share (44 bytes) and, unless the reviewer is also a recipient, the result's key (32 bytes), encrypted with
+    /// The share (44 bytes) and, if the reviewer can read first, the result's key (32 bytes), encrypted with
     /// HPKE (RFC 9180).
     #[schemars(extend("format" = "byte"))]
     sealed: String,
 }
 
 /// `POST /app/contracts/{contractId}/results/{resultId}/review`: returns the reviewer's share, encrypted to its
-/// certificate. The result key is included too, unless the reviewer is also a recipient and the terms do not give it
-/// early access.
+/// certificate. The result key is included too, unless the reviewer has requested the result, or is also a recipient
+/// and the terms do not give it early access.
 ///
 /// # Errors
 /// 403 `CallerNotAuthorized`, `ContractNotAccepted`, `ContractDisabled`, `ResultTermsMissing` or `NotResultReviewer`;
@@ -192,7 +192,7 @@ fn decide(
     if verdict == Verdict::Approve && review.record.approvals().any(|id| id == caller.id) {
         // This reviewer has already approved and is retrying after a lost response, so return the current status
         // without recording anything.
-        return Ok(Output::from_body(&review.status(tx))?.into());
+        return Ok(Output::from_body(&review.status(tx)?)?.into());
     }
     // A rejection releases nothing, so it is allowed even after consent to the data has been withdrawn.
     if verdict == Verdict::Approve {
@@ -219,7 +219,7 @@ fn decide(
     review.record.decide(decision, &review.terms);
     review.record.write(tx, review.contract, review.id);
     let action = if verdict == Verdict::Approve { Action::Approved } else { Action::Rejected };
-    let status = review.status(tx);
+    let status = review.status(tx)?;
     review.finish(tx, action, &status)
 }
 
@@ -333,6 +333,7 @@ pub fn open(
     let share = share.transpose()?.filter(|_| record.state == ResultState::Pending);
     let is_last = share.is_some() && record.awaits_only(&terms, &reader);
     if record.state != ResultState::Approved && !is_last {
+        let terms = record.reading_terms(tx, contract, &terms)?;
         return Err(not_approved(contract, id, &record, &terms, &reader).into());
     }
     require_data_consent(tx, contract, id)?;

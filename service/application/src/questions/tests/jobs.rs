@@ -232,6 +232,22 @@ impl World {
 }
 
 #[test]
+fn d203_contract_with_a_budget_refuses_jobs() {
+    const REFUSED: (u16, &str) = (403, "JobsNotAllowed");
+    let mut world = World::for_jobs();
+    world.switch_to_level(protocol::LEVEL_9);
+    assert_eq!(refused(world.write_draft(&member(ANALYST), JOB, &world.job_draft()).map(drop)), REFUSED);
+
+    // A job that was approved earlier, and its waiting run, stop too.
+    let mut world = World::with_run();
+    world.switch_to_level(protocol::LEVEL_9);
+    assert_eq!(refused(world.request_run("s")), REFUSED);
+    assert_eq!(refused(world.begin("r")), REFUSED);
+    world.change_record(CONTRACT_TERMS, "c", |record| record["terms"]["budgets"] = json!([]));
+    world.begin("r").unwrap();
+}
+
+#[test]
 fn invalid_job_is_refused_before_anybody_is_asked() {
     let world = World::for_jobs();
     let [ada, birch] = world.owners();
