@@ -196,8 +196,8 @@ def review(ada: Page, birch: Page) -> None:
     # An output that a member has read and approved leaves its inbox.
     birch.goto(urljoin(birch.url, output))
     expect(birch.get_by_role("link", name="Inbox", exact=True)).to_be_visible()
-    press(birch, "Open the output")
-    expect(birch.get_by_role("link", name="Inbox", exact=True)).to_be_visible()
+    # The requester's approval has left the output open.
+    expect(birch.get_by_role("button", name="Open the output")).to_have_count(0)
     assert download(birch, "<i>.html", "Download").read_text() == MARKUP
     assert not faults(ada)
 
@@ -231,7 +231,9 @@ def run_next_version(ada: Page, birch: Page) -> None:
     expect(changes.locator("dd ins")).to_contain_text(["512 KiB", "clean room's host"])
     assert not faults(ada)
     press(ada, "Sign: approve this job")
-    run(ada, "18")
+    reload(birch)
+    run(birch, "18")
+    ada.goto(urlsplit(birch.url).path)
 
 
 def open_stored_output(ada: Page, directory: Path) -> None:
@@ -254,6 +256,7 @@ def open_stored_output(ada: Page, directory: Path) -> None:
 
 def move_to_spark(birch: Page) -> None:
     """Default limits and libraries follow the engine, and the preview states the additional risk."""
+    birch.get_by_role("link", name="Script").click()
     birch.get_by_role("link", name="propose the next version").click()
     birch.get_by_label("Engine").select_option("spark")
     birch.get_by_label("Spark workers").fill("8")
@@ -411,7 +414,6 @@ def release_private_output(trial: Trial, archive: Path) -> None:
     reload(birch)
     open_archive(birch, archive)
     decide(birch, "Approve", "Sign: release the output")
-    open_archive(birch, archive)
     assert download(birch, "model.txt", "Download").read_text() == "weight\n" * 10_000
     statement = download(birch, "model.txt", "Statement")
     assert "model.txt" in cgs("receipt", "verify", statement, profiles=trial.directory / "dev/profiles", profile="ada")

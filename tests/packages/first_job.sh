@@ -39,7 +39,7 @@ echo 'SELECT sum(CAST(plan AS INTEGER)) FROM claims' > sum.sql
 ! birch job try sum.sql --contract trial --input birch/claims=sample-claims.csv 2> tried.txt || exit 1
 birch job propose trial sum.sql --runs 2
 birch job approve trial sum
-birch result review trial "$(birch job run trial sum --wait)" > failed.txt
+cgs --profile ada result review trial "$(birch job run trial sum --wait)" > failed.txt
 birch job propose trial sum.sql --error-details
 tail -n 1 sample-claims.csv >> claims.csv
 birch data provide trial claims.csv

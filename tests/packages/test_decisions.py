@@ -36,7 +36,7 @@ DECISIONS = [
             "ada, birch and helio (only they vote",
             "released only after ada and birch have approved it",
             '"helio" (key',
-            "they read it first, and could keep a copy",
+            "any requester reads it last, and the others could keep a copy",
         ],
     ),
     Decision(
@@ -50,6 +50,7 @@ DECISIONS = [
             "SQL, in DuckDB",
             " or later.",
             "At most 3 runs",
+            "Only birch can start a run",
             "ada, birch and helio.",
         ],
     ),

@@ -48,7 +48,7 @@ def test_join_equals_duckdb_and_is_reviewed_and_has_a_statement(tmp_path: Path) 
         for member in (parties.ada, parties.birch):
             member("job approve trial wards")
         run = parties.ada("job run trial wards --set age=50 --wait --timeout 900").strip()
-        for member in (parties.ada, parties.birch):
+        for member in (parties.birch, parties.ada):
             reviewed = json.loads(member(f"result review trial {run} --output json"))
             assert reviewed["outcome"] == "succeeded", json.dumps(reviewed)
             member(f"result approve trial {run}")

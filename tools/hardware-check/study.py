@@ -166,7 +166,7 @@ class Study:
     def _agree(self, room: Room) -> None:
         purpose = "jobs" if room.workload is Workload.JOB_RUNNER else "queries"
         roles = [f"--{role}={name}" for role in ("party", "reviewer", "recipient") for name in ("ada", "birch")]
-        self._ada.cgs("contract create --file terms.json --first-reviewer ada --for", purpose, room.contract, *roles)
+        self._ada.cgs("contract create --file terms.json --first-reviewer birch --for", purpose, room.contract, *roles)
         self._ada.cgs("contract propose --vote", room.contract)
         self._birch.approve(room.contract)
 
@@ -190,7 +190,8 @@ class Study:
         self._birch.approve(room.contract)
 
     def _review_result(self, contract: str) -> None:
-        for owner in self._consortium.owners:
+        # Ada has requested the result, and so reads it last.
+        for owner in (self._birch, self._ada):
             expect(f"the number of results that wait for {owner.name}", owner.approve(contract), 1)
 
     def _run_room(self, room: Room, is_done: Callable[[Machine], bool]) -> None:

@@ -26,7 +26,7 @@ pub(crate) const EVERYDAY: [(&str, &[&str]); 17] = [
 #[rustfmt::skip]
 const EVERYDAY_OPTIONS: [(&str, &[&str]); 9] = [
     ("review", &["approve", "reject", "digest", "reason", "file", "to", "accept", "image", "expect-host-data", "retire-anchors"]),
-    ("contract propose", &["file", "for", "owner", "countersigner", "node-host", "until", "budget", "host-here", "container-policy", "vote"]),
+    ("contract propose", &["file", "for", "owner", "countersigner", "until", "budget", "host-here", "container-policy", "vote"]),
     ("contract amend", &["add-owner", "file", "until", "limit", "budget", "new-id", "first-reviewer", "as", "vote"]),
     ("data provide", &["name", "raw", "countersign", "to", "accept", "allow-trusted-host", "share-columns", "column", "person", "widen"]),
     ("data setup", &["remove", "allow-trusted-host", "no-store", "job-outputs", "vault", "transit-key", "key-vault", "accept"]),

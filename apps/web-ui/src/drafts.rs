@@ -9,7 +9,6 @@ mod effect;
 mod fields;
 mod files;
 mod form_page;
-mod host;
 mod lines;
 mod marked;
 mod merge;

@@ -19,7 +19,6 @@ use client::TermsStatus;
 use workflows::{
     CurrentText,
     jobs::{Catalogue, JobSummary, JobVersion, VersionState},
-    purpose::Purpose,
 };
 
 use crate::{
@@ -77,9 +76,7 @@ pub(crate) async fn section(
     let view = ContractContext::new(visit, contract);
     let jobs = Catalogue::read(visit.service(), contract).await?.jobs().await?;
     let can_propose = can_propose(visit, status);
-    // Jobs are outside the privacy guarantee, so a contract for private queries does not suggest them.
-    let is_for_jobs = now.purpose.map_or(status.budgets.is_empty(), |purpose| purpose == Purpose::Jobs);
-    if jobs.is_empty() && !(can_propose && is_for_jobs) {
+    if jobs.is_empty() && !can_propose {
         return Ok(Safe(String::new()));
     }
     let runs = match jobs.is_empty() {
@@ -113,12 +110,14 @@ fn current_versions(job: &JobSummary) -> impl Iterator<Item = &JobVersion> {
     newer.into_iter().chain(&job.approved)
 }
 
-/// Returns whether the viewer is a party to a current contract in which every reviewer must approve each result.
+/// Returns whether the viewer is a party to a current contract without a budget, in which every reviewer must approve
+/// each result.
 fn can_propose(visit: &PageContext, status: &TermsStatus) -> bool {
     let terms = workflows::terms::in_force(status);
     let me = visit.session.member_id();
     let results = terms.results.as_ref();
     status.replaced_by.is_none()
+        && terms.budgets.is_empty()
         && me.is_some_and(|me| terms.has_party(me) != Some(false))
         && results.is_some_and(|results| results.needed() >= results.reviewers.len())
 }

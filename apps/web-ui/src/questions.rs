@@ -38,7 +38,6 @@ use crate::{
     FormPermission,
     context::{ContractContext, MAX_CONCURRENT_FETCHES, PageContext, PartContext},
     error_page::Result,
-    jobs::summary::VersionRow,
     page::{PageLayout, Section, page, render_part},
     polling::{self, PollQuery},
     routes::Routes,
@@ -123,7 +122,6 @@ struct QuestionsSection {
     /// URL of the form for drafting a new analysis.
     new: String,
     budgets: Safe<String>,
-    bypasses: Vec<BudgetBypass>,
     /// When a clean room last reported that it was ready to answer questions.
     ready: Option<i64>,
     /// Whether a question is waiting for a clean room that is no longer running.
@@ -138,13 +136,6 @@ struct AnalysisRow {
     answers_left: Option<u64>,
     /// Whether the analysis is enabled, meaning that none of its approvers has paused it.
     is_allowed: bool,
-}
-
-/// The jobs that read a table's raw rows, outside the table's privacy budget.
-struct BudgetBypass {
-    table: String,
-    budget: String,
-    versions: Vec<VersionRow>,
 }
 
 struct OpenRow {
@@ -171,13 +162,12 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
         return Ok(Safe(String::new()));
     }
     let view = ContractContext::new(visit, contract);
-    let (loaded, unanswered, open, budgets, ready, readers) = tokio::join!(
+    let (loaded, unanswered, open, budgets, ready) = tokio::join!(
         QuestionListData::load(view, MAX_ROWS, None),
         service.open_questions(contract),
         catalog::open_analyses(service, contract),
         Budgets::load(visit, contract, &tables),
-        ready_since(service, contract),
-        catalog::job_readers(service, contract)
+        ready_since(service, contract)
     );
     let budgets = budgets?;
     let loaded = loaded?;
@@ -186,13 +176,7 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
         let rows = some.iter().map(|analysis| AnalysisRow::new(service, contract, analysis, &budgets));
         analyses.extend(try_join_all(rows.collect::<Vec<_>>()).await?);
     }
-    let bypasses = readers?.into_iter().map(|(table, versions)| BudgetBypass {
-        table: table.name,
-        budget: table.table.budget,
-        versions: versions.iter().map(|version| VersionRow::new(visit, version)).collect(),
-    });
     let section = QuestionsSection {
-        bypasses: bypasses.collect(),
         rows: polling::part(&view.part_url("latest-questions"), &loaded.recent_rows(view))?,
         is_late: default_if_missing(unanswered)?
             .iter()

@@ -215,11 +215,11 @@ impl ResultView {
             rejected: result.rejected_by.as_ref().map(with_reason),
             missing: others.into_iter().map(|id| name(id)).collect(),
             // The service withholds the result's name until this member may read the result, so the name shows whether
-            // it can review yet. A reviewer that is also a recipient must wait until all other reviewers have approved.
+            // it can review yet. The requester must wait until all other reviewers have approved.
             awaits_me: !mine.is_empty() && result.name.is_some(),
             may_reject: !mine.is_empty(),
             readers: Vec::new(),
-            reason_readers: describe_reason_readers(terms, &view.names),
+            reason_readers: describe_reason_readers(terms, &result, &view.names),
             transaction: None,
             run: None,
             result,

@@ -63,4 +63,4 @@ pub use script::{HiddenCharacter, Script, visible_script};
 pub use sources::{FileChange, FileChangeKind, SourceFile, changed_files};
 pub use target::{PACKED_NOTE, unpacking_note};
 pub use version::{JobVersion, VersionState};
-pub use warnings::{ApprovalFacts, TouchedBudget, Warning, WarningKind};
+pub use warnings::{ApprovalFacts, Warning, WarningKind};

@@ -54,11 +54,11 @@ impl Purpose {
         Self::ALL.into_iter().find(|purpose| purpose.name() == name)
     }
 
-    /// Explains the purpose to a voter. It is shown beside the terms, so it must not read as a restriction.
+    /// Explains the purpose to a voter.
     pub fn meaning(self) -> &'static str {
         match self {
-            Self::Jobs => "jobs, so tables are imported for scripts (not enforced)",
-            Self::Queries => "queries, so tables are published for private queries (not enforced)",
+            Self::Jobs => "jobs, so tables are imported for scripts",
+            Self::Queries => "queries, so tables are published for private queries, and its budget excludes jobs",
         }
     }
 

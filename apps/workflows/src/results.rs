@@ -2,7 +2,7 @@
 
 mod opening;
 
-use client::{CleanRoomResult, Service};
+use client::{CleanRoomResult, ResultState, Service};
 
 pub(crate) use opening::record_review;
 pub use opening::{OpenError, UnlockedResult, VerifiedResult};
@@ -39,6 +39,12 @@ impl ResultVerdict {
             Self::Reject => service.reject_result(contract, result, reason).await,
         }
     }
+}
+
+/// Returns whether `me` has requested a released result. The service recorded its review as an opening, so it need not
+/// open the result again.
+pub fn is_opened_by_approval(result: &CleanRoomResult, me: Option<&str>) -> bool {
+    result.state == ResultState::Approved && me.is_some() && result.requester.as_deref() == me
 }
 
 /// Returns whether the clean room submitted a result inline, so that the service stores its encrypted file.

@@ -263,7 +263,7 @@ pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
             phrase.text("; no result can be approved until the contract is extended to specify who reviews first")
         }
         0 => phrase,
-        _ if are_all_first => phrase.text("; they read it first, and could keep a copy"),
+        _ if are_all_first => phrase.text("; any requester reads it last, and the others could keep a copy"),
         count => {
             let look = if count == 1 { "reviews" } else { "review" };
             let phrase = phrase.text("; ").names(first.into_iter());

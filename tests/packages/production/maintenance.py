@@ -129,6 +129,7 @@ def deliver_and_run(deployment: Deployment, lungs: int) -> None:
     (ada.home / "patients.csv").write_text("patient,ward\n" + "".join(f"p{2000 + n},lungs\n" for n in range(lungs)))
     deployment.type("ada", "cgs data provide study patients.csv --deliver")
     assert set(store.rglob("*")) - before, "the file has not reached the store"
-    deployment.type("birch", "cgs job run study spend --review")
-    deployment.type("ada", "cgs review")
+    deployment.type("birch", "cgs job run study spend --wait")
+    for owner in ("ada", "birch"):
+        deployment.type(owner, "cgs review")
     assert f"lungs,{lungs}," in deployment.type(HOST, "cgs result open study spend")

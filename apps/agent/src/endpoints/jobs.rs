@@ -4,7 +4,7 @@
 //!
 //! - `GET /jobs` returns the newest version and the newest approved version of each job.
 //! - `POST /jobs` returns the proposed version, with `notes`. The body has `fileName`, `script`, `inputs` (unless they
-//!   can be inferred), and optionally `codeInputs`, `laterVersions`, `parameters`, `runs`, `name`, `title`, `limits`,
+//!   can be inferred), and optionally `codeInputs`, `laterVersions`, `parameters`, `runs`, `askers`, `name`, `title`, `limits`,
 //!   `store`, `engine`, `workers`, `privateOutputs`, `errorDetails`, and `environment` (a name) or `lock` (a file). A
 //!   project has `files` (by path), `main` and `include` instead of the first two.
 //! - `POST /jobkey` returns the member's public `key` for private outputs.

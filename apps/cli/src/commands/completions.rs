@@ -105,7 +105,7 @@ impl NameKind {
             (
                 _,
                 "who" | "party" | "parties" | "reviewer" | "reviewers" | "recipient" | "recipients" | "first"
-                | "owners" | "node_hosts",
+                | "owners" | "asker",
             ) => Some(Self::Members),
             _ => None,
         }

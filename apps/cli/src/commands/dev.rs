@@ -116,7 +116,7 @@ pub(crate) struct DevArgs {
     #[arg(long)]
     answers: bool,
     /// Run the built-in job runner instead of your own workload
-    #[arg(long, conflicts_with = "answers")]
+    #[arg(long, conflicts_with_all = ["answers", "budget"])]
     jobs: bool,
     /// Libraries of the job runner: `sql`, `standard`, `ml`, `spark` or a hash-pinned lock file. Spark jobs use
     /// `spark` unless this environment contains pyspark [default: standard]

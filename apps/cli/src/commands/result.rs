@@ -59,7 +59,7 @@ pub(crate) enum ResultCommand {
     /// Review a pending result, and approve or reject it
     ///
     /// FILE is the encrypted file that the clean room stored. The command verifies that its content matches
-    /// what the clean room submitted. If you are both a reviewer and a recipient, you can open the result
+    /// what the clean room submitted. If you requested the result, or otherwise review last, you can open it
     /// only when your approval is the only one still needed.
     ///
     /// Answers to queries and inline results are stored by the service, so they do not need a FILE. They
@@ -234,8 +234,8 @@ pub(crate) struct ApproveArgs {
 pub(crate) struct RejectArgs {
     #[command(flatten)]
     which: ShowArgs,
-    /// Reason for the rejection. It could quote the result, so only first reviewers and reviewers that are not
-    /// recipients can read it
+    /// Reason for the rejection. It could quote the result, so only reviewers that can read the result first
+    /// see it
     #[arg(long, value_name = "TEXT")]
     reason: String,
 }
@@ -259,7 +259,7 @@ async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Resu
     } else {
         None
     };
-    let which = ShowArgs { contract: contract.clone(), result: result.id };
+    let which = ShowArgs { contract: contract.clone(), result: result.id.clone() };
     match decision {
         None if is_json || has_approved => Ok(()),
         None => context.show(&(), || format!("next: {}", review_hint(contract, &which.result, context))),
@@ -268,7 +268,7 @@ async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Resu
             let reason = match &args.reject {
                 Some(reason) => reason.clone(),
                 None => {
-                    context.note(reason_note(contract, session).await?);
+                    context.note(reason_note(contract, &result, session).await?);
                     confirmation::ask_line("Reason:")?.unwrap_or_default()
                 }
             };
@@ -334,7 +334,7 @@ async fn print(contract: &str, result: &CleanRoomResult, session: &Session, cont
         None => context.complete(&text(contract, result, session.me(), &people)),
     })?;
     if result.state == ResultState::Rejected
-        && let Ok(note) = reason_note(contract, session).await
+        && let Ok(note) = reason_note(contract, result, session).await
     {
         context.note(note);
     }

@@ -1,7 +1,7 @@
 //! The option `--for`, and the terms that each purpose needs.
 
 use client::Names;
-use protocol::terms::key;
+use protocol::{JsonFields as _, terms::key};
 use serde_json::{Value, json};
 use toolkit::error::{Result, argument};
 use workflows::{
@@ -54,6 +54,9 @@ impl PurposeChoice {
 /// Fails if the terms lack reviewers and recipients, which only their author can choose.
 pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>, is_epsilon: bool) -> Result<Option<String>> {
     match purpose.check_terms(terms.as_ref()) {
+        Ok(()) if purpose == Purpose::Jobs && terms.iter().any(|terms| !terms.list(key::BUDGETS).is_empty()) => {
+            Err(argument!("a contract for jobs cannot have a budget, which its jobs would bypass"))
+        }
         Ok(()) => Ok(None),
         Err(MissingTerm::Results) => Err(argument!(
             "a contract for {purpose} must say who approves results and who receives them. Add --party, --reviewer \

@@ -14,7 +14,7 @@ use workflows::{
     purpose::{MissingTerm, Purpose},
 };
 
-use super::{host::NodeHost, questions::BudgetFields};
+use super::questions::BudgetFields;
 
 /// The kinds of key release whose limits are editable, as `(kind, field name suffix, label)`.
 const LIMIT_KINDS: [(LimitedKind, &str, &str); 4] = [
@@ -41,7 +41,6 @@ pub(super) struct TermFields {
     /// Reviewers who can see a result before the other reviewers have approved it, even though they are also its
     /// recipients.
     first: BTreeSet<String>,
-    pub(super) host: NodeHost,
     /// Number of reviewers who must approve a result. Empty means all of them.
     pub(super) needs: String,
     /// The contract's last day in UTC, such as `2027-06-30`.
@@ -104,7 +103,6 @@ impl TermFields {
                 "reviewer" => drop(fields.reviewers.insert(value)),
                 "recipient" => drop(fields.recipients.insert(value)),
                 "first" => drop(fields.first.insert(value)),
-                "host" => fields.host = NodeHost::from_field(value),
                 "needs" => fields.needs = value,
                 "until" => fields.until = value,
                 // Convert spaces to hyphens, as for contract names.
@@ -156,7 +154,6 @@ impl TermFields {
             recipients: members.map(|member| member.id).collect(),
             first: first_reviewers.into_iter().flatten().collect(),
             reviewers,
-            host: NodeHost::default(),
             needs: text(needs),
             until: valid_until.map(|end| last_day(&end.to_string())).unwrap_or_default(),
             limits,
@@ -234,25 +231,15 @@ impl TermFields {
         if self.spark && !new.contains_key(key::RESULTS) {
             return Err("To allow Spark jobs, select who approves results and who receives them.".into());
         }
-        let new = Value::from(new);
-        if self.host == NodeHost::Unanswered && self.parties.len() > 1 && self.sets_review(terms, &new) {
-            return Err("Select who hosts the service's nodes. The host must be the last to read each result.".into());
+        if self.private_outputs && with_roles.is_some_and(|roles| roles.first != self.first) {
+            return Err("To allow private outputs, select “Reviews first” for everyone except their recipient.".into());
         }
+        let new = Value::from(new);
         match self.purpose.map(|purpose| purpose.check_terms(Some(&new))) {
             Some(Err(MissingTerm::Results)) => Err("Select who approves results and who receives them.".into()),
             Some(Err(MissingTerm::Budget)) => Err("A contract for queries needs a privacy budget.".into()),
             _ => Ok(new),
         }
-    }
-
-    /// Returns whether the `new` terms have a review of results that this draft did not have in its `old` terms.
-    fn sets_review(&self, old: Option<&Value>, new: &Value) -> bool {
-        let roles = |terms: Option<&Value>| {
-            let fields = Self::from_terms("", terms);
-            (fields.parties, fields.reviewers, fields.recipients, fields.first, fields.needs)
-        };
-        // A new draft has no version, and its old terms are copied from another contract.
-        new.get(key::RESULTS).is_some() && (self.version.is_empty() || roles(old) != roles(Some(new)))
     }
 
     /// Gives all parties the roles for which nobody is selected, because jobs and queries need reviewers and recipients.
@@ -264,10 +251,10 @@ impl TermFields {
         if fields.reviewers.is_empty() {
             fields.reviewers.clone_from(&self.parties);
         }
-        // A reviewer that is also a recipient sees an answer last, which only one reviewer can do.
+        // The last place stays free for whoever requests a run.
         let both: Vec<&String> = fields.reviewers.intersection(&fields.recipients).collect();
         if fields != *self && fields.first.is_empty() && both.len() > 1 {
-            fields.first = both.into_iter().filter(|id| !self.host.is(id)).cloned().collect();
+            fields.first = both.into_iter().cloned().collect();
         }
         fields
     }
@@ -341,9 +328,6 @@ impl TermFields {
                 "A member that reviews results first must also be an approver. Select both boxes for that member."
                     .into(),
             );
-        }
-        if self.parties.iter().any(|party| !self.host.is(party)) {
-            self.host.check_reads_last(&results)?;
         }
         if !results.is_reviewable() {
             let why = "No approver would be allowed to see a result first, so no result could ever be approved. \
@@ -485,49 +469,18 @@ mod tests {
     }
 
     #[test]
-    fn d118_default_terms_let_the_host_read_last() {
-        let results = query_terms(&[("host", "ada")]).unwrap();
-        assert!(results.is_reviewable() && results.needs == 3);
-        assert!(!results.looks_early(&Principal::member("ada")));
-        assert!(query_terms(&[("host", "")]).unwrap_err().contains("who hosts"));
-        for answer in [&[][..], &[("host", "outsider")], &[("host", "several")]] {
-            assert_eq!(query_terms(answer).unwrap().first_reviewers.unwrap().len(), 3);
-        }
-        let alone = fields(&[("party", "ada"), ("purpose", "queries"), ("host", "ada")]);
-        assert!(alone.apply(None).is_ok());
+    fn d202_default_terms_let_any_party_request_a_run() {
+        let results = query_terms(&[]).unwrap();
+        assert_eq!(results.needs, 3);
+        assert!(results.reviewers.iter().all(|id| results.with_last_reader(Some(id)).is_reviewable()));
     }
 
     #[test]
-    fn d118_new_or_changed_review_needs_the_host() {
-        let parties = [("party", "ada"), ("party", "birch")];
-        let roles = [("reviewer", "ada"), ("recipient", "birch")];
-        let form = |more: &[(&str, &str)]| fields(&[&parties[..], &roles, more].concat());
-        let old = form(&[]).apply(None).unwrap();
-        let (unanswered, draft) = (("host", ""), ("version", "2.1"));
-        for (more, old) in [
-            (&[unanswered][..], None),
-            (&[unanswered], Some(&old)),
-            (&[unanswered, draft, ("reviewer", "birch")], Some(&old)),
-            (&[unanswered, draft, ("party", "cedar")], Some(&old)),
-        ] {
-            assert!(form(more).apply(old).unwrap_err().contains("who hosts"), "{more:?}");
-        }
-        assert!(form(&[unanswered, draft, ("until", "2099-06-30")]).apply(Some(&old)).is_ok());
-        assert!(fields(&[parties[0], parties[1], unanswered]).apply(None).is_ok());
-    }
-
-    #[test]
-    fn d118_roles_that_let_the_host_read_early_are_refused() {
-        for (field, expected) in [
-            (("first", "ada"), "before the other reviewers"),
-            (("recipient", "birch"), "before the other reviewers"),
-            (("needs", "2"), "Every reviewer must approve"),
-            (("reviewer", "ada"), "only reviewer"),
-        ] {
-            let why = query_terms(&[("host", "ada"), field]).unwrap_err();
-            assert!(why.contains(expected), "{field:?}: {why}");
-        }
-        assert!(query_terms(&[("host", "ada"), ("reviewer", "birch"), ("recipient", "ada")]).is_ok());
+    fn d202_recipient_of_private_outputs_must_be_chosen() {
+        let private = ("private-outputs", "yes");
+        assert!(query_terms(&[private]).unwrap_err().contains("except their recipient"));
+        let results = query_terms(&[private, ("first", "ada"), ("first", "cedar")]).unwrap();
+        assert!(!results.looks_early(&Principal::member("birch")));
     }
 
     #[test]

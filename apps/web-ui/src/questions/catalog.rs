@@ -13,7 +13,6 @@ use serde_json::Value;
 pub(crate) use workflows::analyses::{DescribedTable, as_pinned};
 use workflows::{
     answers::AnalysisText,
-    jobs::{Catalogue, JobVersion},
     tables::{PublishedTable, TableState, read_terms},
 };
 
@@ -73,22 +72,6 @@ pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<
 pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Result<Vec<DescribedTable>> {
     let published = published_tables(service, contract).await?;
     Ok(published.into_iter().map(|(_, table)| table).collect())
-}
-
-/// Returns the tables that a proposed or approved job reads, each with those jobs.
-pub(super) async fn job_readers(
-    service: &Service,
-    contract: &str,
-) -> client::Result<Vec<(DescribedTable, Vec<JobVersion>)>> {
-    let jobs = Catalogue::read(service, contract).await?;
-    let mut found = Vec::new();
-    for (published, table) in published_tables(service, contract).await? {
-        let readers = jobs.readers_of(&published).await?;
-        if !readers.is_empty() {
-            found.push((table, readers));
-        }
-    }
-    Ok(found)
 }
 
 async fn published_tables(service: &Service, contract: &str) -> client::Result<Vec<(PublishedTable, DescribedTable)>> {

@@ -141,7 +141,8 @@ fn review_status(view: ContractContext<'_>, result: &CleanRoomResult, terms: &Re
         _ => {
             let undecided = terms.reviewers.iter().filter(|id| !result.approvals.contains(id));
             let (mine, others): (Vec<&String>, Vec<&String>) = undecided.partition(|id| view.is_me(id));
-            if !mine.is_empty() {
+            // The service withholds the name until it is this reviewer's turn.
+            if !mine.is_empty() && (result.name.is_some() || others.is_empty()) {
                 return "<b>Awaiting your review</b>".into();
             }
             let others: Vec<String> = others.iter().map(|id| name(view.names.of(id))).collect();

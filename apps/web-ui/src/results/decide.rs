@@ -9,7 +9,10 @@ use client::{ChangeKind, CleanRoomResult, ResultState};
 use http::StatusCode;
 use protocol::jobs::OutputStore;
 use serde::Deserialize;
-use workflows::{jobs::output::readers_after_approval, results::ResultVerdict};
+use workflows::{
+    jobs::output::readers_after_approval,
+    results::{ResultVerdict, is_opened_by_approval},
+};
 
 use super::{
     ResultView,
@@ -99,10 +102,10 @@ impl<'a> ReviewPanel<'a> {
         };
         let selected = sql.as_ref().and_then(SqlView::sql).map_or(0, |sql| sql.selected);
         let options = options.for_review(shown.may_reject).with_selection(selected);
-        // A reviewer must open a released output again. Only then does the service record that the recipient has it,
-        // which removes the output from the inbox.
+        // A first reviewer must open a released output again. Only then does the service record that it has the output.
+        let stays_open = is_opened_by_approval(&shown.result, view.session.member_id());
         let output = site.opened_outputs.get(&shown.result);
-        let answer = match output.filter(|opened| opened.answer.result.state == shown.result.state) {
+        let answer = match output.filter(|opened| stays_open || opened.answer.result.state == shown.result.state) {
             Some(opened) => Some(render_part(&OutputView::new(&view, &shown.result, &opened, &address))?),
             None => opened_answer.map(|answer| interactive_html(&answer, &address, options)).transpose()?,
         };

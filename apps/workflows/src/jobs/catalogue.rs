@@ -10,10 +10,7 @@ use super::{
     refusal::{invalid_job, refusal},
     version::{JobVersion, VersionState},
 };
-use crate::{
-    batches::{MAX_CONCURRENT_FETCHES, fetch_all},
-    tables::PublishedTable,
-};
+use crate::batches::{MAX_CONCURRENT_FETCHES, fetch_all};
 
 /// The IDs of a contract's jobs. Documents contain whole scripts, so each method fetches only those that it needs.
 pub struct Catalogue<'a> {
@@ -162,15 +159,6 @@ impl<'a> Catalogue<'a> {
             }
         }
         Ok(unsigned.map(|version| Baseline { version, is_signed_by_viewer: false }))
-    }
-
-    /// Returns the proposed and approved versions that read a table's rows without charging its budget.
-    pub async fn readers_of(&self, table: &PublishedTable) -> client::Result<Vec<JobVersion>> {
-        self.versions_where(|version| {
-            let mut inputs = version.definition.job.inputs.values();
-            version.state != VersionState::Draft && inputs.any(|input| table.describes(&input.owner, &input.data))
-        })
-        .await
     }
 
     /// Returns the versions of all jobs whose documents satisfy `is_wanted`, and reads the status of only those.

@@ -267,7 +267,9 @@ fn describe_reading_order(results: &ResultTerms, names: &Names) -> String {
     let (early, late): (Vec<&String>, Vec<&String>) = results.reviewers.iter().partition(reads_early);
     let order = match (early.as_slice(), late.as_slice()) {
         ([only], []) | ([], [only]) => format!("{} reads each output before deciding on it.", names.of(only)),
-        (_, []) => "Every reviewer can read each output immediately, before anyone has approved it.".to_owned(),
+        (_, []) => {
+            "The requester of a run reads its output last. Every other reviewer can read it immediately.".to_owned()
+        }
         _ if !results.is_reviewable() => {
             "No output can be released, because the contract lets too few reviewers read it first.".to_owned()
         }

@@ -132,12 +132,12 @@ pub(super) fn add_to(job: &mut Job, outputs: BTreeMap<String, PrivateOutput>) ->
 }
 
 /// A member's ID takes precedence over any member's name.
-fn member_id<'a>(members: &'a [Member], who: &str) -> client::Result<&'a str> {
+pub(super) fn member_id<'a>(members: &'a [Member], who: &str) -> client::Result<&'a str> {
     let named: Vec<&Member> = members.iter().filter(|member| member.name() == Some(who)).collect();
     match (members.iter().find(|member| member.id == who), named.as_slice()) {
         (Some(member), _) | (None, &[member]) => Ok(&member.id),
-        (None, []) => Err(invalid_job(&format!("the recipient {who:?} is not a member's name or ID"))),
-        (None, _) => Err(invalid_job(&format!("several members are named {who:?}. Give the recipient's ID"))),
+        (None, []) => Err(invalid_job(&format!("{who:?} is not a member's name or ID"))),
+        (None, _) => Err(invalid_job(&format!("several members are named {who:?}. Give the member's ID"))),
     }
 }
 

@@ -1,12 +1,15 @@
 //! Builds a job from a script and its options, and proposes it to the owners of its inputs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use client::{ResultTerms, Service, UserDraft};
+use client::{Member, ResultTerms, Service, UserDraft};
 use protocol::{
     codes,
     imported_tables::SharedColumn,
-    jobs::{ErrorOutput, GrantedInput, Job, JobInput, JobLimits, OutputStore, PrivateOutput, document_id, is_job_name},
+    jobs::{
+        BUDGET_BYPASSED, ErrorOutput, GrantedInput, Job, JobInput, JobLimits, OutputStore, PrivateOutput, document_id,
+        is_job_name,
+    },
 };
 
 use super::{
@@ -23,7 +26,7 @@ use super::{
     target::{Choice, Requirements, Target},
     version::{JobVersion, VersionState},
 };
-use crate::{purpose::Purpose, tables::write_and_propose, terms::in_force};
+use crate::{purpose::Purpose, tables::write_and_propose, tasks::caller, terms::in_force};
 
 /// The shared columns of each input, by identifier. They are `None` if they are not known.
 pub type InputColumns = BTreeMap<String, Option<Vec<SharedColumn>>>;
@@ -43,6 +46,9 @@ pub struct JobOptions {
     pub parameters: BTreeMap<String, Parameter>,
     /// The number of runs. The default is one.
     pub runs: Option<u64>,
+    /// The names or IDs of the members that can request runs. The default is the author, and the recipient of any
+    /// private output.
+    pub askers: Vec<String>,
     pub engine: Engine,
     /// The limits of each runner. Front ends start from [`Engine::default_limits`].
     pub limits: JobLimits,
@@ -86,7 +92,7 @@ impl PreparedJob {
     /// `toolkit::job_check::prepare`, which also checks the code with Python.
     ///
     /// # Errors
-    /// 400 `InvalidJob` or `UpgradeIncomplete`, 403 `PrivateOutputsNotAllowed` or `SparkNotAllowed`, 404
+    /// 400 `InvalidJob` or `UpgradeIncomplete`, 403 `JobsNotAllowed`, `PrivateOutputsNotAllowed` or `SparkNotAllowed`, 404
     /// `UnknownInput`, 409 `InputNotVersioned` or `OutputKeyMismatch`.
     pub async fn without_code_check(
         service: &Service,
@@ -95,6 +101,9 @@ impl PreparedJob {
         options: &JobOptions,
     ) -> client::Result<Self> {
         let terms = in_force(&service.contract_terms(contract).await?);
+        if !terms.budgets.is_empty() {
+            return Err(refusal(403, codes::JOBS_NOT_ALLOWED, BUDGET_BYPASSED));
+        }
         let results = terms.results.clone().ok_or_else(|| {
             invalid_job(&format!(
                 "the terms of the contract {contract} do not list reviewers and recipients. Jobs need a contract in \
@@ -117,6 +126,7 @@ impl PreparedJob {
         })?;
         notes.extend(script.left_out_note());
         let mut job = NewJob::build(script, options, &grants, results, &choice, private)?;
+        job.definition.askers = options.askers(caller(service), &job.definition.job, grants.members)?;
         let signed = &mut job.definition.job;
         if reads_imported_table(signed) {
             signed.errors = options.error_output(service.supports_job_errors().await?)?;
@@ -154,6 +164,22 @@ impl JobOptions {
         }
         options.inputs = inferred.inputs;
         Ok((options, inferred.notes))
+    }
+
+    /// Returns who can request runs. If any party could, an owner could read an output first by having another party
+    /// request the run (D202). A private output's recipient reads last anyway, so no other reviewer could request one.
+    pub(super) fn askers(
+        &self,
+        author: Option<&str>,
+        job: &Job,
+        members: &[Member],
+    ) -> client::Result<Option<Vec<String>>> {
+        let named = self.askers.iter().map(|who| private_outputs::member_id(members, who));
+        let mut askers = named.collect::<client::Result<BTreeSet<&str>>>()?;
+        if askers.is_empty() {
+            askers.extend(job.private_outputs.values().map(|output| output.recipient.as_str()).chain(author));
+        }
+        Ok((!askers.is_empty()).then(|| askers.into_iter().map(str::to_owned).collect()))
     }
 
     /// Returns the field `errors` of a job on imported tables. Without the field, such a job also shows only a summary.

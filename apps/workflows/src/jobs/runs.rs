@@ -400,8 +400,9 @@ fn has_result(question: &Question) -> bool {
 }
 
 /// Returns the IDs of the reviewers that must still approve a pending result, and can already open it. A reviewer that
-/// is also a recipient can open a result only when no other approval is missing.
+/// has requested it, or is a recipient without early access, can open it only when no other approval is missing.
 pub(crate) fn next_reviewers(terms: &ResultTerms, result: &CleanRoomResult) -> Vec<String> {
+    let terms = terms.with_last_reader(result.requester.as_deref());
     let is_last = result.approvals.len() + 1 >= result.needs;
     let mut reviewers = terms.reviewers.clone();
     reviewers.retain(|id| !result.approvals.contains(id) && (is_last || terms.looks_early(&Principal::member(id))));

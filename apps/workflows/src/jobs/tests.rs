@@ -4,12 +4,11 @@ use client::{Member, Names, ResultTerms, UserDocument};
 use protocol::{
     imported_tables::DescribedInput,
     jobs::{GrantedInput, MAX_SCRIPT_BYTES, OutputStore, PrivateOutput, ScriptKind},
-    terms::Terms,
 };
 use serde_json::{Value, json};
 
 use super::{inputs::Grants, placement::Admission, target::Choice, warnings::Surroundings, *};
-use crate::{policy_lint::HOST_DATA, purpose::Purpose, tables::PublishedTable};
+use crate::{policy_lint::HOST_DATA, purpose::Purpose};
 
 fn members() -> Vec<Member> {
     let member = |(id, name)| {
@@ -69,8 +68,8 @@ fn document(id: &str, approver: &str, data: &Value) -> UserDocument {
     .unwrap()
 }
 
-fn approval(definition: &JobDefinition, tables: Vec<PublishedTable>) -> ApprovalFacts {
-    approval_under(admitting(json!({HOST_DATA: ["ef".repeat(32)]})), definition, tables)
+fn approval(definition: &JobDefinition) -> ApprovalFacts {
+    approval_under(admitting(json!({HOST_DATA: ["ef".repeat(32)]})), definition)
 }
 
 fn admitting(policy: Value) -> Admission {
@@ -85,14 +84,9 @@ fn project(environment: &str, files: &[(&str, &str)]) -> JobDefinition {
     project
 }
 
-fn approval_under(admission: Admission, definition: &JobDefinition, tables: Vec<PublishedTable>) -> ApprovalFacts {
-    let surroundings = Surroundings {
-        me: None,
-        tables,
-        granted: Some(granted()),
-        has_same_result_terms: true,
-        admission: Some(admission),
-    };
+fn approval_under(admission: Admission, definition: &JobDefinition) -> ApprovalFacts {
+    let surroundings =
+        Surroundings { me: None, granted: Some(granted()), has_same_result_terms: true, admission: Some(admission) };
     ApprovalFacts::new(definition, &surroundings, &Names::new(&members()))
 }
 
@@ -164,7 +158,7 @@ fn inputs_get_identifiers_and_pinned_versions() {
     let expected = [("_2025_model", true, false), ("ada_patients", false, false), ("birch_patients", false, true)];
     assert_eq!(inputs, expected);
     assert!(matches!(&job.store, OutputStore::Owner { input, .. } if input == "ada_patients"));
-    let kinds = specific_warnings(&approval(&new.definition, Vec::new()));
+    let kinds = specific_warnings(&approval(&new.definition));
     assert_eq!(kinds, [WarningKind::UnreadCode, WarningKind::LaterVersions]);
     assert!(identifiers(&input_names(&["ada/a-b", "ada/a_b"])).is_err());
     let files = ["d.1/a.b.CSV.gz", "a.2025.csv", "a.gz", "d.1/a", ".csv"];
@@ -217,7 +211,7 @@ fn inputs_are_inferred_only_if_they_are_unambiguous() {
 #[test]
 fn owners_are_told_what_a_failed_run_on_an_imported_table_shows() {
     let raw = definition();
-    assert!(!json!(approval(&raw, Vec::new())).to_string().contains("failed run"));
+    assert!(!json!(approval(&raw)).to_string().contains("failed run"));
     let mut imported = raw.clone();
     imported.job.inputs.get_mut("patients").unwrap().format = "table.parquet".into();
     for (error_details, is_supported, field, shown) in [
@@ -231,7 +225,7 @@ fn owners_are_told_what_a_failed_run_on_an_imported_table_shows() {
         assert_eq!(imported.to_document()["analysis"]["job"]["errors"], field);
         let (_, added) = changed_facts(&raw, &imported, &Names::new(&members()));
         assert!(added[0].text.contains("(imported table)") && added[1].text.contains(shown));
-        let warnings = specific_warnings(&approval(&imported, Vec::new()));
+        let warnings = specific_warnings(&approval(&imported));
         assert_eq!(warnings.contains(&WarningKind::ErrorDetails), error_details);
     }
 }
@@ -257,44 +251,48 @@ fn document_is_a_job_only_with_the_id_data_and_approvers_of_one() {
 }
 
 #[test]
-fn approval_warns_about_disguised_code_replaced_inputs_and_budgets() {
-    let plain = approval(&definition(), Vec::new());
+fn approval_warns_about_disguised_code_and_replaced_inputs() {
+    let plain = approval(&definition());
     assert_eq!((specific_warnings(&plain), plain.warnings.len()), (vec![], 5));
 
     let mut job = definition();
     job.script = "# -*- coding: utf-7 -*-\r\nx = 'é\u{202e}'\nab\u{ad}c\u{a0}= 1\n".into();
     job.job.inputs.get_mut("patients").unwrap().version = "cd".repeat(32);
-    let table = json!({"table": {
-        "data": "ada/patients", "budget": "privacy", "person": {"column": "email", "kind": "email"}, "rows": "one",
-        "columns": {"age": {"type": "integer", "least": 0, "most": 99}},
-    }});
-    let documents = [document("study.people", "a1", &table), document("study.fake", "b2", &table)];
-    let shown = approval(&job, PublishedTable::all_in("study", &Terms::default(), &documents));
+    let shown = approval(&job);
     let expected = [
         WarningKind::HiddenCharacters,
         WarningKind::NonAsciiCharacters,
         WarningKind::SourceEncoding,
         WarningKind::InputReplaced,
-        WarningKind::BudgetBypassed,
     ];
     assert_eq!(specific_warnings(&shown), expected);
     let places = Vec::from_iter(shown.hidden_characters.iter().map(|found| (found.line, found.column)));
     assert_eq!(places, [(2, 7), (3, 3), (3, 5)]);
-    let budgets = json!([{"input": "patients", "table": "people", "budget": "privacy"}]);
-    assert_eq!(json!(shown.budgets), budgets);
     assert!(visible_script(&job.script).ends_with("-\nx = 'é\\u{202e}'\nab\\u{ad}c\\u{a0}= 1\n"));
 
     job = definition();
     job.script = "# coding=UTF-8\nx = 'א' * 100\n".into();
-    assert_eq!(
-        specific_warnings(&approval(&job, Vec::new())),
-        [WarningKind::HiddenCharacters, WarningKind::NonAsciiCharacters]
-    );
+    assert_eq!(specific_warnings(&approval(&job)), [WarningKind::HiddenCharacters, WarningKind::NonAsciiCharacters]);
 
     job.script = "# \u{e9}\u{e8}\nshown = rows\nsh\u{43e}wn = 'redacted'\n".into();
-    let shown = approval(&job, Vec::new());
+    let shown = approval(&job);
     assert_eq!(specific_warnings(&shown), [WarningKind::NonAsciiCharacters]);
     assert!(shown.warnings[0].text.ends_with("these lines: 1, 3."));
+}
+
+#[test]
+fn d202_only_the_author_can_request_runs_by_default() {
+    let mut job = definition().job;
+    let askers = |named: &[&str], job: &protocol::jobs::Job| {
+        let options = JobOptions { askers: named.iter().map(|&who| who.into()).collect(), ..JobOptions::default() };
+        options.askers(Some("a1"), job, &members())
+    };
+    assert_eq!(askers(&[], &job).unwrap().unwrap(), ["a1"]);
+    assert_eq!(askers(&["birch", "c3", "b2"], &job).unwrap().unwrap(), ["b2", "c3"]);
+    assert_eq!(askers(&["nobody"], &job).unwrap_err().code(), Some("InvalidJob"));
+    let output = PrivateOutput { recipient: "b2".into(), key: String::new(), size_kib: 1 };
+    job.private_outputs.insert("model.json".into(), output);
+    assert_eq!(askers(&[], &job).unwrap().unwrap(), ["a1", "b2"]);
 }
 
 #[test]
@@ -307,7 +305,7 @@ fn approval_says_who_reads_first_and_what_changed() {
     assert_eq!(Vec::from_iter(added.iter().map(|fact| fact.kind)), [FactKind::Language]);
     for (terms, expected) in [
         (result_terms(&["a1"], &[]), "birch can read each output first"),
-        (result_terms(&["a1", "b2"], &["a1", "b2"]), "Every reviewer can read"),
+        (result_terms(&["a1", "b2"], &["a1", "b2"]), "The requester of a run reads its output last"),
         (result_terms(&["a1", "b2"], &[]), "No output can be released"),
     ] {
         let mut new = old.clone();
@@ -372,7 +370,7 @@ fn every_file_has_its_own_diff_and_warnings() {
     let single = definition();
     assert_eq!(changes(&single, &new), json!([["a.py", "added"], ["b.py", "added"], ["c.py", "added"]]));
     assert_eq!(changes(&old, &single)[0], json!(["script.py", "changed"]));
-    let shown = approval(&new, Vec::new());
+    let shown = approval(&new);
     assert_eq!(specific_warnings(&shown), [WarningKind::HiddenCharacters]);
     assert_eq!(shown.warnings[0].file.as_deref(), Some("a.py"));
     let (_, added) = changed_facts(&old, &new, &Names::new(&members()));
@@ -386,11 +384,11 @@ fn approval_warns_about_private_outputs_and_custom_environments() {
     let mut new = project("ml", &[]);
     let output = PrivateOutput { recipient: "b2".into(), key: "age1".into(), size_kib: 9 };
     new.job.private_outputs.insert("model.json".into(), output);
-    assert_eq!(specific_warnings(&approval(&new, Vec::new())), [WarningKind::PrivateOutput]);
+    assert_eq!(specific_warnings(&approval(&new)), [WarningKind::PrivateOutput]);
     new.job.inputs.get_mut("patients").unwrap().is_code = true;
     new.job.environment.as_mut().unwrap().packages.remove("pandas");
     let expected = [CustomEnvironment, UnreadCode, WarningKind::PrivateOutput, PrivateOutputWithCode];
-    assert_eq!(specific_warnings(&approval(&new, Vec::new())), expected);
+    assert_eq!(specific_warnings(&approval(&new)), expected);
 }
 
 #[test]
@@ -400,7 +398,7 @@ fn approval_of_a_spark_job_states_its_runners_and_its_leak() {
     let options = JobOptions { engine, limits: engine.default_limits(), ..reading(&["ada/patients"]) };
     let old = build(&options).unwrap().definition;
     assert_eq!(old.to_document()["analysis"]["language"], "job_3");
-    let shown = approval(&old, Vec::new());
+    let shown = approval(&old);
     assert_eq!(specific_warnings(&shown), [SparkTraffic]);
     let text = json!(shown).to_string();
     assert!(text.contains("on 9 runners") && text.contains("On each runner"));
@@ -409,7 +407,7 @@ fn approval_of_a_spark_job_states_its_runners_and_its_leak() {
     let mut new = old.clone();
     new.job.kind = ScriptKind::SparkSql;
     new.job.workers = Some(1);
-    assert_eq!(specific_warnings(&approval(&new, Vec::new())), [SparkTraffic, SparkSqlCode]);
+    assert_eq!(specific_warnings(&approval(&new)), [SparkTraffic, SparkSqlCode]);
     let (_, added) = changed_facts(&old, &new, &Names::new(&members()));
     assert_eq!(Vec::from_iter(added.iter().map(|fact| fact.label)), ["Language", "Engine"]);
 }
@@ -439,7 +437,7 @@ fn approval_says_where_the_job_runs_and_who_can_read_its_inputs() {
         (delegated, Some(UnprotectedRunner), "the key of ada/patients"),
         (simulated, Some(UnprotectedRunner), "simulated"),
     ] {
-        let shown = approval_under(admission, &definition(), Vec::new());
+        let shown = approval_under(admission, &definition());
         assert_eq!(specific_warnings(&shown), warning.as_slice(), "{expected}");
         assert!(json!(shown).to_string().contains(expected), "{shown:?}");
     }

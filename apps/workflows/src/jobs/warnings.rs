@@ -16,10 +16,7 @@ use super::{
     sources::SourceFile,
     version::JobVersion,
 };
-use crate::{
-    tables::{PublishedTable, read_terms},
-    tasks::caller,
-};
+use crate::{tables::read_terms, tasks::caller};
 
 /// Maximum number of places in the script that one warning lists.
 const MAX_PLACES_SHOWN: usize = 8;
@@ -67,7 +64,6 @@ pub struct ApprovalFacts {
     pub warnings: Vec<Warning>,
     /// The hidden characters in the script. Each [`SourceFile`] lists its own.
     pub hidden_characters: Vec<HiddenCharacter>,
-    pub budgets: Vec<TouchedBudget>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -99,8 +95,6 @@ pub enum WarningKind {
     ErrorDetails,
     /// An input's pinned version is no longer granted.
     InputReplaced,
-    /// An input is also a table with a privacy budget.
-    BudgetBypassed,
     /// The job's reviewers or recipients are not those of the contract.
     TermsChanged,
     /// The environment is not one that this version of cgs ships.
@@ -126,20 +120,10 @@ pub enum WarningKind {
     Sandbox,
 }
 
-/// A privacy budget whose table a job reads without charging it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct TouchedBudget {
-    /// The input's identifier.
-    pub input: String,
-    pub table: String,
-    pub budget: String,
-}
-
 /// The state of a contract that bears on an approval.
 pub(super) struct Surroundings {
     /// The viewer's member ID.
     pub(super) me: Option<String>,
-    pub(super) tables: Vec<PublishedTable>,
     /// `None` if the viewer is not allowed to list the grants.
     pub(super) granted: Option<Vec<GrantedInput>>,
     pub(super) has_same_result_terms: bool,
@@ -187,7 +171,6 @@ impl ApprovalFacts {
             }
             FactKind::Limits => job.limits != protocol::jobs::JobLimits::default(),
             FactKind::Errors => job.errors.is_none(),
-            FactKind::Askers => definition.askers.is_some(),
             FactKind::Store => !matches!(job.store, protocol::jobs::OutputStore::Service {}),
             FactKind::Reviewers | FactKind::ReadingOrder => warns(WarningKind::TermsChanged),
             // A machine without a warning appears only here.
@@ -211,12 +194,6 @@ impl ApprovalFacts {
         let terms = read_terms(service, contract).await?;
         let surroundings = Surroundings {
             me: caller(service).map(str::to_owned),
-            // Every table belongs to a budget, so a contract without budgets has no usable tables.
-            tables: if terms.budgets.is_empty() {
-                Vec::new()
-            } else {
-                PublishedTable::read_all(service, contract, &terms).await?
-            },
             granted: visible_grants(service, contract).await?,
             has_same_result_terms: terms.results.as_ref() == Some(&definition.job.results),
             admission: Admission::read(service, contract).await?,
@@ -229,7 +206,6 @@ impl ApprovalFacts {
             facts: facts_of(definition, names),
             warnings: Vec::new(),
             hidden_characters: hidden_characters(&definition.script),
-            budgets: Vec::new(),
         };
         for file in definition.source_files() {
             let subject =
@@ -246,8 +222,8 @@ impl ApprovalFacts {
         if let Some(text) = granted.and_then(|granted| outdated_note(&definition.job, granted, names)) {
             approval.warn(WarningKind::InputReplaced, text);
         }
-        for (identifier, input) in &definition.job.inputs {
-            approval.warn_about_input(identifier, input, surroundings, names);
+        for input in definition.job.inputs.values() {
+            approval.warn_about_input(input, surroundings, names);
         }
         if error_output(&definition.job) == Some(ErrorOutput::Details) {
             let text = "The job shows error messages, which can quote any owner's rows. The first reviewer reads them \
@@ -379,7 +355,7 @@ impl ApprovalFacts {
         }
     }
 
-    fn warn_about_input(&mut self, identifier: &str, input: &JobInput, surroundings: &Surroundings, names: &Names) {
+    fn warn_about_input(&mut self, input: &JobInput, surroundings: &Surroundings, names: &Names) {
         let name = input_name(input, names);
         let owner = names.of(&input.owner);
         if input.is_code {
@@ -396,21 +372,6 @@ impl ApprovalFacts {
             );
             let is_implied = surroundings.me.as_ref() == Some(&input.owner);
             self.warnings.push(Warning { kind: WarningKind::LaterVersions, text, file: None, is_implied });
-        }
-        let tables = surroundings.tables.iter();
-        for table in tables.filter(|table| table.describes(&input.owner, &input.data)) {
-            let budget = &table.first.table.budget;
-            let text = format!(
-                "The input {name} is also the table {}, whose people the privacy budget {budget:?} protects. This job \
-                 bypasses that budget, so the budget no longer bounds what can be learnt about them.",
-                table.name
-            );
-            self.warn(WarningKind::BudgetBypassed, text);
-            self.budgets.push(TouchedBudget {
-                input: identifier.to_owned(),
-                table: table.name.clone(),
-                budget: budget.clone(),
-            });
         }
     }
 

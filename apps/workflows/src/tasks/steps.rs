@@ -389,7 +389,11 @@ fn task_of_job(job: &JobSummary, progress: &Progress, names: &Names) -> Option<T
     let is_requested = progress.workload.open_runs.iter().any(|run| run.analysis == version.document.id);
     let failed = progress.workload.without_file.as_ref();
     let is_due = version.runs_used == 0 || failed.is_some_and(|run| run.analysis == version.document.id);
-    (is_due && !is_requested).then(|| Task::for_any_party(action(JobTask::Run { name, parameters }), &progress.parties))
+    let run = action(JobTask::Run { name, parameters });
+    (is_due && !is_requested).then(|| match &version.definition.askers {
+        Some(askers) if askers.iter().all(|id| progress.parties.contains(id)) => Task::for_each(run, askers, names),
+        _ => Task::for_any_party(run, &progress.parties),
+    })
 }
 
 fn review(progress: &Progress, names: &Names) -> Step {

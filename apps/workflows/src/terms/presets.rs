@@ -3,43 +3,35 @@
 use client::Service;
 use protocol::{Principal, ResultTerms, terms::Terms};
 
-/// Why no terms follow from the owners.
+/// The contract's terms lack the roles that an owner would get.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum PresetError {
-    #[error("every owner hosts the service's nodes, so none of them can read a result first")]
-    NoFirstReviewer,
-    #[error("the contract does not list its parties and its reviewers, so it has no owners to add to")]
-    NoRoles,
-}
+#[error("the contract does not list its parties and its reviewers, so it has no owners to add to")]
+pub struct NoRoles;
 
 /// Returns the terms under which `proposer` and the `owners` are parties and recipients, and every owner reviews each
-/// result. The `node_hosts` read last, because a host could keep what it has read in a copy of the service.
+/// result. Every owner is a first reviewer, so that any of them can request a run and read its result last.
 ///
 /// # Errors
-/// [`PresetError::NoFirstReviewer`]
-pub fn for_owners(proposer: &str, owners: &[String], node_hosts: &[String]) -> Result<Terms, PresetError> {
+/// See [`add_owner`].
+pub fn for_owners(proposer: &str, owners: &[String]) -> Result<Terms, NoRoles> {
     let mut terms = Terms {
         parties: Some(vec![proposer.to_owned()]),
         results: Some(ResultTerms { recipients: vec![Principal::member(proposer)], ..ResultTerms::default() }),
         ..Terms::default()
     };
-    for owner in owners {
-        add_owner(&mut terms, owner, node_hosts)?;
-    }
-    match terms.results.as_ref().is_some_and(ResultTerms::is_reviewable) {
-        true => Ok(terms),
-        false => Err(PresetError::NoFirstReviewer),
-    }
+    owners.iter().try_for_each(|owner| add_owner(&mut terms, owner))?;
+    Ok(terms)
 }
 
 /// Makes a member a party, a reviewer and a recipient, and lets each budget that lists its owners protect it too. If all
-/// reviewers had to approve a result, that remains so. Otherwise, the number of approvals stays the same.
+/// reviewers had to approve a result, that remains so. Otherwise, the number of approvals stays the same. All reviewers
+/// become first reviewers, except that the recipient of private outputs stays last.
 ///
 /// # Errors
-/// [`PresetError::NoRoles`]
-pub fn add_owner(terms: &mut Terms, owner: &str, node_hosts: &[String]) -> Result<(), PresetError> {
+/// [`NoRoles`]
+pub fn add_owner(terms: &mut Terms, owner: &str) -> Result<(), NoRoles> {
     let (Some(parties), Some(results)) = (&mut terms.parties, &mut terms.results) else {
-        return Err(PresetError::NoRoles);
+        return Err(NoRoles);
     };
     let needs_all = results.needed() >= results.reviewers.len();
     add(parties, owner.to_owned());
@@ -48,8 +40,9 @@ pub fn add_owner(terms: &mut Terms, owner: &str, node_hosts: &[String]) -> Resul
     if needs_all {
         results.needs = results.reviewers.len() as u64;
     }
-    if node_hosts.iter().all(|host| host != owner) {
-        add(results.first_reviewers.get_or_insert_default(), owner.to_owned());
+    match terms.private_outputs {
+        true => add(results.first_reviewers.get_or_insert_default(), owner.to_owned()),
+        false => results.first_reviewers = Some(results.reviewers.clone()),
     }
     for owners in terms.budgets.iter_mut().filter_map(|budget| budget.owners.as_mut()) {
         add(owners, owner.to_owned());
@@ -86,17 +79,24 @@ mod tests {
     }
 
     #[test]
-    fn host_of_the_nodes_never_reads_first() {
-        for (owners, first) in [(&["ada", "birch"][..], &["ada", "birch"][..]), (&["helio", "ada"], &["ada"])] {
-            let terms = for_owners("helio", &ids(owners), &ids(&["helio"])).unwrap();
+    fn d202_any_owner_can_request_a_run_and_read_it_last() {
+        for owners in [ids(&["ada", "birch"]), ids(&["helio", "ada"]), ids(&["helio"])] {
+            let terms = for_owners("helio", &owners).unwrap();
             let results = terms.results.unwrap();
-            assert_eq!(results.first_reviewers, Some(ids(first)));
-            assert_eq!((results.needed(), &results.reviewers), (2, &ids(owners)));
-            assert!(!results.looks_early(&Principal::member("helio")));
+            assert_eq!((results.needed(), &results.reviewers), (owners.len(), &owners));
+            assert!(owners.iter().all(|owner| results.with_last_reader(Some(owner)).is_reviewable()));
             assert_eq!(results.recipients.len(), terms.parties.unwrap().len());
         }
-        let hosts = ids(&["ada", "birch"]);
-        assert_eq!(for_owners("ada", &hosts, &hosts), Err(PresetError::NoFirstReviewer));
+    }
+
+    #[test]
+    fn d202_after_an_amendment_only_the_recipient_of_private_outputs_stays_last() {
+        for (private_outputs, first) in [(false, &["ada", "birch", "cedar"][..]), (true, &["ada", "cedar"])] {
+            let mut terms = Terms { private_outputs, ..for_owners("ada", &ids(&["ada", "birch"])).unwrap() };
+            terms.results.as_mut().unwrap().first_reviewers = Some(ids(&["ada"]));
+            add_owner(&mut terms, "cedar").unwrap();
+            assert_eq!(terms.results.unwrap().first_reviewers, Some(ids(first)));
+        }
     }
 
     #[test]
@@ -111,9 +111,9 @@ mod tests {
         };
         for (before, after) in [(2, 3), (1, 1)] {
             let mut amended = Terms::from_json_lossy(&terms(&["ada", "birch"], before));
-            add_owner(&mut amended, "cedar", &[]).unwrap();
+            add_owner(&mut amended, "cedar").unwrap();
             assert_eq!(amended, Terms::from_json_lossy(&terms(&["ada", "birch", "cedar"], after)));
         }
-        assert_eq!(add_owner(&mut Terms::default(), "cedar", &[]), Err(PresetError::NoRoles));
+        assert_eq!(add_owner(&mut Terms::default(), "cedar"), Err(NoRoles));
     }
 }

@@ -29,6 +29,7 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
 
     let create = "contract create study --file study.md --for jobs";
     assert!(founder.run_line(create).expect_exit(2).contains("--reviewer"));
+    assert!(founder.run_line(&format!("{create} {TERMS} --budget privacy:1")).expect_exit(2).contains("bypass"));
     founder.run_line("contract show study").expect_exit(4);
     let first = version(&founder.run_json(&format!("{create} {TERMS}")));
     assert_prints(&founder, "contract show study --to copy.md", "jobs, so tables are imported");

@@ -40,6 +40,8 @@ pub(super) struct JobRequest {
     #[serde(default)]
     parameters: BTreeMap<String, Value>,
     runs: Option<u64>,
+    #[serde(default)]
+    askers: Vec<String>,
     engine: Option<String>,
     workers: Option<u32>,
     /// The limits that differ from the defaults.
@@ -79,6 +81,7 @@ impl JobRequest {
             later_versions: names(&self.later_versions)?,
             parameters,
             runs: self.runs,
+            askers: self.askers,
             engine,
             limits: JobLimits::deserialize(limits).map_err(|why| format!("limits: {why}"))?,
             store: self.store.as_deref().map(str::parse).transpose()?.unwrap_or_default(),

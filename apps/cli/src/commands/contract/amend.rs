@@ -16,10 +16,7 @@ use workflows::{
     terms::{amendment, presets},
 };
 
-use super::{
-    preset::NodeHostArgs,
-    write::{self, ExtendArgs},
-};
+use super::write::{self, ExtendArgs};
 use crate::{
     context::{Context, Session},
     support::{
@@ -61,8 +58,6 @@ pub(crate) struct AmendArgs {
     #[arg(long = "as", value_name = "ID")]
     replacement: Option<String>,
     #[command(flatten)]
-    hosts: NodeHostArgs,
-    #[command(flatten)]
     risks: AcceptArgs,
 }
 
@@ -87,8 +82,8 @@ pub(super) async fn run(args: &AmendArgs, session: &Session, context: &Context) 
     if !args.owners.is_empty() || args.file.is_some() || adds_restriction(&args.extension, session).await? {
         return args.risks.deposit(context, replace(&args.extension.id, args, session, context)).await;
     }
-    if args.replacement.is_some() || args.hosts.is_given() {
-        return Err(argument!("--as and --node-host describe a replacement, but this change is made in place"));
+    if args.replacement.is_some() {
+        return Err(argument!("--as describes a replacement, but this change is made in place"));
     }
     args.risks.deposit(context, write::extend(&args.extension, session, context)).await
 }
@@ -155,15 +150,11 @@ async fn amended_terms(old: &str, args: &AmendArgs, session: &Session, context: 
     ends.add_to(&mut changes, &people, session.me())?;
     context.note_each(ends.remark());
     let mut terms = amendment::replacing(old, in_force.known, changes);
-    if args.owners.is_empty() {
-        return Ok(terms);
-    }
-    let hosts = args.hosts.ids(&people, session).await?;
     for owner in people.ids(&args.owners)? {
         if terms.results.as_ref().is_some_and(|results| results.reviewers.contains(&owner)) {
             bail!("{} is already an owner in {old}", one_line(people.name(&owner)));
         }
-        let added = presets::add_owner(&mut terms, &owner, &hosts);
+        let added = presets::add_owner(&mut terms, &owner);
         added.map_err(|why| argument!("{why}. Write the replacement with `cgs contract create --replaces {old}`"))?;
     }
     Ok(terms)

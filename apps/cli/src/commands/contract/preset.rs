@@ -43,32 +43,7 @@ pub(super) struct PresetArgs {
     #[arg(long = "countersigner", value_name = "MEMBER", requires = "file")]
     countersigners: Vec<String>,
     #[command(flatten)]
-    hosts: NodeHostArgs,
-    #[command(flatten)]
     ends: ExpiryAndLimitArgs,
-}
-
-#[derive(Debug, clap::Args)]
-pub(super) struct NodeHostArgs {
-    /// The member that hosts the service's nodes, and so reads a result last; can be repeated [default: the founder]
-    #[arg(long = "node-host", value_name = "MEMBER")]
-    node_hosts: Vec<String>,
-}
-
-impl NodeHostArgs {
-    pub(super) fn is_given(&self) -> bool {
-        !self.node_hosts.is_empty()
-    }
-
-    pub(super) async fn ids(&self, people: &MemberDirectory, session: &Session) -> Result<Vec<String>> {
-        if self.is_given() {
-            return people.ids(&self.node_hosts);
-        }
-        let founders = presets::founders(session).await?;
-        founders.ok_or_else(|| {
-            argument!("the service has not recorded its founder. Say who hosts the nodes with --node-host MEMBER")
-        })
-    }
 }
 
 impl PresetArgs {
@@ -79,10 +54,8 @@ impl PresetArgs {
     /// Writes the draft and prints its terms, if the options describe a new contract.
     pub(super) async fn create(&self, id: &str, session: &Session, context: &Context) -> Result {
         let Some(file) = &self.file else {
-            if self.hosts.is_given() || !self.ends.is_empty() {
-                return Err(argument!(
-                    "--node-host, --until, --limit and --budget describe a new contract, so they need --file"
-                ));
+            if !self.ends.is_empty() {
+                return Err(argument!("--until, --limit and --budget describe a new contract, so they need --file"));
             }
             return Ok(());
         };
@@ -113,15 +86,14 @@ impl PresetArgs {
         self.ends.check_not_expired()?;
         self.ends.check_windows(people, Some(me))?;
         let owners = people.ids(&self.owners)?;
-        let hosts = self.hosts.ids(people, session).await?;
-        let mut terms = presets::for_owners(me, &owners, &hosts)
-            .map_err(|why| argument!("{why}. Say who hosts them with --node-host MEMBER"))?;
+        let mut terms = presets::for_owners(me, &owners).map_err(|why| argument!("{why}"))?;
         self.ends.add_to(&mut terms, people, Some(me))?;
         let mut signers = people.ids(&self.countersigners)?;
         if signers.iter().any(|id| !owners.contains(id)) {
             return Err(argument!("each --countersigner must also be an --owner"));
         }
         if signers.is_empty() && context.is_interactive() && !session.quote().await?.is_virtual() {
+            let hosts = presets::founders(session).await?.unwrap_or_default();
             for owner in owners.iter().filter(|id| !hosts.contains(id)) {
                 let question = format!(
                     "should {} countersign, so that its limits and withdrawals hold in copies of the service? Clean \

@@ -19,7 +19,6 @@ use workflows::{
 
 use super::write;
 use crate::{
-    commands::job,
     context::{Context, Session},
     support::{
         dates::{self, ChangeDates},
@@ -192,12 +191,7 @@ impl Entry for Charge {
 pub(super) async fn spending(id: &str, session: &Session, context: &Context) -> Result {
     let charges = session.charges(id)?;
     let none = format!("no charges have been recorded for {id}");
-    history::list(charges, id, &none, session, context).await?;
-    // Any member can make the list of documents too large to read, which must not hide the charges from scripts.
-    if let Err(why) = job::list::warn_of_budget_readers(id, session, context).await {
-        context.note(format!("warning: could not check whether a job bypasses the budgets: {why}"));
-    }
-    Ok(())
+    history::list(charges, id, &none, session, context).await
 }
 
 /// Adds the most recent charges to the table of terms, if the contract has budgets.

@@ -8,16 +8,10 @@ use toolkit::{
     members::MemberDirectory,
     output::{Table, one_line},
 };
-use workflows::{
-    jobs::{Catalogue, JobVersion, Run, visible_grants},
-    tables::{PublishedTable, read_terms},
-};
+use workflows::jobs::{Catalogue, JobVersion, Run, visible_grants};
 
 use super::text;
-use crate::{
-    commands::question::arguments::format_values,
-    context::{Context, Session},
-};
+use crate::{commands::question::arguments::format_values, context::Context};
 
 pub(super) async fn run(contract: &str, context: &Context) -> Result {
     context
@@ -131,33 +125,4 @@ fn explanations(
     let waiting = waiting.map(|run| format!("{}: {}", run.question.id, run.describe(people.names())));
     let lines: String = rejected.chain(outdated).chain(waiting).map(|line| format!("{}\n", one_line(&line))).collect();
     if lines.is_empty() { lines } else { format!("\n{lines}") }
-}
-
-/// Warns about each job that reads a table with a privacy budget, since its runs are not among the budget's charges.
-pub(crate) async fn warn_of_budget_readers(contract: &str, session: &Session, context: &Context) -> Result {
-    let terms = read_terms(session, contract).await?;
-    if terms.budgets.is_empty() {
-        return Ok(());
-    }
-    let catalogue = Catalogue::read(session, contract).await?;
-    if catalogue.jobs().await?.is_empty() {
-        return Ok(());
-    }
-    let people = session.people_if_readable().await;
-    for table in PublishedTable::read_all(session, contract, &terms).await? {
-        for version in catalogue.readers_of(&table).await? {
-            context.note(format!(
-                "warning: {} ({}, {} of {} runs used) reads the raw rows of the table {}, without charging the budget \
-                 {:?}. To read the job, run: {}",
-                text::label(&version),
-                text::state(&version, &people),
-                version.runs_used,
-                version.definition.job.runs,
-                table.name,
-                table.newest().table.budget,
-                context.command(&text::command("show", &version))
-            ));
-        }
-    }
-    Ok(())
 }

@@ -76,6 +76,9 @@ pub(crate) struct ProposeArgs {
     /// Number of runs that the approval allows [default: 1]
     #[arg(long, value_name = "N")]
     runs: Option<u64>,
+    /// Party that can request runs; can be repeated [default: you, and the recipient of any private output]
+    #[arg(long, value_name = "MEMBER")]
+    asker: Vec<String>,
     /// Ask the owners to let a failed run on imported tables show the error's message, which can quote rows
     #[arg(long)]
     error_details: bool,
@@ -107,6 +110,7 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
         later_versions: args.later_versions.clone(),
         parameters: parse_parameters(&args.parameter).map_err(CliError::Argument)?,
         runs: args.runs,
+        askers: args.asker.clone(),
         limits: args.limits.limits(engine),
         store: args.store.clone(),
         environment: match &args.environment {

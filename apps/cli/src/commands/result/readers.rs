@@ -42,7 +42,7 @@ pub(crate) async fn explain_approval(
     Ok(())
 }
 
-pub(crate) async fn reason_note(contract: &str, session: &Session) -> Result<String> {
+pub(crate) async fn reason_note(contract: &str, result: &CleanRoomResult, session: &Session) -> Result<String> {
     let (terms, names) = terms_and_names(contract, session).await?;
-    Ok(format!("note: {}", one_line(&describe_reason_readers(&terms, &names))))
+    Ok(format!("note: {}", one_line(&describe_reason_readers(&terms, result, &names))))
 }

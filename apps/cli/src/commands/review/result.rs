@@ -6,7 +6,10 @@ use toolkit::{
     error::{CliError, Result},
     output::one_line,
 };
-use workflows::{jobs::list_members, results::ResultVerdict};
+use workflows::{
+    jobs::list_members,
+    results::{ResultVerdict, is_opened_by_approval},
+};
 
 use super::ReviewArgs;
 use crate::{
@@ -70,7 +73,7 @@ impl PendingResult {
     }
 
     pub(super) async fn reason_note(&self, session: &Session) -> Result<String> {
-        readers::reason_note(&self.open.contract, session).await
+        readers::reason_note(&self.open.contract, &self.result, session).await
     }
 
     /// Signs the decision, and returns what follows.
@@ -102,7 +105,11 @@ impl PendingResult {
             }
             ResultState::Approved => {
                 let open = format!("result open {} {}", shell_word(contract), shell_word(&after.id));
-                format!("Recipients can open it: {}", context.command(&open))
+                let next = match is_opened_by_approval(&after, session.me()) {
+                    true => "It is now released, and you have opened it. To see or save it again",
+                    false => "Recipients can open it",
+                };
+                format!("{next}: {}", context.command(&open))
             }
             _ => "Its key has been deleted".to_owned(),
         })

@@ -81,6 +81,10 @@ impl JobFields {
         });
         fields.set("private", &private.join("\n"));
         fields.set("runs", &job.runs.to_string());
+        // A single asker is normally the previous author, whose place the new author takes.
+        if let Some(askers) = definition.askers.as_ref().filter(|askers| askers.len() > 1) {
+            fields.set("askers", &askers.iter().map(|id| typed_name(members, id)).join("\n"));
+        }
         if job.errors == Some(ErrorOutput::Details) {
             fields.set(ERROR_DETAILS, "on");
         }
@@ -176,6 +180,7 @@ impl JobFields {
             title: text("title"),
             parameters: parse_parameters(&parameters)?,
             runs: Some(self.number("runs", "Number of runs")?),
+            askers: lines("askers").map(str::to_owned).collect(),
             engine,
             limits: JobLimits {
                 seconds: seconds?.unwrap_or(defaults.seconds),

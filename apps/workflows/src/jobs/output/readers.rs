@@ -30,6 +30,7 @@ pub fn readers_after_approval(
     reviewer: &str,
     names: &Names,
 ) -> Vec<ReaderGroup> {
+    let terms = terms.with_last_reader(result.requester.as_deref());
     let access = match run {
         Some(run) if run.has_private_outputs => "read the shared files, the log and their own private outputs",
         Some(_) => "read all files and the log",
@@ -64,8 +65,9 @@ pub fn readers_after_approval(
     groups.into_iter().map(describe).collect()
 }
 
-/// Says who can read the reason for a rejection. The service hides it from recipients that review last.
-pub fn describe_reason_readers(terms: &ResultTerms, names: &Names) -> String {
+/// Says who can read the reason for a rejection. The service hides it from those who review last.
+pub fn describe_reason_readers(terms: &ResultTerms, result: &CleanRoomResult, names: &Names) -> String {
+    let terms = terms.with_last_reader(result.requester.as_deref());
     let mut readers = terms.reviewers.clone();
     readers.retain(|id| terms.looks_early(&Principal::member(id)));
     let who = match readers.as_slice() {
