@@ -187,7 +187,10 @@ async fn obstacle(context: &PartContext, version: &JobVersion) -> client::Result
         tokio::try_join!(service.contract_consent(&version.contract), service.contract_terms(&version.contract))?;
     let names = |ids: &[String]| context.list_members(ids).0;
 
+    // An asker that is no longer a party can have a new member ID, which only the service follows.
+    let in_force = workflows::terms::in_force(&terms);
     let askers = version.definition.askers.as_deref();
+    let askers = askers.filter(|askers| askers.iter().all(|id| in_force.has_party(id) != Some(false)));
     Ok(if terms.replaced_by.is_some() {
         Some("This job cannot run, because its contract has been replaced. Its owners can carry it over on the new contract's Overview.".into())
     } else if !consent.disabled_by.is_empty() {

@@ -69,7 +69,8 @@ impl CarriedJob {
         let allowed = copies.filter(|copy| {
             let job = &copy.job.definition.job;
             let owners = Vec::from_iter(job.owners());
-            owners.iter().all(|owner| terms.has_party(owner) != Some(false))
+            let askers = copy.job.definition.askers.iter().flatten().map(String::as_str);
+            owners.iter().copied().chain(askers).all(|member| terms.has_party(member) != Some(false))
                 && (job.workers.is_none() || terms.spark)
                 && job.check(&copy.job.definition.script).is_ok()
                 && !ballots.is_rejected(contract, Item::Job(&copy.job.name), &owners)

@@ -518,11 +518,12 @@ class AsyncMember:
         engine: str | None = None,
         workers: int | None = None,
         error_details: bool = False,
+        askers: Sequence[str] = (),
     ) -> Job:
         """See `Member.propose_job`."""
         reads = {"code_inputs": code_inputs, "later_versions": later_versions, "parameters": parameters}
         options = {"runs": runs, "name": name, "title": title, "limits": limits, "store": store}
-        options["error_details"] = error_details
+        options |= {"error_details": error_details, "askers": askers}
         project = {"main": main, "include": include, "environment": environment, "private_outputs": private_outputs}
         spark = {"engine": engine, "workers": workers}
         return await self._threads.run(

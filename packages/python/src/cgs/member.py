@@ -465,6 +465,7 @@ class Member:
         engine: str | None = None,
         workers: int | None = None,
         error_details: bool = False,
+        askers: Sequence[str] = (),
     ) -> Job:
         """Proposes a script, notebook or directory as a job's next version, with the options of `cgs job propose`.
 
@@ -476,7 +477,7 @@ class Member:
         `model.json=birch:200KiB`, followed by `:` and the recipient's `job_key` unless you are the recipient. With
         `engine="spark"`, the script runs on a driver and `workers` other runners (default: 2), and the limits apply to
         each runner. With `error_details`, a failed run on imported tables shows whole messages, which can quote rows.
-        Read the returned job's `notes`.
+        Only you can run the job, unless you list its `askers`. Read the returned job's `notes`.
         """
         body = {
             **source_fields(script, main, include),
@@ -494,6 +495,8 @@ class Member:
         }
         if private_outputs:
             body["privateOutputs"] = as_list("private_outputs", private_outputs)
+        if askers:
+            body["askers"] = as_list("askers", askers)
         if error_details:
             body["errorDetails"] = True
         return parse_job(self._agent.ask("POST", path("contracts", contract, "jobs"), body).value)

@@ -158,8 +158,11 @@ pub(super) fn what_follows(
         }
         VersionState::Approved => {
             let values = crate::support::next_steps::placeholders("--set ", version.definition.parameters.keys());
-            let run = context.command(&format!("{}{values} --review", command("run", version)));
-            format!("run it: {run}")
+            let words = format!("{}{values} --review", command("run", version));
+            match version.definition.askers.as_ref().filter(|ids| ids.iter().all(|id| Some(id.as_str()) != me)) {
+                Some(askers) => format!("{} can run it: cgs {words}", names(askers, people)),
+                None => format!("run it: {}", context.command(&words)),
+            }
         }
         VersionState::Draft => format!("this version cannot run. To propose another: {}", propose()),
     }
