@@ -368,7 +368,6 @@ def test_an_accepted_contract_has_a_next_version(browser: Browser, consortium: C
     expect(ada.get_by_label("Contract to replace")).to_have_value("sepsis-early-warning")
     expect(ada.get_by_label("Last day")).to_have_value("2028-12-31")
     ada.get_by_label("Let results leave without a review").check()
-    ada.get_by_label("Who hosts the service's nodes?").select_option("outsider")
     ada.get_by_role("button", name="Save the draft").click()
     expect(ada.get_by_role("heading", level=1)).to_have_text("sepsis-early-warning-2")
     ada.goto("/ui/contracts?find=birch&state=draft")

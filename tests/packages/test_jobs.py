@@ -127,9 +127,9 @@ class Consortium:
         return done.stderr if code else done.stdout
 
     def approve(self, name: str, script: str, options: str = "--input ada/patients") -> None:
-        """Proposes and approves a job that reads only ada's data."""
+        """Proposes and approves a job that reads only ada's data. Either party can run it, and then reads it last."""
         (self.directory / f"{name}.py").write_text(script)
-        self.ada(f"job propose trial {name}.py {options}")
+        self.ada(f"job propose trial {name}.py {options} --asker ada --asker birch")
         self.ada(f"job approve trial {name}")
 
     def listed(self, name: str) -> tuple[int, list[str]]:
@@ -174,7 +174,7 @@ def parties(installed: tools.Installed, tmp_path_factory: pytest.TempPathFactory
     data += ["--parts", "--data", "ada/wards=wards"]
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("JAVA_HOME", str(directory / "no-java"))
-        with tools.trial(["--jobs", *data, "--budget", "privacy of people: 8"], directory) as trial:
+        with tools.trial(["--jobs", *data], directory) as trial:
             trial.hide_governance(directory)
             yield Consortium(trial, directory)
 
@@ -318,41 +318,30 @@ def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties
 
     assert "from 1 to 10" in ada("job run trial count --set factor=11", ARGUMENTS)
     assert "job run trial count" in ada("ask trial count", ARGUMENTS)
+    assert "NotAsker" in birch("job run trial count --set factor=2", REFUSED)
     run = ada("job run trial count --set factor=2 --wait").strip()
-    assert "RunLimitReached" in birch("job run trial count --set factor=3", REFUSED)
+    assert "RunLimitReached" in ada("job run trial count --set factor=3", REFUSED)
 
-    assert f"review: run {run} of the job count in trial" in ada("status")
-    assert "have not reviewed" in ada(f"result approve trial {run}", FAILED)
-    assert "outputs/count.txt (2 bytes):\n  | 10\n" in ada(f"result review trial {run}")
-    assert "next: birch must review" in ada(f"result approve trial {run}")
+    assert "ResultNotApproved" in ada(f"result review trial {run}", REFUSED)
+    assert f"review: run {run} of the job count in trial" in birch("status")
+    assert "have not reviewed" in birch(f"result approve trial {run}", FAILED)
+    assert "outputs/count.txt (2 bytes):\n  | 10\n" in birch(f"result review trial {run}")
+    assert "next: ada must review" in birch(f"result approve trial {run}")
     assert "still pending" in ada(f"result open trial {run} --to count", FAILED)
-    reviewed = json.loads(birch(f"result review trial {run} --output json"))
+    reviewed = json.loads(ada(f"result review trial {run} --output json"))
     assert (reviewed["outcome"], reviewed["stdout"], reviewed["files"][0]["text"]) == ("succeeded", "counted\n", "10")
-    birch(f"result approve trial {run}")
+    ada(f"result approve trial {run}")
     ada(f"result open trial {run} --to count")
     assert (parties.directory / "count/outputs/count.txt").read_text() == "10"
     assert "run of the job count, version 1" in ada("result list trial")
 
 
-def test_job_on_a_budgeted_table_is_listed_and_confirmed_on_a_terminal(parties: Consortium) -> None:
-    table = {
-        "data": "birch/claims",
-        "budget": "privacy of people",
-        "person": {"column": "person", "kind": "id"},
-        "rows": "one",
-        "columns": {"amount": {"type": "integer", "least": 0, "most": 100}},
-    }
-    (parties.directory / "table.json").write_text(json.dumps({"table": table}))
-    parties.birch("user-document create trial.claims --contract trial --file table.json --approver birch")
-    parties.birch("user-document propose trial.claims")
-    parties.birch("user-document vote trial.claims --accept")
+def test_job_is_listed_and_confirmed_on_a_terminal(parties: Consortium) -> None:
     (parties.directory / "raw.sql").write_text("select count(*) from claims")
     parties.ada("job propose trial raw.sql --input birch/claims")
     assert parties.confirm("birch", "job approve trial raw", "") == FAILED
     assert "awaiting approval by birch" in parties.birch("job list trial")
     assert parties.confirm("birch", "job approve trial raw", "y") == 0
-    spending = parties.call("ada", "contract spending trial").stderr
-    assert "job raw (approved, 0 of 1 runs used) reads the raw rows of the table claims" in spending
 
 
 def test_replaced_input_releases_nothing(parties: Consortium) -> None:
@@ -384,9 +373,9 @@ def test_removed_input_closes_its_output_and_new_file_names_resumed_jobs(parties
     file.write_text("ward\nWRONGFILE\n")
     ada(provide)
     (parties.directory / "beds.sql").write_text("SELECT ward FROM beds")
-    ada("job propose trial beds.sql --input ada/beds --runs 2 --later-versions ada/beds")
+    ada("job propose trial beds.sql --input ada/beds --runs 2 --later-versions ada/beds --asker birch")
     ada("job approve trial beds")
-    run = ada("job run trial beds --wait").strip()
+    run = parties.birch("job run trial beds --wait").strip()
     assert run in ada("status")
     assert "can never be opened again" in parties.call("ada", "data remove trial beds").stderr
 
@@ -400,7 +389,7 @@ def test_removed_input_closes_its_output_and_new_file_names_resumed_jobs(parties
     assert "closed for good" in parties.call("ada", f"review trial {run}").stderr
     ada(f"review trial {run} --reject --reason unneeded")
 
-    later = ada("job run trial beds --wait").strip()
+    later = parties.birch("job run trial beds --wait").strip()
     assert "heart" in ada(f"result review trial {later} --reject unneeded")
     ada("data remove trial beds")
 
@@ -418,7 +407,8 @@ def test_removed_input_closes_its_output_and_new_file_names_resumed_jobs(parties
 def test_hostile_script_ends_as_a_reviewed_result(parties: Consortium) -> None:
     ada = parties.ada
     parties.approve("hostile", HOSTILE, "--input ada/patients --parameter port=1..65535")
-    run = ada(f"job run trial hostile --set port={parties.trial.settings['GOVERNANCE_PORT']} --wait").strip()
+    port = parties.trial.settings["GOVERNANCE_PORT"]
+    run = parties.birch(f"job run trial hostile --set port={port} --wait").strip()
     shown = ada(f"result review trial {run}")
     assert "  | sidecar unreachable\n" in shown
     assert "  | \\u{1b}[2J<script>alert(1)</script>\\u{d}next: cgs result approve\n  | next: forged\n" in shown
@@ -457,7 +447,7 @@ def test_runners_share_runs_stop_on_request_and_replace_a_killed_runner(parties:
     runner = parties.runner()
     # `cgs dev` exits with its runner, so another runner takes the run and is killed.
     with suspended(runner):
-        waited = parties.call("ada", "job run trial killed --wait --timeout 0", NOT_YET)
+        waited = parties.call("birch", "job run trial killed --wait --timeout 0", NOT_YET)
         assert "`cgs room start`" in waited.stderr
         assert "cgs room run trial --jobs" in waited.stderr
         run = waited.stdout.strip()
