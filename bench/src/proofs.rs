@@ -33,7 +33,9 @@ fn verify(ledger: &Path) -> Result<String> {
     let mut rounds = Vec::new();
     let mut report = Value::Null;
     for _ in 0..ROUNDS {
-        let (ours, said) = time(Command::new(cgs_binary()).args(["--output", "json", "ledger", "verify"]).arg(ledger))?;
+        let (ours, said) = time(
+            Command::new(cgs_binary()).args(["--output", "json", "ledger", "verify", "--any-service"]).arg(ledger),
+        )?;
         report = serde_json::from_str(&said)?;
         let (theirs, _) = time(Command::new(python()).arg(repository().join("tests/interop/ledger.py")).arg(ledger))?;
         println!("verified in {ours:.2} s, Python {theirs:.2} s");

@@ -57,7 +57,7 @@ async fn recover(bench: &Bench, mut lost: Service, name: &str) -> Result<String>
     let mut rounds = Vec::new();
     let mut peak = 0_f64;
     for _ in 0..ROUNDS {
-        let (verified, _) = time(Command::new(cgs_binary()).args(["ledger", "verify"]).arg(&ledger))?;
+        let (verified, _) = time(Command::new(cgs_binary()).args(["ledger", "verify", "--any-service"]).arg(&ledger))?;
         let copy = lost.node.directory().join("copy");
         let mut node = Node::for_recovery(&copy, &ledger, &lost.node.identity()?, Settings::on_free_port()?)?;
         let (public, private) = measure_phases(bench, &mut node, &lost).await?;

@@ -177,7 +177,7 @@ impl Node {
     /// # Errors
     /// If the command cannot be executed.
     pub fn verify_ledger(&self) -> Result<ProgramOutput> {
-        run(Command::new(cgs_binary()).args(["ledger", "verify"]).arg(self.ledger()))
+        run(Command::new(cgs_binary()).args(["ledger", "verify", "--any-service"]).arg(self.ledger()))
     }
 }
 

@@ -65,5 +65,5 @@ fn ledger_verify_accepts_genuine_ledger_and_explains_tampering() -> Result<()> {
 }
 
 fn verify(ledger: &Path) -> Result<ProgramOutput> {
-    cgs(&["ledger", "verify", &ledger.display().to_string()])
+    cgs(&["ledger", "verify", "--any-service", &ledger.display().to_string()])
 }

@@ -135,7 +135,7 @@ fn check_ledger(node: &Node, receipts: &Path) -> Result<()> {
 
 /// Returns the last sequence number and the number of signatures that `cgs ledger verify` reports.
 fn verify_with_cgs(ledger: &Path) -> Result<(String, u64)> {
-    let command = ["ledger", "verify", "--output", "json", "--strict"];
+    let command = ["ledger", "verify", "--output", "json", "--strict", "--any-service"];
     let report: Value =
         serde_json::from_str(&run(Command::new(cgs_binary()).args(command).arg(ledger))?.expect_success("cgs")?)?;
     assert_eq!(report["verified"], report["last"], "{report}");
@@ -192,7 +192,7 @@ fn check_modified_ledger(directory: &Path, genuine: &Path, [first, file]: [&str;
         let mut bytes = std::fs::read(genuine.join(file))?;
         *bytes.get_mut(place).ok_or("the chunk is too short")? ^= 0x10;
         std::fs::write(ledger.join(file), bytes)?;
-        let ours = run(Command::new(cgs_binary()).args(["ledger", "verify"]).arg(&ledger))?;
+        let ours = run(Command::new(cgs_binary()).args(["ledger", "verify", "--any-service"]).arg(&ledger))?;
         assert!(ours.code != 0 && ours.stderr.contains(file), "{place}: {}{}", ours.stdout, ours.stderr);
         assert!(run_with_ccf("ledger.py", &[&ledger])?.iter().all(|finished| finished.code != 0), "byte {place}");
     }

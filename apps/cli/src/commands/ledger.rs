@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 mod checkpoint;
 mod directory;
+mod expected_service;
 
 use std::{
     ops::RangeInclusive,
@@ -19,13 +20,12 @@ use ::ledger::{
 };
 use crypto::Certificate;
 use itertools::Itertools;
-use operations::recovery::service_identity::check_service;
+use operations::recovery::service_identity::{check_service, missing_certificate};
 use regex::Regex;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, usage},
     files::extend,
-    key_files,
     output::{ProgressLine, Table, one_line, pluralise, visible, visible_in_json},
 };
 
@@ -33,6 +33,7 @@ use crate::context::Context;
 use checkpoint::SignedRoots;
 use directory::resolve_directories;
 pub(crate) use directory::resolve_ledger_directory;
+pub(crate) use expected_service::ExpectedService;
 
 /// Maximum number of unrelated file names to print.
 const MAX_LISTED_FILES: usize = 10;
@@ -55,9 +56,10 @@ pub(crate) enum LedgerCommand {
 /// identities, and any snapshots in the ledger directory or in --snapshots. Errors include the file
 /// name and sequence number. Ledgers written by CCF 1 to 8 are also supported.
 ///
-/// Without --service-cert, any internally consistent ledger passes. If you pass a member certificate by
-/// mistake, or a service certificate from before a recovery, the command exits with code 2. To use a
-/// certificate from before a recovery, pass the ID of the current service certificate with --successor.
+/// The ledger must belong to the service in --service-cert, or else in your profile. If you have neither,
+/// or pass a member certificate or a service certificate from before a recovery, the command exits with
+/// code 2. To use a certificate from before a recovery, pass the ID of the current service certificate
+/// with --successor.
 ///
 /// If a node joined an existing service, its ledger starts from a snapshot. That snapshot is required
 /// for verification (see --snapshots).
@@ -74,12 +76,15 @@ pub(crate) enum LedgerCommand {
 pub(crate) struct VerifyArgs {
     /// The ledger directory, a node's directory, or a backup created by `cgs service backup`
     dir: PathBuf,
-    /// Fail unless the latest service certificate in the ledger matches this PEM file
+    /// The certificate that must be the ledger's latest service certificate [default: the certificate in your profile]
     #[arg(long, value_name = "PEM")]
     service_cert: Option<PathBuf>,
     /// The ID of the certificate that replaced --service-cert in a recovery (64 hex digits). Obtain it from a member
     #[arg(long, value_name = "ID", requires = "service_cert", value_parser = cli_support::arguments::hex::<64>)]
     successor: Option<String>,
+    /// Check only that the ledger is internally consistent, which a forged ledger can be. CCF 1 ledgers need this
+    #[arg(long, conflicts_with = "service_cert")]
+    any_service: bool,
     /// An additional directory to search for snapshots (can be repeated)
     #[arg(long, value_name = "DIR")]
     snapshots: Vec<PathBuf>,
@@ -142,7 +147,7 @@ pub(crate) fn run(verb: &LedgerCommand, context: &Context) -> Result {
 
 fn verify(args: &VerifyArgs, context: &Context) -> Result {
     let (directory, beside) = resolve_directories(&args.dir)?;
-    let service = args.service_cert.as_deref().map(key_files::read_service_certificate).transpose()?;
+    let expected = if args.any_service { None } else { ExpectedService::read(args.service_cert.as_deref(), context)? };
     let options = Options {
         selection: Selection { committed_only: args.committed_only, recovery: args.recovery },
         service: None,
@@ -166,11 +171,13 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
     note_strays(&directory, context);
     let report = report?;
     let mut succession = None;
-    if let Some((file, service)) = args.service_cert.as_deref().zip(service.as_ref()) {
+    if let Some((file, service)) = expected.as_ref().map(ExpectedService::parts) {
         succession = describe_recoveries(&report, service, args.successor.as_deref());
         if succession.is_none() {
             check_service(&report, file, service, &directory)?;
         }
+    } else if !args.any_service {
+        return Err(missing_certificate());
     }
     let mut earlier = Vec::new();
     for kept in &args.earlier {
@@ -198,12 +205,6 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
             "warning: skipped {} from an unfinished recovery. Use --recovery to verify the recovery as well",
             pluralise(left_out as u64, "file")
         ));
-    }
-    if service.is_none() {
-        context.note(
-            "warning: the service identity was not checked. Compare the ID above with a certificate that you trust, \
-             or pass --service-cert",
-        );
     }
     Ok(())
 }

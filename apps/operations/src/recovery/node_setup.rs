@@ -6,13 +6,12 @@ use std::{
     time::Duration,
 };
 
-use crypto::shell_path;
+use crypto::{Certificate, shell_path};
 use ledger::files;
 use node::config::{Config, Ledger};
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, bail, usage},
-    key_files,
     reporter::Reporter,
 };
 
@@ -20,6 +19,7 @@ use super::{
     host_names::HostNames,
     ledger_copy::{CONFIG_FILE, ExternalPaths, read_node_config},
     remains::RecoverableState,
+    service_identity::missing_certificate,
     source::{self, LedgerSource, NodeDirectories},
 };
 use crate::nodes::node_config;
@@ -39,8 +39,9 @@ pub struct SetupRequest<'a> {
     pub from: Option<&'a Path>,
     /// The address for a new node to listen on, as `HOST:PORT`.
     pub address: Option<&'a str>,
-    /// A file with the certificate that must be the ledger's latest service certificate.
-    pub service_cert: Option<&'a Path>,
+    /// The origin of a trusted certificate, and the certificate, which must be the ledger's latest service certificate.
+    /// Without it, the ledger is only checked for damage, and the preparation then fails.
+    pub expected: Option<(&'a Path, &'a Certificate)>,
 }
 
 /// A node directory that is ready to perform a recovery.
@@ -190,8 +191,7 @@ pub fn prepare(
 /// Checks the ledger that the node would recover, and copies it to the node's directories if it comes from `--from`.
 /// The check comes first, so that a ledger that the node would refuse never reaches those directories.
 fn check_and_copy(request: SetupRequest<'_>, node: &NodeDirectories, reporter: &Reporter) -> Result<RecoverableState> {
-    let expected = request.service_cert.map(key_files::read_service_certificate).transpose()?;
-    let expected = request.service_cert.zip(expected.as_ref());
+    let expected = request.expected;
     let source = find_source(request, &node.ledger, reporter)?;
     let remains = match &source {
         Some(source) => source.check(Some(node), expected)?,
@@ -199,6 +199,9 @@ fn check_and_copy(request: SetupRequest<'_>, node: &NodeDirectories, reporter: &
     };
     if let Some(why) = &remains.refusal {
         return Err(CliError::NotAsExpected(why.clone()));
+    }
+    if expected.is_none() {
+        return Err(missing_certificate());
     }
     if let Some(source) = source {
         source.copy_to(node)?;

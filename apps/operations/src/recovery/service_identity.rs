@@ -16,6 +16,15 @@ pub fn check_service(report: &Report, file: &Path, service: &Certificate, direct
     report.check_service(service).map_err(|wrong| wrong_service(&wrong, file, service, directory))
 }
 
+/// Returns the error for a ledger that has passed every check, but was not compared with a trusted certificate.
+pub fn missing_certificate() -> CliError {
+    CliError::Argument(
+        "the ledger is internally consistent, but a forged ledger can be too. Select a profile, or pass --service-cert \
+         with the certificate that a member prints with `cgs service certificate`"
+            .into(),
+    )
+}
+
 /// Returns the error for a certificate that is not the ledger's current service certificate. Passing the wrong
 /// certificate is reported as an argument error rather than a verdict on the ledger, but a ledger from a different
 /// service is still detected.

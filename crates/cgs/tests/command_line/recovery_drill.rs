@@ -154,8 +154,7 @@ fn drill_verdict_equals_outcome_of_recovery() {
     other_member.run_line("ledger backup backup").expect_exit(0);
     other_node.kill();
     let foreign = format!("service rehearse {}", other_scratch.path().join("backup").display());
-    let foreign = member.run_line(&foreign);
-    assert!(foreign.err.contains("but the profile me trusts"), "{foreign:#?}");
+    member.run_line(&foreign).expect_exit(14);
     let (_, intact) = drill(&member, "backup");
     let complete = &intact["remains"]["lastTransactionId"];
 
@@ -203,7 +202,7 @@ fn drill_compares_copy_with_running_service() {
     let (code, unmonitored) = drill(&member, "backup --metrics-file text.json/drill.prom");
     assert_eq!((code, &unmonitored["isRecoverable"]), (1, &json!(true)), "{unmonitored:#}");
     let misnamed = member.run_line("service rehearse backup --metrics-file drill.txt").expect_exit(0);
-    assert!(misnamed.contains("will ignore drill.txt") && !misnamed.contains("but the profile"), "{misnamed}");
+    assert!(misnamed.contains("will ignore drill.txt"), "{misnamed}");
 
     // Both histories took the same steps from the same disk, so transaction IDs do not tell them apart.
     let (code, forked) = drill(&member, "abandoned --max-loss 2h");
@@ -310,7 +309,7 @@ fn d60_generated_ccf_ledgers_are_verified_but_not_recovered() {
 }
 
 fn assert_verified_but_not_recovered(user: &TestUser, name: &str) {
-    user.run_line(&format!("ledger verify {name}")).expect_exit(0);
+    user.run_line(&format!("ledger verify {name} --any-service")).expect_exit(0);
     let (code, record) = drill(user, name);
     assert_eq!((code, &record["isRecoverable"]), (13, &json!(false)), "{record:#}");
     let refused = recover(user, name).unwrap_err().expect_exit(13);

@@ -65,7 +65,11 @@ async fn recovery_drill_predicts_recovery_and_changes_nothing() -> Result<()> {
         truncate_ledger(&copy, &mut dice)?;
         let before = contents(&copy)?;
         let place = copy.display().to_string();
-        let rehearsed = cgs(&scratch("drill-nobody")?, &["service", "rehearse", &place, "--output", "json"])?;
+        let certificate = scratch("drill-certificate")?.join("service_cert.pem");
+        fs::write(&certificate, &lost.identity)?;
+        let certificate = certificate.display().to_string();
+        let arguments = ["service", "rehearse", &place, "--service-cert", &certificate, "--output", "json"];
+        let rehearsed = cgs(&scratch("drill-nobody")?, &arguments)?;
         assert_eq!(contents(&copy)?, before, "rehearsal {number}");
         assert_eq!(rehearsed.code, NOT_AS_EXPECTED, "{rehearsed:?}");
         let found: Value = serde_json::from_str(&rehearsed.stdout)?;

@@ -14,7 +14,7 @@ use toolkit::{
     output::Table,
 };
 
-use crate::context::Context;
+use crate::{commands::ledger::ExpectedService, context::Context};
 
 /// Recover a service after its machines are lost or a node cannot unseal its keys
 ///
@@ -33,7 +33,7 @@ use crate::context::Context;
 ///
 /// Before it writes anything, the command runs the checks that the node runs at startup. It exits with
 /// code 14 if the copy is damaged or incomplete, and with code 13 if the ledger is valid but cannot be
-/// recovered, for example because CCF wrote it.
+/// recovered, for example because CCF wrote it. On a machine without a profile, pass --service-cert.
 ///
 /// The generated configuration is valid for one recovery only, so rebooting the node does not trigger a
 /// second recovery. The recovery cannot start while any other node of the service still responds.
@@ -56,7 +56,7 @@ pub(crate) struct ServiceRecoverArgs {
     /// The address for the new node to listen on, as HOST:PORT [default: 127.0.0.1:8080]
     #[arg(long, requires = "dir", value_parser = toolkit::address::parse_address)]
     address: Option<String>,
-    /// Fail unless the latest service certificate in the ledger matches this PEM file
+    /// The certificate that must be the ledger's latest service certificate [default: the certificate in your profile]
     #[arg(long, value_name = "PEM", requires = "dir")]
     service_cert: Option<PathBuf>,
     /// The service's new URL, which is saved to your profile
@@ -106,10 +106,11 @@ async fn open(args: &ServiceRecoverArgs, url: Option<&str>, context: &Context) -
 }
 
 fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<NodeSetup>, context: &Context) -> Result {
+    let expected = ExpectedService::read(args.service_cert.as_deref(), context)?;
     let request = SetupRequest {
         from: args.from.as_deref(),
         address: args.address.as_deref(),
-        service_cert: args.service_cert.as_deref(),
+        expected: expected.as_ref().map(ExpectedService::parts),
     };
     let PreparedNode { remains, url, is_new, host_name_warning } =
         node_setup::prepare(request, directory, found, context.reporter())?;
@@ -134,11 +135,5 @@ fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<NodeSetup>
         ));
     }
     context.note_each(host_name_warning);
-    if args.service_cert.is_none() {
-        context.note(
-            "warning: the service identity was not checked. Compare the ID above with a certificate that you trust, \
-             or pass --service-cert. Each member's client will check that no transactions it has seen are missing",
-        );
-    }
     Ok(())
 }

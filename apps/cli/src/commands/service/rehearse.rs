@@ -15,17 +15,17 @@ use operations::recovery::{
     loss::DataLoss,
     remains::RecoverableState,
     renewed_keys,
+    service_identity::missing_certificate,
     source::LedgerSource,
 };
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Exit, Result},
     files::extend,
-    key_files,
-    output::{Table, short},
+    output::Table,
 };
 
-use crate::{context::Context, support::job_metrics::MonitoredJob};
+use crate::{commands::ledger::ExpectedService, context::Context, support::job_metrics::MonitoredJob};
 
 /// Run a recovery drill to check that the service can be recovered from a backup
 ///
@@ -39,7 +39,7 @@ use crate::{context::Context, support::job_metrics::MonitoredJob};
 ///   11  The backup contains transactions that the running service does not
 ///   13  --max-loss or --max-time is exceeded, too few members have run a drill in the last 400 days,
 ///       or the ledger is valid but cannot be recovered, for example because CCF wrote it
-///   14  The backup is damaged or incomplete, or a strict profile trusts another service
+///   14  The backup is damaged or incomplete, or belongs to another service
 ///
 ///   cgs service rehearse /backups/cgs
 ///   cgs service rehearse /backups/cgs --max-loss 2h --max-time 5m --output json >> drills.jsonl
@@ -55,7 +55,7 @@ pub(crate) struct ServiceRehearseArgs {
     /// Fail if reading the backup takes longer than this
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     max_time: Option<Duration>,
-    /// Fail unless the latest service certificate in the ledger matches this PEM file
+    /// The certificate that must be the ledger's latest service certificate [default: the certificate in your profile]
     #[arg(long, value_name = "PEM")]
     service_cert: Option<PathBuf>,
     /// If the drill passes, write its time to this file for the Prometheus node exporter
@@ -137,50 +137,11 @@ fn parse_duration(text: &str) -> Result<Duration, String> {
     number.checked_mul(seconds).map(Duration::from_secs).ok_or_else(wrong)
 }
 
-/// Returns the selected profile's URL if the profile trusts the copy's service. If it trusts another service, a strict
-/// profile fails the drill unless the caller chose the service with `--service-cert`, and other profiles warn. A drill
-/// also works without a profile.
-fn profile_url(service: &Certificate, args: &ServiceRehearseArgs, context: &Context) -> Result<Option<String>> {
-    let (Ok(name), Ok(profiles)) = (context.profile(), context.profiles()) else {
-        return Ok(None);
-    };
-    let must_match = args.service_cert.is_none()
-        && match profiles.is_strict(&name) {
-            // A damaged record must not switch the check off, but a drill still works without a usable profile.
-            Err(why) if matches!(why, client::ClientError::Content { .. }) || profiles.load(&name).is_ok() => {
-                return Err(why.into());
-            }
-            strict => strict.unwrap_or(false),
-        };
-    let (trusted, url) = match profiles.load(&name).and_then(|profile| Ok((profile.service()?, profile.url))) {
-        Ok(loaded) => loaded,
-        Err(why) if must_match => return Err(why.into()),
-        Err(why) => {
-            context.note(format!("warning: the copy was not compared with the profile {name}: {why}"));
-            return Ok(None);
-        }
-    };
+/// Returns the selected profile's URL if the profile trusts the copy's service.
+fn profile_url(service: &Certificate, context: &Context) -> Option<String> {
+    let profile = context.profiles().ok()?.load(&context.profile().ok()?).ok()?;
     // Compare the keys, because a renewal changes the certificate.
-    if trusted.spki_der() == service.spki_der() {
-        return Ok(Some(url));
-    }
-    let mismatch = format!(
-        "this copy belongs to service {}, but the profile {name} trusts service {}. Either these are different \
-         services, or one was recovered from the other",
-        short(&service.id()),
-        short(&trusted.id())
-    );
-    if must_match {
-        return Err(CliError::OtherService(format!(
-            "{mismatch}. Take a new backup with `cgs service backup`, or pass the copy's certificate with --service-cert"
-        )));
-    }
-    let mut warning = format!("warning: {mismatch}. The verdict applies only to the copy's service");
-    if args.service_cert.is_none() {
-        warning += ". To fail the drill in this case, pass --service-cert";
-    }
-    context.note(warning);
-    Ok(None)
+    (profile.service().ok()?.spki_der() == service.spki_der()).then_some(profile.url)
 }
 
 struct DrillReport {
@@ -197,14 +158,16 @@ struct DrillReport {
 
 impl DrillReport {
     async fn create(args: &ServiceRehearseArgs, context: &Context) -> Result<Self> {
-        let expected = args.service_cert.as_deref().map(key_files::read_service_certificate).transpose()?;
-        let expected = args.service_cert.as_deref().zip(expected.as_ref());
+        let expected = ExpectedService::read(args.service_cert.as_deref(), context)?;
         let source = LedgerSource::open(&args.copy, ExternalPaths::Exclude, context.reporter())?;
         let begin = Instant::now();
-        let remains = source.check(None, expected)?;
+        let remains = source.check(None, expected.as_ref().map(ExpectedService::parts))?;
+        if expected.is_none() && remains.refusal.is_none() {
+            return Err(missing_certificate());
+        }
         let duration = begin.elapsed();
         let rehearsals = read_recovery_drills(&mut Tx::new(remains.state.clone()), remains.threshold)?;
-        let url = profile_url(&remains.service, args, context)?;
+        let url = profile_url(&remains.service, context);
         let (comparison, renewed_members) = live_service::compare(&remains, url).await;
         let recorded = source.recorded_end(&remains);
         let loss =

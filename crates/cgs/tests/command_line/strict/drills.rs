@@ -1,4 +1,4 @@
-//! Checks that a strict profile's recovery drill covers the profile's own service.
+//! Checks that a recovery drill covers the profile's own service.
 
 use super::{Consortium, succeed};
 
@@ -10,7 +10,8 @@ fn strict_drill_fails_for_backup_of_another_service() {
         succeed(&consortium.founder, &["member rehearse", "ledger backup copy"]);
     }
     let foreign = format!("service rehearse {}", other.founder.directory.join("copy").display());
-    succeed(&own.founder, &[&foreign, "profile strict", "service rehearse copy"]);
+    own.founder.run_line(&foreign).expect_exit(14);
+    succeed(&own.founder, &["profile strict", "service rehearse copy"]);
 
     let record = own.founder.run_line(&format!("{foreign} --output json")).json(14);
     assert_eq!(record["isRecoverable"], false);
