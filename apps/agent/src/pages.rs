@@ -26,6 +26,7 @@ pub fn item_page(item: &InboxItem) -> String {
         | InboxKind::TokenKeys
         | InboxKind::StrictProfile
         | InboxKind::RecoveryKey
+        | InboxKind::SpareKeyInProfile
         | InboxKind::Upgrade
         | InboxKind::Custody => "/ui/risks".into(),
         InboxKind::Blocked => format!("/ui/contracts/{contract}"),

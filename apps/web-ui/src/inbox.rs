@@ -419,6 +419,7 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         InboxKind::TokenKeys => "Update {summary}",
         InboxKind::StrictProfile => "Make your profile strict, so that it refuses to send keys that others could read",
         InboxKind::Upgrade => "Approve {summary}",
+        InboxKind::SpareKeyInProfile => "Move {summary}",
         InboxKind::RecoveryKey => "Confirm {summary}",
         InboxKind::Custody => "Review {summary}",
         InboxKind::Removal => "All other members have voted to remove a member ({summary})",

@@ -2,6 +2,7 @@
 
 mod custody;
 mod items;
+mod spare_key;
 
 use crypto::shell_word;
 use protocol::JsonFields;
@@ -54,6 +55,7 @@ pub struct InboxItem {
     /// - [`InboxKind::Blocked`]: the error code that the clean rooms receive
     /// - a deposit or a profile: its name
     /// - [`InboxKind::RecoveryKey`]: the caller's member ID
+    /// - [`InboxKind::SpareKeyInProfile`]: the path of the key file
     /// - [`InboxKind::Upgrade`]: the successor's node ID
     /// - [`InboxKind::StaleKey`]: the kind of key
     /// - [`InboxKind::TokenKeys`]: the IDs of the current keys, separated by commas
@@ -162,6 +164,8 @@ pub enum InboxKind {
     JobRejection,
     /// New nodes wait for the caller's approval to take over the service.
     Upgrade,
+    /// A spare key is still in the profile directory, and must be moved off this machine.
+    SpareKeyInProfile,
 }
 
 impl InboxItem {
@@ -204,7 +208,7 @@ impl InboxItem {
             InboxKind::ServiceCertificate => "service set certificate-validity --vote".into(),
             InboxKind::CaBundle => format!("ca-bundle set {id} --file FILE --vote"),
             InboxKind::OwnRemoval => "member contest-removal".into(),
-            InboxKind::SpareKey => "member show".into(),
+            InboxKind::SpareKey | InboxKind::SpareKeyInProfile => "member show".into(),
             InboxKind::Budget => format!("contract spending {contract}"),
             InboxKind::Limit => format!("key-release list {contract}"),
             InboxKind::Software | InboxKind::Withdrawal => format!("software list {contract}"),

@@ -324,7 +324,7 @@ fn kind_label(item: &InboxItem) -> &'static str {
         InboxKind::CaBundle => "token issuer certificates",
         InboxKind::OwnRemoval => "your removal",
         InboxKind::Removal => "removal",
-        InboxKind::SpareKey => "your spare key",
+        InboxKind::SpareKey | InboxKind::SpareKeyInProfile => "your spare key",
         InboxKind::Recovery => "recovery",
         InboxKind::Rollback => "your consent after a rollback",
         InboxKind::Budget => "budget",

@@ -157,6 +157,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::TokenKeys => "update:",
         InboxKind::StrictProfile => "recommended:",
         InboxKind::Custody => "verify:",
+        InboxKind::SpareKeyInProfile => "move:",
         _ => "notice:",
     };
     let subject = match item.kind {
@@ -208,6 +209,7 @@ fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
     let show = item.command();
     let other = |from: &str, to: &str| show.replacen(from, to, 1);
     let words = match item.kind {
+        InboxKind::SpareKeyInProfile => Vec::new(),
         InboxKind::Membership => vec![show, "member activate".into()],
         InboxKind::Recovery | InboxKind::Date | InboxKind::RecoveryKey => vec![show, "service acknowledge".into()],
         InboxKind::Rollback => vec![show, "member confirm".into()],

@@ -165,9 +165,12 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
         check_members(&members, &invitation.member_id, &args.code)?;
         is_checked.set(true);
         activate::complete(&risks, args.require_all_shares, &members, session).await?;
-        // Neither is cancelled if the other fails, because each may already have been signed.
+        let spare = activate::complete_spare_key(session, &quiet);
+        let drill = rehearse::if_due(session, &quiet);
+        // Neither is cancelled if the other fails, because each may already have been signed. On a terminal, the
+        // question about the spare key would make the drill's requests time out.
         let (spare, drill) =
-            tokio::join!(activate::complete_spare_key(session, &quiet), rehearse::if_due(session, &quiet));
+            if confirmation::has_terminal() { (spare.await, drill.await) } else { tokio::join!(spare, drill) };
         spare.and(drill)
     };
     let mut joined = Ok(());

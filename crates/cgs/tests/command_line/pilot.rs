@@ -5,3 +5,4 @@
 mod earlier_forms;
 mod joining;
 mod organisation;
+mod safe_defaults;

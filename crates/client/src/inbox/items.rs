@@ -6,7 +6,9 @@ use crypto::{Certificate, certificates_from_pem};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Inbox, InboxItem, InboxKind, MEMBERSHIP_SUMMARY, RESUME_SUMMARY, join_all, summarize_first_actions};
+use super::{
+    Inbox, InboxItem, InboxKind, MEMBERSHIP_SUMMARY, RESUME_SUMMARY, join_all, spare_key, summarize_first_actions,
+};
 use crate::{
     Action, ChangeKind, ClientError, Member, Names, Range, Result, ResultStep, Service, TokenIssuers,
     assessment::expiry, now, profile::abbreviate_id,
@@ -100,6 +102,7 @@ impl Service {
             |kind| [InboxKind::OwnRemoval, InboxKind::Resume].iter().position(|first| *first == kind).unwrap_or(2);
         items.sort_by_key(|item| (rank(item.kind), std::cmp::Reverse(item.since)));
         items.extend(ending);
+        items.extend(self.profile().filter(|_| is_member).iter().flat_map(|(profiles, _)| spare_key::items(profiles)));
         Ok(Inbox { items })
     }
 
@@ -245,6 +248,7 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
         | InboxKind::StrictProfile
         | InboxKind::RecoveryKey
         | InboxKind::Upgrade
+        | InboxKind::SpareKeyInProfile
         | InboxKind::Custody => None,
         InboxKind::Proposal | InboxKind::Removal | InboxKind::OwnRemoval => Some(ChangeKind::Proposals),
         InboxKind::UserDocument => Some(ChangeKind::UserDocuments),
@@ -327,6 +331,7 @@ impl InboxEntry {
             | InboxKind::StrictProfile
             | InboxKind::RecoveryKey
             | InboxKind::Upgrade
+            | InboxKind::SpareKeyInProfile
             | InboxKind::Custody => {
                 return None;
             }

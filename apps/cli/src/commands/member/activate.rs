@@ -36,9 +36,9 @@ const KEEP_DATA_KEYS_NOTE: &str = "note: keep your own copy of every data key. T
 /// and requires a verification that passed. Other profiles print a warning.
 ///
 /// A spare key can replace your signing key if it is lost or stolen (see `cgs member spare-key`). A
-/// strict profile always creates one, next to your signing key and with the same passphrase. With
-/// --spare, any profile creates one in the current directory, and asks for a passphrase unless your
-/// signing key is in an unencrypted file.
+/// strict profile always creates one, with your signing key's passphrase. It asks for a folder, and in a
+/// script saves the key next to your signing key. With --spare, any profile creates one in the current
+/// directory, and asks for a passphrase unless your signing key is in an unencrypted file.
 ///
 ///   cgs service verify
 ///   cgs member activate
@@ -166,7 +166,7 @@ async fn create_first_spare_key(
     let place = if is_requested {
         spare::MemberSpareArgs::in_file(!key_file.is_some_and(is_unencrypted_key_file))
     } else {
-        spare::MemberSpareArgs::beside(key_file)
+        spare::MemberSpareArgs::beside(key_file).ask_for_folder(context)?
     };
     let spare = spare::create_and_register(&place, None, session).await?;
     if !is_requested && key_file.is_some_and(|key| KeyReference::parse(key).is_some()) {

@@ -9,7 +9,7 @@ use toolkit::{
     key_files::{self, PlacedKey},
     members::file_name,
     new_file::make_directory,
-    output::Table,
+    output::{Table, confirmation},
     time_format::format_minute,
 };
 
@@ -77,6 +77,27 @@ impl MemberSpareArgs {
             passphrase_of: file.filter(|file| key_files::has_passphrase(file) == Some(true)).map(Path::to_owned),
             ..Self::default()
         }
+    }
+
+    /// Lets a person at a terminal choose another folder, so that the key is never written to the signing key's disk.
+    pub(super) fn ask_for_folder(mut self, context: &Context) -> Result<Self> {
+        let question = "Folder for your spare key, such as a USB drive (Enter to move the key later):";
+        while !context.output.is_json()
+            && let Some(answer) = confirmation::ask_line(question)?.filter(|answer| !answer.is_empty())
+        {
+            let in_home = answer.strip_prefix("~/").zip(std::env::home_dir()).map(|(rest, home)| home.join(rest));
+            // The folder is not created, because the path of a drive that is not mounted would lead to this disk.
+            let folder = in_home.unwrap_or_else(|| answer.into()).canonicalize().ok();
+            let profiles = context.profiles()?.directory().canonicalize()?;
+            match folder.filter(|folder| folder.is_dir() && !folder.starts_with(profiles)) {
+                Some(folder) => {
+                    self.dir = folder;
+                    break;
+                }
+                None => context.note("enter an existing folder outside your profile directory"),
+            }
+        }
+        Ok(self)
     }
 }
 

@@ -437,7 +437,7 @@ prompts_are_answered() {
         local answers
         case "$*" in
             "member invite birch.pem") answers=$(as birch; command cgs join --name birch --output json | jq -r .code) ;;
-            "join birch-invitation.json"*) answers=$'y\ny' ;;
+            "join birch-invitation.json"*) answers=$'y\ny\n' ;;
             review*) answers=approve ;;
             *) command cgs "$@"; return ;;
         esac

@@ -74,7 +74,7 @@ impl Pilot {
         let words: Vec<&str> = command.split_whitespace().collect();
         let answers = match words[1..] {
             ["member", "invite", ..] => words[3..].iter().map(|file| self.codes[*file].as_str()).collect(),
-            ["join", first, ..] if first != "--name" => vec!["y", "y"],
+            ["join", first, ..] if first != "--name" => vec!["y", "y", ""],
             ["contract", "vote", ..] => vec!["accept"],
             ["result", "review", ..] => vec!["approve"],
             _ => Vec::new(),
