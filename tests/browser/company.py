@@ -55,7 +55,9 @@ class Company:
 
 
 @contextmanager
-def company(consortium: Consortium, profile: str, name: str = "desk", two_people: str = "votes") -> Iterator[Company]:
+def company(
+    consortium: Consortium, profile: str, name: str = "desk", two_people: str = "votes", engineers: str = "draft"
+) -> Iterator[Company]:
     """Starts the desk of a member of the demonstration, and the provider."""
     directory = consortium.directory.parent / name
     directory.mkdir()
@@ -75,7 +77,7 @@ def company(consortium: Consortium, profile: str, name: str = "desk", two_people
             "key_file": key.name,
         },
         "provider": {"issuer": company.provider, "client_id": "cgs-desk", "client_secret_file": "client_secret"},
-        "roles": {"draft": ["engineering"], "sign": ["legal"]},
+        "roles": {engineers: ["engineering"], "sign": ["legal"]},
         "two_people": [two_people],
         "sessions": {"check_seconds": 1, "sign_minutes": 10},
     }

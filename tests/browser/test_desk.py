@@ -255,6 +255,41 @@ def test_the_second_person_reads_the_agreement_before_consent_is_given(people: P
         expect(lou.get_by_role("switch", name="Your consent")).to_be_checked()
 
 
+def test_d220_trusted_host_is_allowed_by_two_signers(people: People, browser: Browser) -> None:
+    """Eve has only the keys role. She cannot allow the host, but can refresh the table once two lawyers have."""
+    consortium = people.consortium
+    text = consortium.directory.parent / "hosted.md"
+    text.write_text("Only totals leave the clean room.\n")
+    terms = ["--for", "jobs", "--owner", "Birch Models", "--host-here", "--vote"]
+    consortium.cgs("birch", "contract", "propose", "hosted", "--file", text, *terms)
+    file = consortium.directory.parent / "visits.csv"
+    file.write_text("patient,cost\n1,10\n2,20\n")
+
+    def upload(page: Page) -> None:
+        page.goto("/ui/contracts/hosted/data")
+        form = page.locator("form", has=page.get_by_role("button", name="Sign: provide this data"))
+        form.get_by_label("Data file").set_input_files(file)
+        form.get_by_role("radio", name="Yes").check()
+        page.get_by_role("button", name="Sign: provide this data").click()
+        page.get_by_role("button", name="Sign: provide visits").click()
+
+    with company(consortium, "birch", "birch-keys", engineers="keys") as birch:
+        lea, lou, eve = (birch.arrive(browser, name, LAPTOP) for name in ("Lea", "Lou", "Eve"))
+        upload(eve)
+        expect(eve.get_by_role("alert")).to_contain_text("You need signing permission to allow a trusted host")
+        upload(lea)
+        expect(lea.get_by_text("once a second person has reviewed")).to_be_visible()
+        assert "visits" not in consortium.cgs("birch", "secret", "list", "hosted")
+        lou.goto(lea.url)
+        expect(lou.get_by_role("heading", level=1)).to_contain_text("allow the trusted host")
+        lou.get_by_text("Confirm", exact=True).click()
+        lou.get_by_role("button", name="Sign: provide the table").click()
+        lou.wait_for_url(re.compile("provided=visits"))
+        file.write_text("patient,cost\n1,10\n2,30\n")
+        upload(eve)
+        eve.wait_for_url(re.compile("provided=visits"))
+
+
 def test_what_waits_for_a_new_sign_in_is_kept(people: People, browser: Browser) -> None:
     """Lea has signed in too long ago to sign. After a new sign-in she finds what she has written."""
     propose(people, "sleep")

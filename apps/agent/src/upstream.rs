@@ -321,6 +321,9 @@ pub trait SigningGuard: Debug + Send + Sync {
     /// is a phrase such as `store the key claims`.
     fn describe(&self, _action: &str) {}
 
+    /// Called before [`Self::before`] by a form that allows trusted hosts to read data that they could not read before.
+    fn allow_trusted_host(&self) {}
+
     /// Called before the member's identity is used. If this returns an error, nothing is sent and the error becomes the
     /// response.
     fn before(&self) -> BoxFuture<'_, Result<(), Failure>>;

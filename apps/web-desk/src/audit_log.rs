@@ -52,7 +52,10 @@ pub(crate) enum AuditEvent {
     Started,
     SignedIn,
     SignedOut,
-    /// The identity provider no longer recognises the user, or none of the user's groups has a role any more.
+    /// The identity provider refused to renew the user's session. Most providers respond in this way to a disabled
+    /// account and to an expired sign-in alike.
+    SessionEnded,
+    /// The identity provider no longer recognises the user, or the user has lost a role.
     Removed,
     /// A draft or comment was saved.
     Drafted,
@@ -83,7 +86,8 @@ impl AuditEvent {
             Self::Started => "The portal started",
             Self::SignedIn => "signed in",
             Self::SignedOut => "signed out",
-            Self::Removed => "was signed out because the identity provider no longer confirms their role",
+            Self::Removed => "lost access rights at the identity provider",
+            Self::SessionEnded => "was no longer accepted by the identity provider",
             Self::Drafted => "saved",
             Self::Asked => "asked a second person to sign",
             Self::Declined => "declined to sign",

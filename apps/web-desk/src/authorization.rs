@@ -4,7 +4,13 @@
 //! A form's declared permission determines what is required of the user. Each resulting request to the service is then
 //! checked by its actual effect, so a mislabelled form is rejected.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Instant,
+};
 
 use agent::{Failure, SigningGuard};
 use client::{ClientError, RequestFilter, TxId};
@@ -15,6 +21,7 @@ use web_ui::{ApprovalView, FormPermission};
 
 use crate::{
     audit_log::{AuditEntry, AuditEvent},
+    config::supports_dual_approval,
     effect::required_permission,
     pending_approvals::{ApprovalRequest, Field, choice, field},
     roles::{Roles, is_signature},
@@ -37,8 +44,8 @@ pub(crate) enum SigningProgress {
     Done,
     /// The service rejected the request.
     Failed,
-    /// The identity provider, the audit log, the service or the page that the approver must review was unavailable, so
-    /// the request can be retried.
+    /// The portal refused the user, or the identity provider, the audit log, the service or the page that the approver
+    /// must review was unavailable. The request can be retried, if necessary by another user.
     Delayed,
 }
 
@@ -46,6 +53,9 @@ pub(crate) enum SigningProgress {
 pub(crate) const PROPOSE_FORM_PATH: &str = "/ui/propose";
 /// Path of the form that restores consents after a rollback. Submitting it grants consent by signing the service state.
 pub(crate) const ROLLBACK_FORM_PATH: &str = "/ui/rollback/confirmation";
+/// End of the path of the form that provides a table for jobs. Unlike the other forms of the `keys` role, it contains
+/// neither a key nor a file, so it can wait for a second approver.
+pub(crate) const IMPORT_FORM_SUFFIX: &str = "/provide-table";
 
 /// Authorises and audits a single HTTP request from a portal user.
 #[derive(Debug)]
@@ -58,6 +68,8 @@ pub(crate) struct FormAuthorization {
     described: Mutex<Option<String>>,
     /// Whether the form only stops processing, such as withdrawing consent. Such forms never need a second approver.
     only_stops: bool,
+    /// Whether the form allows trusted hosts to read data that they could not read before.
+    allows_trusted_host: AtomicBool,
     /// Whether the requested action is still among those that its page offers for signing, as rendered for the second
     /// approver. If not, the second approver cannot sign.
     is_reviewable: bool,
@@ -77,6 +89,7 @@ impl FormAuthorization {
             session: session.clone(),
             described: Mutex::default(),
             only_stops: false,
+            allows_trusted_host: AtomicBool::new(false),
             is_reviewable: false,
             began: Instant::now(),
             progress: Mutex::new(SigningProgress::Begun),
@@ -130,12 +143,6 @@ impl FormAuthorization {
         self
     }
 
-    /// Adds a note to this request's audit log entries.
-    pub(crate) fn with_note(mut self, note: String) -> Self {
-        self.noted.note = Some(note);
-        self
-    }
-
     pub(crate) fn progress(&self) -> SigningProgress {
         *self.progress.lock()
     }
@@ -153,15 +160,13 @@ impl FormAuthorization {
         }
     }
 
-    async fn admit(&self) -> Result<(), Failure> {
-        // Skip the checks if this form has already been authorised. One form can send two signed requests: a proposal
-        // and the proposer's vote.
-        if matches!(self.progress(), SigningProgress::Admitted | SigningProgress::Done) {
-            return Ok(());
-        }
-        let Some(act) = self.noted.act else {
-            return Err(Failure::new(403, "NothingToSign", "There is nothing to sign on this page."));
-        };
+    /// Logs that the portal refused this request.
+    pub(crate) async fn audit_refusal(&self, why: &str) {
+        self.desk.audit_refusal(&self.session, self.entry(AuditEvent::Refused), why).await;
+    }
+
+    /// Returns the user's current roles, provided that they permit `act`.
+    pub(crate) async fn require_role(&self, act: FormPermission) -> Result<Roles, Failure> {
         // Require the identity provider to have confirmed the user's roles since this request began, because the user
         // may have left the organisation after an earlier check.
         let standing = self.desk.roles_confirmed_since(&self.session, self.began).await;
@@ -174,7 +179,6 @@ impl FormAuthorization {
                 Failure::new(403, "SignedOut", why)
             }
             RevalidationFailure::Unanswered => {
-                self.set_progress(SigningProgress::Delayed);
                 let done = if is_signature(act) { "signed" } else { "done" };
                 let why = format!(
                     "Your organisation's sign-in service is not responding, so nothing was {done}. Try again in \
@@ -186,14 +190,38 @@ impl FormAuthorization {
         if !roles.permissions().contains(&act) {
             return Err(Failure::new(403, "RoleMissing", "You no longer have the role required for this action."));
         }
+        Ok(roles)
+    }
+
+    /// Returns whether the form must wait for a second approver. Allowing a trusted host counts as a proposal, as it
+    /// does when a table is published.
+    fn needs_second_person(&self, act: FormPermission, roles: Roles) -> Result<bool, Failure> {
+        let form = self.noted.form.as_deref().unwrap_or_default();
+        let mut needs_two = self.desk.needs_dual_approval(act)
+            || (form == ROLLBACK_FORM_PATH && self.desk.needs_dual_approval(FormPermission::Confirmations));
+        if self.allows_trusted_host.load(Ordering::Relaxed) {
+            if !roles.sign {
+                let why =
+                    "You need signing permission to allow a trusted host to read the data. Ask a colleague who has it.";
+                return Err(Failure::new(403, "RoleMissing", why));
+            }
+            needs_two |= self.desk.needs_dual_approval(FormPermission::Proposals);
+        }
+        if needs_two && !supports_dual_approval(act) && !form.ends_with(IMPORT_FORM_SUFFIX) {
+            let why = "Allowing a trusted host needs a second person, but the portal cannot hold this form's file or \
+                 key for one. Use the command line on the machine that holds the member key.";
+            return Err(Failure::new(403, "SecondPersonNeeded", why));
+        }
+        Ok(needs_two && self.noted.asked_by.is_none() && !self.only_stops)
+    }
+
+    async fn admit(&self, act: FormPermission) -> Result<(), Failure> {
+        let roles = self.require_role(act).await?;
         if is_signature(act) && !self.only_stops && !self.desk.has_recent_authentication(&self.session) {
             self.set_progress(SigningProgress::Stale);
             return Err(Failure::new(403, "SignInAgain", "Confirm your identity by signing in again."));
         }
-        let confirms_state = self.noted.form.as_deref() == Some(ROLLBACK_FORM_PATH);
-        let needs_two = self.desk.needs_dual_approval(act)
-            || (confirms_state && self.desk.needs_dual_approval(FormPermission::Confirmations));
-        if self.noted.asked_by.is_none() && !self.only_stops && needs_two {
+        if self.needs_second_person(act, roles)? {
             self.set_progress(SigningProgress::Held);
             return Err(Failure::new(
                 409,
@@ -202,7 +230,6 @@ impl FormAuthorization {
             ));
         }
         if self.noted.asked_by.is_some() && !self.is_reviewable {
-            self.set_progress(SigningProgress::Delayed);
             let why = "This request cannot be confirmed, because its content cannot be shown for review right now.";
             return Err(Failure::new(409, "NotReviewable", why));
         }
@@ -211,11 +238,7 @@ impl FormAuthorization {
             _ => is_signature(act).then_some(AuditEvent::Signing),
         };
         if let Some(event) = beginning {
-            let noted = self.desk.record.append(self.entry(event)).await;
-            noted.map_err(|why| {
-                self.set_progress(SigningProgress::Delayed);
-                Failure::new(503, "NotRecorded", format!("{why} No changes were made."))
-            })?;
+            self.desk.audit_first(self.entry(event)).await?;
         }
         if is_signature(act) {
             *self.signer.lock() = roles;
@@ -286,8 +309,31 @@ impl SigningGuard for FormAuthorization {
         *self.described.lock() = Some(action.to_owned());
     }
 
+    fn allow_trusted_host(&self) {
+        self.allows_trusted_host.store(true, Ordering::Relaxed);
+    }
+
     fn before(&self) -> BoxFuture<'_, Result<(), Failure>> {
-        Box::pin(self.admit())
+        Box::pin(async move {
+            // Skip the checks if this form has already been authorised. One form can send two signed requests: a
+            // proposal and the proposer's vote.
+            if matches!(self.progress(), SigningProgress::Admitted | SigningProgress::Done) {
+                return Ok(());
+            }
+            let Some(act) = self.noted.act else {
+                return Err(Failure::new(403, "NothingToSign", "There is nothing to sign on this page."));
+            };
+            let admitted = self.admit(act).await;
+            if let Err(why) = &admitted
+                && self.progress() != SigningProgress::Held
+            {
+                if self.progress() != SigningProgress::Stale {
+                    self.set_progress(SigningProgress::Delayed);
+                }
+                self.audit_refusal(&why.message()).await;
+            }
+            admitted
+        })
     }
 
     fn after<'a>(&'a self, written: &'a [TxId], failure: Option<&'a Failure>) -> BoxFuture<'a, ()> {
@@ -314,7 +360,7 @@ impl SigningGuard for FormAuthorization {
         }
         let entry = AuditEntry {
             transactions: written.iter().map(ToString::to_string).collect(),
-            note: failure.map(Failure::message).or_else(|| self.noted.note.clone()),
+            note: failure.map(Failure::message),
             ..self.entry(event)
         };
         // A failure to log the outcome can be ignored, because the audit log already has the `Signing` entry for this

@@ -33,9 +33,6 @@ pub(crate) enum ProviderError {
     /// The user must sign in again. This implies nothing about whether the user still belongs to the organisation.
     #[error("{0}")]
     Ended(String),
-    /// The provider ended the user's session without saying whether the user still belongs to the organisation.
-    #[error("{0}")]
-    Unconfirmed(String),
     /// A token or response failed verification.
     #[error("{0}")]
     False(String),

@@ -13,6 +13,8 @@
 //! - Every use of the member's key goes through `authorization`, which supplies the `SigningGuard` for the agent's
 //!   session.
 //! - The member's key is used only if the identity provider has confirmed the person after the request began.
+//!   Under dual approval, it must confirm both people. Declining or cancelling a request needs the same confirmation.
+//! - A form that the portal refuses to a known person is recorded through `Desk::audit_refusal`.
 //! - An opened result is recorded in the audit log first, like a signature. If that fails, the key is not used.
 //! - A second approver confirms the exact form that the first person submitted, and the form's digest covers the page
 //!   that both of them read. Dual approval admits only the forms that the page's `ApprovalView` lists. Actions that

@@ -154,7 +154,7 @@ pub(crate) struct PendingApprovalPage<'a> {
     pub(crate) follows: Option<String>,
     pub(crate) digest: String,
     pub(crate) is_own: bool,
-    /// Whether the requester has no session, in which case the identity provider cannot revalidate the requester.
+    /// Whether the requester has no session, without which the identity provider cannot revalidate the requester.
     pub(crate) is_absent: bool,
     pub(crate) may_sign: bool,
     /// Whether this user qualifies as the second approver, who may have to be a signatory.

@@ -305,16 +305,12 @@ impl ApprovalRequestStore {
         self.state.lock().waiting.iter().find(|approval| approval.id == id).cloned()
     }
 
-    /// Finds a pending approval for the same decision on the same content. The stated reasons may differ.
-    pub(crate) fn find_duplicate(&self, act: FormPermission, form: &str, fields: &[Field]) -> Option<ApprovalRequest> {
+    /// Returns the pending approvals of `form` about the same content. Their answers and reasons may differ.
+    pub(crate) fn for_same_content(&self, form: &str, fields: &[Field]) -> Vec<ApprovalRequest> {
         let is_same = |approval: &&ApprovalRequest| {
-            let has_same = |name: &str| approval.field(name) == field(fields, name);
-            approval.form == form
-                && approval.choice() == choice(act, form, fields)
-                && has_same("seen")
-                && has_same("actions")
+            approval.form == form && ["seen", "actions"].iter().all(|name| approval.field(name) == field(fields, name))
         };
-        self.state.lock().waiting.iter().find(is_same).cloned()
+        self.state.lock().waiting.iter().filter(is_same).cloned().collect()
     }
 
     /// Claims a pending approval, unless another user is already handling it. The approval remains on disk until
@@ -431,10 +427,10 @@ mod tests {
         let found = |vote: &str, seen: &str| {
             let fields =
                 [("vote", vote), ("reason", "so"), ("seen", seen)].map(|(name, value)| (name.into(), value.into()));
-            requests.find_duplicate(FormPermission::Votes, "/ui/proposals/1/vote", &fields)
+            requests.for_same_content("/ui/proposals/1/vote", &fields).pop()
         };
         assert_eq!(found("yes", "ab"), Some(one.clone()));
-        assert_eq!((found("no", "ab"), found("yes", "cd")), (None, None));
+        assert_eq!((found("no", "ab"), found("yes", "cd")), (Some(one.clone()), None));
 
         let requests = ApprovalRequestStore::open(file.clone(), "issuer client".into()).unwrap();
         let answering = requests.claim(&one.id).unwrap();

@@ -159,7 +159,7 @@ pub(crate) struct AuthenticatedUser {
 /// A request that signs a user out at the identity provider.
 pub(crate) struct LogoutRequest {
     pub(crate) endpoint: String,
-    pub(crate) fields: [(&'static str, String); 3],
+    pub(crate) fields: Vec<(&'static str, String)>,
     /// Whether the fields are too long for a URL and must be posted as a form.
     pub(crate) is_long: bool,
 }
@@ -419,8 +419,8 @@ impl IdentityProvider {
     /// Checks that a user still belongs to the organisation, and returns claims with the user's current groups.
     ///
     /// # Errors
-    /// Returns [`ProviderError::Refused`] if the user no longer belongs to it, and [`ProviderError::Ended`] or [`ProviderError::Unconfirmed`]
-    /// if the user must sign in again.
+    /// Returns [`ProviderError::Refused`] if the user no longer belongs to it, and [`ProviderError::Ended`] if
+    /// the user must sign in again.
     pub(crate) async fn revalidate_user(&self, grant: &mut Grant, person: &str) -> ProviderResult<Claims> {
         let known = self.discovery.get_or_fetch().await?;
         let Some(refresh) = grant.refresh.clone() else {
@@ -521,17 +521,19 @@ impl IdentityProvider {
         Ok(signed_out)
     }
 
-    /// Builds a request that signs the user out at the provider and then redirects to `back`. Returns `None` if the
-    /// provider has no logout endpoint.
-    pub(crate) fn logout_request(&self, id_token: &str, back: &str) -> Option<LogoutRequest> {
-        let known = self.discovery.cached()?;
-        let endpoint = known.metadata.end_session_endpoint.clone()?;
-        let fields =
-            [("id_token_hint", id_token), ("client_id", &self.settings.client_id), ("post_logout_redirect_uri", back)];
+    /// Builds a request that signs the user out at the provider and then redirects to `back`. Without an ID token, the
+    /// provider identifies the user by its own cookie. Returns `None` if no logout endpoint is known.
+    pub(crate) async fn logout_request(&self, id_token: Option<&str>, back: &str) -> Option<LogoutRequest> {
+        let known = match self.discovery.cached() {
+            Some(known) => known,
+            None => self.discovery.get_or_fetch().await.ok()?,
+        };
+        let hint = id_token.map(|id_token| ("id_token_hint", id_token));
+        let fields = [("client_id", self.settings.client_id.as_str()), ("post_logout_redirect_uri", back)];
         Some(LogoutRequest {
-            endpoint,
-            is_long: id_token.len() > MAX_HINT_BYTES,
-            fields: fields.map(|(name, value)| (name, value.to_owned())),
+            endpoint: known.metadata.end_session_endpoint.clone()?,
+            is_long: id_token.is_some_and(|id_token| id_token.len() > MAX_HINT_BYTES),
+            fields: hint.into_iter().chain(fields).map(|(name, value)| (name, value.to_owned())).collect(),
         })
     }
 
@@ -617,7 +619,7 @@ fn classify_token_error(why: RequestTokenError<ProviderError, BasicErrorResponse
                 BasicErrorResponseType::InvalidGrant if is_busy => ProviderError::Unanswered(why),
                 // The refresh token was revoked, has expired, or was rotated in a response that was lost (RFC 6749,
                 // section 5.2).
-                BasicErrorResponseType::InvalidGrant => ProviderError::Unconfirmed(why),
+                BasicErrorResponseType::InvalidGrant => ProviderError::Ended(why),
                 BasicErrorResponseType::Extension(code) if REAUTHENTICATION_ERRORS.contains(&code.as_str()) => {
                     ProviderError::Ended(why)
                 }

@@ -5,10 +5,10 @@ mod reauthentication;
 
 use std::{io, sync::Arc, time::Duration};
 
-use agent::SigningGuard;
+use agent::{Failure, SigningGuard};
 use axum::{
     body::{Body, Bytes, to_bytes},
-    response::{IntoResponse as _, Response},
+    response::{IntoResponse as _, Redirect, Response},
 };
 use futures_util::stream;
 use http::{Method, Request, StatusCode, Uri, header};
@@ -17,8 +17,8 @@ use tower::ServiceExt as _;
 use web_ui::{ApprovalStage, ApprovalView, FormPermission, PendingApproval, PortalUser, form_page_path};
 
 use crate::{
-    audit_log::{AuditEntry, AuditEvent, write_csv, write_lines},
-    authorization::{FormAuthorization, PROPOSE_FORM_PATH, SigningProgress},
+    audit_log::{AuditEntry, write_csv, write_lines},
+    authorization::{FormAuthorization, IMPORT_FORM_SUFFIX, PROPOSE_FORM_PATH, SigningProgress},
     config::supports_dual_approval,
     pages::{AuditLogPage, ProblemPage, ROWS_PER_PAGE, RestoredFormPage, internal_error_page, render_page},
     pending_approvals::{APPROVALS_PATH, Field, Fields, FormSummary, field},
@@ -30,10 +30,10 @@ use crate::{
 
 /// Maximum size of a form without file uploads. It is large because a proposal's page submits the whole proposal back.
 const MAX_FORM_BYTES: usize = 9 << 20;
-/// Maximum number of rejected forms written to the audit log per session. The rest go only to the server log.
-const MAX_AUDITED_REFUSALS: usize = 50;
 /// Number of rows buffered while streaming an audit log download.
 const DOWNLOAD_QUEUE_ROWS: usize = 64;
+/// The audit log's reason for refusing a form that the user's roles do not permit.
+const MISSING_ROLE: &str = "missing the required role";
 const URLENCODED: &str = "application/x-www-form-urlencoded";
 const AUDIT_LOG_PATH: &str = "/desk/record";
 /// Pages poll this path while the user is typing, to keep the session alive.
@@ -57,13 +57,16 @@ impl<'a> UserContext<'a> {
     }
 
     pub(crate) async fn respond(self, request: Request<Body>) -> Response {
+        let path = request.uri().path().to_owned();
+        let is_post = *request.method() == Method::POST;
         if !self.roles.read {
+            if is_post {
+                self.desk.audit_refused_form(&self.session, &path, MISSING_ROLE).await;
+            }
             let why = "You are signed in, but none of your groups has a role in this portal. Ask your \
                  administrator for access, then reload this page.";
             return self.refuse(StatusCode::FORBIDDEN, "You do not have access yet.", why);
         }
-        let path = request.uri().path().to_owned();
-        let is_post = *request.method() == Method::POST;
         if let Some(rest) = path.strip_prefix(APPROVALS_PATH) {
             let steps: Vec<&str> = rest.trim_start_matches('/').split('/').collect();
             return self.route_approvals(&steps, is_post, request.into_body()).await;
@@ -169,6 +172,14 @@ impl<'a> UserContext<'a> {
         ProblemPage::new(headline, why).page(Some(&self.layout_user()), status)
     }
 
+    /// Logs why an action was refused, and returns a page that says so and leads to the page `back`.
+    async fn refuse_action(&self, authorization: &FormAuthorization, why: &Failure, back: &str) -> Response {
+        let detail = why.message();
+        authorization.audit_refusal(&detail).await;
+        let page = ProblemPage::new("Nothing was signed.", &detail).with_next(back, "Go back");
+        page.page(Some(&self.layout_user()), status_of(why))
+    }
+
     fn no_such_page(&self) -> Response {
         self.refuse(StatusCode::NOT_FOUND, "Page not found.", "Check the address for typing errors.")
     }
@@ -190,11 +201,13 @@ impl<'a> UserContext<'a> {
             // Reject a form that supports dual approval unless it is URL-encoded. In any other encoding, its fields
             // would be hidden from the audit log and the second approver.
             let why = "The form was not submitted in the expected format.";
+            self.desk.audit_refused_form(&self.session, path, why).await;
             return self.refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Nothing was signed.", why);
         }
         let (fields, body) = if has_fields {
             let Ok(body) = to_bytes(body, MAX_FORM_BYTES).await else {
                 let why = "The form is too large or was not received in full.";
+                self.desk.audit_refused_form(&self.session, path, why).await;
                 return self.refuse(StatusCode::PAYLOAD_TOO_LARGE, "The form was not submitted.", why);
             };
             let fields: Fields = serde_urlencoded::from_bytes(&body).unwrap_or_default();
@@ -215,7 +228,10 @@ impl<'a> UserContext<'a> {
         )
         .await;
         match authorization.progress() {
-            SigningProgress::Held => self.hold_for_approval(&authorization, act, path, about, fields).await,
+            SigningProgress::Held => match self.hold_for_approval(&authorization, act, path, about, fields).await {
+                Ok(id) => Redirect::to(&format!("{APPROVALS_PATH}/{id}")).into_response(),
+                Err(why) => self.refuse_action(&authorization, &why, &form_page_path(path)).await,
+            },
             SigningProgress::Stale => self.reauthenticate(act, path, fields),
             _ => response,
         }
@@ -253,7 +269,7 @@ impl<'a> UserContext<'a> {
         let request = if form == PROPOSE_FORM_PATH {
             form_request("/ui/propose/shown", &self.with_token(fields))
         } else if let Some(page) =
-            ["/describe", "/propose-job", "/provide-table"].iter().find_map(|step| form.strip_suffix(step))
+            ["/describe", "/propose-job", IMPORT_FORM_SUFFIX].iter().find_map(|step| form.strip_suffix(step))
         {
             form_request(&format!("{page}/look"), &self.with_token(fields))
         } else {
@@ -293,12 +309,7 @@ impl<'a> UserContext<'a> {
 
     /// Rejects a form that the user's roles do not permit, showing the `typed` input again so that it is not lost.
     async fn reject_missing_role(&self, act: FormPermission, path: &str, typed: Vec<String>) -> Response {
-        if self.session.count_refusal() < MAX_AUDITED_REFUSALS {
-            let authorization = FormAuthorization::for_form(self.desk, &self.session, act, path, &[]);
-            self.desk.audit(authorization.entry(AuditEvent::Refused).with_note("missing the required role")).await;
-        } else {
-            tracing::warn!(person = self.session.who.id, path, "rejected a form: the user lacks the required role");
-        }
+        self.desk.audit_refused_form(&self.session, path, MISSING_ROLE).await;
         let why = match act {
             FormPermission::MemberKey => {
                 "This action is available only from the command line, on the machine that holds the member key."
@@ -336,6 +347,10 @@ impl<'a> UserContext<'a> {
         let found = reading.await.map_err(io::Error::other).flatten();
         found.inspect_err(|why| tracing::error!(%why, "failed to read the audit log")).ok()
     }
+}
+
+fn status_of(failure: &Failure) -> StatusCode {
+    StatusCode::from_u16(failure.status()).unwrap_or(StatusCode::FORBIDDEN)
 }
 
 /// Returns whether a form's page has changed since the user saw it, according to the form's `seen` digest.

@@ -43,6 +43,18 @@ impl Roles {
         Self { read: true, draft: true, sign: true, keys: true, ask: true, signatory: true }
     }
 
+    /// Returns the names of the roles that `current` lacks.
+    pub(crate) fn lost_in(self, current: Self) -> Vec<&'static str> {
+        let roles = [
+            ("draft", self.draft && !current.draft),
+            ("sign", self.sign && !current.sign),
+            ("keys", self.keys && !current.keys),
+            ("ask", self.ask && !current.ask),
+            ("signatory", self.signatory && !current.signatory),
+        ];
+        roles.into_iter().filter_map(|(name, is_lost)| is_lost.then_some(name)).collect()
+    }
+
     /// Returns the form actions that these roles permit.
     pub(crate) fn permissions(self) -> Vec<FormPermission> {
         let mut acts = Vec::new();

@@ -141,6 +141,8 @@ impl Desk {
         match path {
             SIGN_IN_PATH => return self.begin_sign_in(request.uri(), request.headers()).await,
             CALLBACK_PATH => return self.handle_callback(request.uri(), request.headers()).await,
+            SIGN_OUT_PATH if *request.method() == Method::POST => return self.sign_out(request.headers()).await,
+            SIGN_OUT_PATH => return Redirect::to("/ui").into_response(),
             SIGNED_OUT_PATH => {
                 let page = ProblemPage {
                     label: "Signed out",
@@ -156,12 +158,6 @@ impl Desk {
         let Some(session) = self.sessions.find_by_cookie(request.headers()) else {
             return self.serve_unauthenticated(request).await;
         };
-        if path == SIGN_OUT_PATH {
-            return match *request.method() {
-                Method::POST => self.sign_out(session).await,
-                _ => Redirect::to("/ui").into_response(),
-            };
-        }
         // Run in a separate task so that the request completes even if the browser disconnects. The provider may
         // already have rotated the refresh token, and any action that has started must reach the audit log.
         let desk = self.clone();
@@ -174,8 +170,23 @@ impl Desk {
 
     /// Serves a signed-in user, after checking that the identity provider still confirms the user.
     async fn serve_user(&self, session: Arc<Session>, request: Request<Body>) -> Response {
-        let standing = self.current_roles(&session).await;
-        let roles = match standing {
+        let standing = match self.sessions.resume(&session, request.headers()) {
+            true => self.current_roles(&session).await,
+            false => Err(RevalidationFailure::SignedOut),
+        };
+        let admitted = match standing {
+            Err(RevalidationFailure::Unanswered) if session.status().at.elapsed() < READ_GRACE_PERIOD => {
+                Ok(session.status().roles)
+            }
+            standing => standing,
+        };
+        if let Err(why) = admitted
+            && *request.method() == Method::POST
+        {
+            let path = request.uri().path();
+            self.audit_refused_form(&session, path, why.cause()).await;
+        }
+        let roles = match admitted {
             Ok(roles) => roles,
             // The session has ended, so treat the request as unauthenticated. The identity provider usually signs the
             // user back in without prompting.
@@ -189,9 +200,6 @@ impl Desk {
                 let page = ProblemPage::new("You have been signed out.", why);
                 let response = self.preserve_form_input(page, request, StatusCode::FORBIDDEN).await;
                 return with_cookie(response, clear_session_cookie());
-            }
-            Err(RevalidationFailure::Unanswered) if session.status().at.elapsed() < READ_GRACE_PERIOD => {
-                session.status().roles
             }
             Err(RevalidationFailure::Unanswered) => {
                 return provider_unavailable_page(web_ui::long_texts(request, MAX_RESTORED_FORM_BYTES).await);

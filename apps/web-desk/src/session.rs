@@ -1,5 +1,8 @@
 //! User sessions. Sessions are held only in memory, so users must sign in again after the portal restarts, which the
 //! identity provider usually allows without prompting.
+//!
+//! An expired session serves no requests, but stays in the store until its user signs in again or signs out. Its tokens
+//! are still needed to sign out at the identity provider, and to revalidate the requester of a pending approval.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -213,9 +216,6 @@ pub(crate) struct SessionStore {
     /// Wakes tasks that are waiting for a session to end.
     ended: Notify,
     notices: Mutex<Vec<String>>,
-    /// IDs of users whose session the identity provider ended without saying whether they still belong to the
-    /// organisation.
-    unconfirmed: Mutex<BTreeSet<String>>,
 }
 
 impl SessionStore {
@@ -233,7 +233,6 @@ impl SessionStore {
             open: Mutex::default(),
             ended: Notify::new(),
             notices: Mutex::default(),
-            unconfirmed: Mutex::default(),
         })
     }
 
@@ -315,7 +314,6 @@ impl SessionStore {
         if let Some(earlier) = self.find_by_cookie(headers) {
             self.end(&earlier);
         }
-        self.unconfirmed.lock().remove(&signed_in.subject);
         let secret = random_secret()?;
         let now = Instant::now();
         let session = Arc::new(Session {
@@ -334,6 +332,7 @@ impl SessionStore {
             forms: Mutex::default(),
         });
         let mut open = self.open.lock();
+        open.retain(|_, earlier| earlier.who.id != session.who.id || !earlier.is_expired(self.limits));
         if open.len() >= MAX_SESSIONS {
             let idle = open.values().min_by_key(|candidate| *candidate.used.lock()).map(|candidate| candidate.key);
             idle.and_then(|idle| open.remove(&idle));
@@ -342,30 +341,28 @@ impl SessionStore {
         Ok((session, set_cookie(SESSION_COOKIE, &secret, None)))
     }
 
-    /// Returns the request's session, unless it has expired. Background htmx requests do not reset the idle timeout.
+    /// Returns the request's session, which may have expired.
     pub(crate) fn find_by_cookie(&self, headers: &HeaderMap) -> Option<Arc<Session>> {
         let key = sha256(cookie(headers, SESSION_COOKIE)?.as_bytes());
-        let mut open = self.open.lock();
-        let session = open.get(&key)?.clone();
-        if session.is_expired(self.limits) {
-            open.remove(&key);
-            return None;
-        }
-        if !headers.contains_key("hx-request") {
+        self.open.lock().get(&key).cloned()
+    }
+
+    /// Returns whether a session can still serve a request. Background htmx requests do not reset the idle timeout.
+    pub(crate) fn resume(&self, session: &Session, headers: &HeaderMap) -> bool {
+        let is_live = !session.is_expired(self.limits);
+        if is_live && !headers.contains_key("hx-request") {
             session.touch();
         }
-        Some(session)
+        is_live
     }
 
     pub(crate) fn is_open(&self, session: &Session) -> bool {
         self.open.lock().contains_key(&session.key)
     }
 
-    /// Returns a user's most recently used session. Also removes all expired sessions, since their browsers may never
-    /// return.
+    /// Returns a user's most recently used session, which may have expired.
     pub(crate) fn latest_for_user(&self, person: &str) -> Option<Arc<Session>> {
-        let mut open = self.open.lock();
-        open.retain(|_, session| !session.is_expired(self.limits));
+        let open = self.open.lock();
         let own = open.values().filter(|session| session.who.id == person);
         own.max_by_key(|session| *session.used.lock()).cloned()
     }
@@ -376,27 +373,11 @@ impl SessionStore {
         self.ended.notify_waiters();
     }
 
-    /// Records that the identity provider ended a user's session without saying whether the user still belongs to the
-    /// organisation.
-    pub(crate) fn mark_unconfirmed(&self, person: &str) {
-        let mut unconfirmed = self.unconfirmed.lock();
-        if unconfirmed.len() >= MAX_SESSIONS {
-            unconfirmed.pop_first();
-        }
-        unconfirmed.insert(person.to_owned());
-    }
-
-    /// Returns whether it is unknown if a user still belongs to the organisation, because the provider ended one
-    /// session and the user has no other.
-    pub(crate) fn is_unconfirmed(&self, person: &str) -> bool {
-        self.unconfirmed.lock().contains(person) && self.latest_for_user(person).is_none()
-    }
-
-    /// Waits until the user has no sessions left.
+    /// Waits until the user has no unexpired sessions left.
     pub(crate) async fn wait_until_signed_out(&self, person: &str) {
         loop {
             let ended = self.ended.notified();
-            if self.latest_for_user(person).is_none() {
+            if self.open.lock().values().all(|session| session.who.id != person || session.is_expired(self.limits)) {
                 return;
             }
             let _ = timeout(EXPIRY_POLL_INTERVAL, ended).await;
@@ -427,6 +408,10 @@ impl SessionStore {
         self.ended.notify_waiters();
         ended
     }
+}
+
+pub(crate) fn has_session_cookie(headers: &HeaderMap) -> bool {
+    cookie(headers, SESSION_COOKIE).is_some_and(|value| !value.is_empty())
 }
 
 pub(crate) fn clear_session_cookie() -> HeaderValue {

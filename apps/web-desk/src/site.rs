@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use agent::Agent;
+use agent::{Agent, Failure};
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
 use locks::Mutex;
@@ -44,6 +44,8 @@ const PROVIDER_BACKOFF: Duration = Duration::from_secs(3);
 const MAX_CONFIRMATION_AGE: Duration = Duration::from_secs(60);
 /// Maximum length of a group list in the server log.
 const MAX_LOGGED_CHARS: usize = 1000;
+/// Maximum number of refused forms written to the audit log per session. The rest go only to the server log.
+const MAX_AUDITED_REFUSALS: usize = 50;
 
 /// The reason why a user could not be revalidated, and so cannot sign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,6 +55,17 @@ pub(crate) enum RevalidationFailure {
     Removed,
     /// The identity provider is not responding.
     Unanswered,
+}
+
+impl RevalidationFailure {
+    /// Returns the cause, as the audit log states it.
+    pub(crate) fn cause(self) -> &'static str {
+        match self {
+            Self::SignedOut => "the session had ended",
+            Self::Removed => "the identity provider rejected the person",
+            Self::Unanswered => "the identity provider did not respond",
+        }
+    }
 }
 
 /// A team portal. Clones share the same state.
@@ -206,7 +219,7 @@ impl Desk {
         self.config.needs_dual_approval(act)
     }
 
-    /// Returns a user's most recently used session, or `None` if the user is not signed in.
+    /// Returns a user's most recently used session, which may have expired.
     pub(crate) fn session_of(&self, person: &UserIdentity) -> Option<Arc<Session>> {
         self.sessions.latest_for_user(&person.id)
     }
@@ -299,14 +312,15 @@ impl Desk {
             Ok(claims) => {
                 let roles = Roles::from_claims(&claims, &self.config.roles);
                 session.set_status(UserStatus { roles, at: began, silent_until: None });
+                let removed = AuditEntry::new(AuditEvent::Removed, Some(&session.who));
+                let lost = before.roles.lost_in(roles);
+                if before.roles.read && !roles.read {
+                    self.audit(removed.with_note(self.why_no_role(&claims))).await;
+                } else if !lost.is_empty() {
+                    self.audit(removed.with_note(format!("roles lost: {}", lost.join(", ")))).await;
+                }
                 if before.roles.sign && !roles.sign {
                     self.close_approvals_requested_by(&session.who).await;
-                }
-                if before.roles.read && !roles.read {
-                    self.audit(
-                        AuditEntry::new(AuditEvent::Removed, Some(&session.who)).with_note(self.why_no_role(&claims)),
-                    )
-                    .await;
                 }
                 Ok(roles)
             }
@@ -315,13 +329,9 @@ impl Desk {
                 self.audit(AuditEntry::new(AuditEvent::Removed, Some(&session.who)).with_note(why)).await;
                 Err(RevalidationFailure::Removed)
             }
-            Err(why @ (ProviderError::Ended(_) | ProviderError::Unconfirmed(_))) => {
+            Err(ProviderError::Ended(why)) => {
                 self.sessions.end(session);
-                if matches!(why, ProviderError::Unconfirmed(_)) {
-                    self.sessions.mark_unconfirmed(&session.who.id);
-                }
-                let why = why.to_string();
-                self.audit(AuditEntry::new(AuditEvent::SignedOut, Some(&session.who)).with_note(why)).await;
+                self.audit(AuditEntry::new(AuditEvent::SessionEnded, Some(&session.who)).with_note(why)).await;
                 Err(RevalidationFailure::SignedOut)
             }
             // Treat a misconfiguration, or a response that fails verification, like an unavailable identity provider:
@@ -356,6 +366,31 @@ impl Desk {
         let _ = self.record.append(entry).await;
     }
 
+    /// Appends the audit log entry of an action that must not happen unless it is recorded.
+    pub(crate) async fn audit_first(&self, entry: AuditEntry) -> Result<(), Failure> {
+        let appended = self.record.append(entry).await;
+        appended.map_err(|why| Failure::new(503, "NotRecorded", format!("{why} No changes were made.")))
+    }
+
+    /// Logs that the portal refused the action that `entry` describes.
+    pub(crate) async fn audit_refusal(&self, session: &Session, entry: AuditEntry, why: &str) {
+        if session.count_refusal() < MAX_AUDITED_REFUSALS {
+            self.audit(AuditEntry { event: AuditEvent::Refused, ..entry }.with_note(why)).await;
+        } else {
+            tracing::warn!(person = session.who.id, form = entry.form, why, "refused a form");
+        }
+    }
+
+    /// Logs that the portal refused the form at `path` without reading its fields.
+    pub(crate) async fn audit_refused_form(&self, session: &Session, path: &str, why: &str) {
+        let entry = AuditEntry {
+            act: self.pages.forms.permission_for(path),
+            form: Some(path.to_owned()),
+            ..AuditEntry::new(AuditEvent::Refused, Some(&session.who))
+        };
+        self.audit_refusal(session, entry, why).await;
+    }
+
     /// Closes the pending approvals requested by a user who is no longer allowed to sign.
     pub(crate) async fn close_approvals_requested_by(&self, who: &UserIdentity) {
         for one in self.requests.remove_where(|approval| approval.by.id == who.id) {
@@ -366,21 +401,20 @@ impl Desk {
     /// Logs that a pending approval closed without a decision, and notifies the requester.
     pub(crate) async fn report_expiry(&self, one: &ApprovalRequest, why: &str) {
         self.outcomes.add(ApprovalOutcome::new(one, ApprovalResolution::Expired { why: why.to_owned() }));
-        self.audit_expiry(one, why).await;
+        self.audit(expiry_entry(one, why)).await;
     }
+}
 
-    /// Logs that a pending approval closed without a decision, but does not notify the requester.
-    pub(crate) async fn audit_expiry(&self, one: &ApprovalRequest, why: &str) {
-        let entry = AuditEntry {
-            request: Some(one.id.clone()),
-            act: Some(one.act),
-            about: Some(one.action_summary()),
-            form: Some(one.form.clone()),
-            choice: one.choice().map(str::to_owned),
-            seen: one.field("seen").map(str::to_owned),
-            ..AuditEntry::new(AuditEvent::Expired, Some(&one.by))
-        };
-        self.audit(entry.with_note(why)).await;
+/// Returns the audit log entry for a pending approval that closed without a decision.
+pub(crate) fn expiry_entry(one: &ApprovalRequest, why: &str) -> AuditEntry {
+    AuditEntry {
+        request: Some(one.id.clone()),
+        act: Some(one.act),
+        about: Some(one.action_summary()),
+        form: Some(one.form.clone()),
+        choice: one.choice().map(str::to_owned),
+        seen: one.field("seen").map(str::to_owned),
+        ..AuditEntry::new(AuditEvent::Expired, Some(&one.by)).with_note(why)
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod colleagues;
 mod effects;
+mod refusals;
 mod signing_in;
 
 use std::{fs, sync::Arc, time::Duration};
@@ -399,7 +400,7 @@ async fn dual_approval_waits_for_second_user() {
 
     // The pending approval is closed when the requester loses the signing role.
     stage.company.behaviour().groups.insert("lea".into(), vec!["staff"]);
-    assert_eq!(other.post(&stage, &confirm, &digest).await.status, StatusCode::NOT_FOUND);
+    assert_eq!(other.post(&stage, &confirm, &digest).await.status, StatusCode::FORBIDDEN);
     assert!(stage.desk.requests.all().is_empty());
     assert!(stage.verified_audit_log().contains("no longer allowed to sign"));
 }

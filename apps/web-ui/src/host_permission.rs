@@ -10,6 +10,7 @@ use operations::data::trusted_hosts::TrustedHosts;
 use crate::{
     form::seen,
     text::{escape, list},
+    user::current_user,
 };
 
 /// Name of the field. The value that gives the permission is a digest of the operators that the form listed.
@@ -107,6 +108,18 @@ impl HostPermission {
         self.is_allowed = self.is_offered() && submitted == self.digest();
         self.is_refused = submitted == REFUSED;
         if self.is_allowed || self.is_refused || submitted.is_empty() { Ok(()) } else { Err(OPERATORS_CHANGED) }
+    }
+
+    /// Tells a portal if the next signature gives the permission to the member's secret `name`, which needs more than
+    /// the `keys` role. Keeping the permission for a new version of the data does not.
+    pub(crate) async fn declare(&self, service: &Service, contract: &str, name: &str) -> client::Result<()> {
+        if let Some(person) = current_user().filter(|_| self.is_allowed) {
+            let secret = format!("{}_{name}", service.connection().identity()?.id());
+            if !service.trusted_host_secrets(contract).await?.contains(&secret) {
+                person.guard.allow_trusted_host();
+            }
+        }
+        Ok(())
     }
 
     /// Returns the operators' names as plain text.

@@ -229,19 +229,27 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     }
     assert!(request.text.len() < 150_000);
     let digest = request.field("digest")?;
-    let signed = lou.post(&format!("{}/confirm", asked.location), &[("digest", &digest)])?;
+    let confirm = |approver: &Browser| approver.post(&format!("{}/confirm", asked.location), &[("digest", &digest)]);
+    // The restart has ended the first lawyer's session, without which the provider cannot be asked about her.
+    assert_eq!(confirm(&lou)?.status, 403);
+    let lea = desk.sign_in(&company, "lea")?;
+    // An approver who has just lost the role is refused, and the request waits for someone else.
+    company.behaviour().groups.insert("lou".into(), Vec::new());
+    assert_eq!(confirm(&lou)?.status, 403);
+    assert_eq!(vote_count(&profiles, &proposal)?, 0);
+    company.behaviour().groups.insert("lou".into(), vec!["legal"]);
+    let signed = confirm(&lou)?;
     assert_eq!(signed.location, address, "{}", signed.text);
     assert_eq!(vote_count(&profiles, &proposal)?, 1);
     assert_eq!(lou.get(&asked.location)?.status, 404);
 
     let record = lou.get("/desk/record?find=lou+signed")?.text;
     assert!(record.contains("requested by <bdi>lea of ada</bdi>, transaction <a href=\"/ui/receipts/"), "{record}");
-    assert!(record.contains("lea of ada was not signed in, so their role was not rechecked"), "{record}");
     let file = directory.join("desk/record.jsonl").display().to_string();
     let verified = cgs(&profiles, &["agent", "verify", &file])?.expect_success("cgs agent verify-log")?;
     assert!(verified.contains(&me.id), "{verified}");
 
-    confirm_rollback_with_dual_approval(&node, me, &desk.sign_in(&company, "lea")?, &lou).await?;
+    confirm_rollback_with_dual_approval(&node, me, &lea, &lou).await?;
     company.behaviour().groups.remove("lou");
     assert_removed_user_is_signed_out(&lou)
 }

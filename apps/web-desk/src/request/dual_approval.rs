@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use agent::Failure;
 use askama::filters::Safe;
 use axum::{
     body::{Body, to_bytes},
@@ -11,7 +12,9 @@ use http::StatusCode;
 use strict_input::visible::collapse_whitespace;
 use web_ui::{ApprovalView, FormPermission};
 
-use super::{MAX_FORM_BYTES, PAGE_RENDER_TIMEOUT, UserContext, dispatch_to_web_ui, form_request, has_changed};
+use super::{
+    MAX_FORM_BYTES, PAGE_RENDER_TIMEOUT, UserContext, dispatch_to_web_ui, form_request, has_changed, status_of,
+};
 use crate::{
     audit_log::{AuditEntry, AuditEvent, MAX_TEXT_CHARS},
     authorization::{FormAuthorization, SigningProgress},
@@ -21,7 +24,7 @@ use crate::{
         APPROVALS_PATH, ApprovalRequest, ApprovalRequester, Fields, FormSummary, field, is_request_id,
     },
     session::Session,
-    site::RevalidationFailure,
+    site::{RevalidationFailure, expiry_entry},
 };
 
 /// Maximum size of the form that gives a reason for declining.
@@ -30,31 +33,49 @@ const MAX_REASON_BYTES: usize = 64 << 10;
 const CHANGE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of pending approvals examined in one check for changes.
 const MAX_CHECKED: usize = 20;
+const NOT_DECLINED: &str = "The request has not been declined.";
 
 impl UserContext<'_> {
-    /// Stores a form as a pending approval for a second user.
-    pub(super) async fn hold_for_approval(
+    /// Stores a form as a pending approval for a second user, and returns the approval's ID. The form replaces any
+    /// other answer that this user has given about the same content.
+    pub(crate) async fn hold_for_approval(
         &self,
         authorization: &FormAuthorization,
         act: FormPermission,
         path: &str,
         about: FormSummary,
         fields: Fields,
-    ) -> Response {
-        if let Some(same) = self.desk.requests.find_duplicate(act, path, &fields) {
+    ) -> Result<String, Failure> {
+        let requests = &self.desk.requests;
+        let (same, different): (Vec<_>, Vec<_>) =
+            requests.for_same_content(path, &fields).into_iter().partition(|earlier| earlier.fields == fields);
+        for earlier in different.iter().filter(|earlier| self.session.belongs_to(&earlier.by, earlier.account())) {
+            let why = "A colleague is answering your earlier request. Check its outcome before you try again.";
+            let _claim = requests.claim(&earlier.id).ok_or_else(|| Failure::new(409, "RequestInProgress", why))?;
+            self.close(earlier, expiry_entry(earlier, "replaced by the requester")).await?;
+        }
+        if let Some(same) = same.first() {
             // Another user has already requested this exact signature, or the form was submitted twice.
-            return Redirect::to(&format!("{APPROVALS_PATH}/{}", same.id)).into_response();
+            return Ok(same.id.clone());
         }
         let Session { who, account, .. } = &*self.session;
         let asking = ApprovalRequester { by: who, account, is_signatory: self.roles.signatory };
-        match self.desk.requests.add(act, path, about, fields, &asking) {
-            Ok(one) => {
-                let asked = AuditEntry { request: Some(one.id.clone()), ..authorization.entry(AuditEvent::Asked) };
-                self.desk.audit(asked).await;
-                Redirect::to(&format!("{APPROVALS_PATH}/{}", one.id)).into_response()
-            }
-            Err(why) => self.refuse(StatusCode::SERVICE_UNAVAILABLE, "Nothing was signed.", &why),
+        let one = requests.add(act, path, about, fields, &asking).map_err(|why| Failure::new(503, "NotHeld", why))?;
+        // Nobody can confirm the request until it has been recorded.
+        let _claim = requests.claim(&one.id);
+        let asked = AuditEntry { request: Some(one.id.clone()), ..authorization.entry(AuditEvent::Asked) };
+        if let Err(why) = self.desk.audit_first(asked).await {
+            requests.remove_where(|other| other.id == one.id);
+            return Err(why);
         }
+        Ok(one.id)
+    }
+
+    /// Closes a claimed approval without a signature, provided that `entry` can be recorded.
+    async fn close(&self, one: &ApprovalRequest, entry: AuditEntry) -> Result<(), Failure> {
+        self.desk.audit_first(entry).await?;
+        self.desk.requests.remove_where(|other| other.id == one.id);
+        Ok(())
     }
 
     /// Routes requests to list, view, approve or decline pending approvals.
@@ -157,7 +178,8 @@ impl UserContext<'_> {
     /// Approves and signs a request made by another user.
     async fn confirm(&self, id: &str, body: Body) -> Response {
         if !self.roles.sign {
-            return self.reject_missing_role(FormPermission::Votes, APPROVALS_PATH, Vec::new()).await;
+            let path = format!("{APPROVALS_PATH}/{id}/confirm");
+            return self.reject_missing_role(FormPermission::Votes, &path, Vec::new()).await;
         }
         let body = to_bytes(body, MAX_FORM_BYTES).await.unwrap_or_default();
         let fields: Fields = serde_urlencoded::from_bytes(&body).unwrap_or_default();
@@ -179,93 +201,89 @@ impl UserContext<'_> {
         opens.is_some_and(|form| !self.session.has_opened(form))
     }
 
-    async fn sign(&self, one: &ApprovalRequest, digest: Option<&str>) -> Response {
+    /// Checks that this user is a second person who has reviewed the request.
+    fn check_review(&self, one: &ApprovalRequest, digest: Option<&str>, view: &ApprovalView) -> Result<(), Failure> {
         if self.session.belongs_to(&one.by, one.account()) {
             let why = "This request must be confirmed by a second person. You made it yourself, using this account or \
                  another of your accounts.";
-            return self.refuse(StatusCode::FORBIDDEN, "Nothing was signed.", why);
+            return Err(Failure::new(403, "SecondPersonNeeded", why));
         }
         if digest != Some(&one.digest()) {
             let why = "This request is not the one that you reviewed. Open it again.";
-            return self.refuse(StatusCode::CONFLICT, "Nothing was signed.", why);
+            return Err(Failure::new(409, "NotReviewed", why));
         }
-        let (status, view) = self.render_form_page(&one.form, &one.fields).await;
-        if self.must_open(one, &view) {
-            let address = format!("{APPROVALS_PATH}/{}", one.id);
+        if self.must_open(one, view) {
             let why = "You must open the file before you can approve its release. Open it from the request page, then \
                  confirm.";
-            let page = ProblemPage::new("Nothing was signed.", why).with_next(&address, "Back to the request");
-            return page.page(Some(&self.layout_user()), StatusCode::CONFLICT);
+            return Err(Failure::new(409, "NotReviewed", why));
         }
-        if self.desk.sessions.is_unconfirmed(&one.by.id) {
-            let why = format!(
-                "The sign-in service ended the session for {} without giving a reason. Ask {0} to sign in again \
-                 first.",
-                one.by.name
-            );
-            return self.refuse(StatusCode::FORBIDDEN, "Nothing was signed.", &why);
+        Ok(())
+    }
+
+    /// Revalidates the requester with the identity provider, because the requester may have left the organisation since
+    /// asking for approval. Closes the requester's approvals if that is certain.
+    async fn check_requester(&self, one: &ApprovalRequest) -> Result<(), Failure> {
+        let name = &one.by.name;
+        match self.desk.revalidate_other_user(&one.by).await {
+            Some(Ok(roles)) if roles.sign && (roles.signatory || self.roles.signatory) => Ok(()),
+            Some(Ok(roles)) if roles.sign => {
+                let why = "Either the requester or the person confirming must be an authorised signatory. Ask a \
+                     colleague who is a signatory to confirm this request.";
+                Err(Failure::new(403, "RoleMissing", why))
+            }
+            Some(Ok(_) | Err(RevalidationFailure::Removed)) => {
+                self.desk.close_approvals_requested_by(&one.by).await;
+                Err(Failure::new(403, "RoleMissing", format!("{name} is no longer allowed to sign.")))
+            }
+            Some(Err(RevalidationFailure::Unanswered)) => {
+                let why = "Your organisation's sign-in service is not responding. Try again in a minute.";
+                Err(Failure::new(503, "ProviderUnanswered", why))
+            }
+            Some(Err(RevalidationFailure::SignedOut)) | None => {
+                let why =
+                    format!("The sign-in service has not confirmed the requester. Ask {name} to sign in again first.");
+                Err(Failure::new(403, "SignedOut", why))
+            }
         }
-        // Revalidate the requester with the identity provider, because the requester may have left the organisation
-        // since asking for approval.
-        let first = self.desk.revalidate_other_user(&one.by).await;
-        if first == Some(Err(RevalidationFailure::Unanswered)) {
-            let why = "Your organisation's sign-in service is not responding. Try again in a minute.";
-            return self.refuse(StatusCode::SERVICE_UNAVAILABLE, "Nothing was signed.", why);
-        }
-        if first.is_some_and(|first| !first.is_ok_and(|roles| roles.sign)) {
-            self.desk.close_approvals_requested_by(&one.by).await;
-            return self.show_outcome(&one.id).await;
-        }
-        if first.is_none() && one.by.name == self.session.who.name {
-            // Refuse an approver who has the same name as a requester who is not signed in. They could be the same
-            // person, because a recreated account may share nothing but its name with the old account.
-            let why = "The requester has the same name as you and is not signed in, so the portal cannot verify that \
-                 you are two different people. Ask your colleague to sign in first.";
-            return self.refuse(StatusCode::FORBIDDEN, "Nothing was signed.", why);
-        }
-        let is_signatory = match first {
-            Some(Ok(roles)) => roles.signatory,
-            _ => one.has_signatory(),
+    }
+
+    async fn sign(&self, one: &ApprovalRequest, digest: Option<&str>) -> Response {
+        let address = format!("{APPROVALS_PATH}/{}", one.id);
+        let (status, view) = self.render_form_page(&one.form, &one.fields).await;
+        let shown = (status == StatusCode::OK).then_some(&view);
+        let authorization = FormAuthorization::for_form(self.desk, &self.session, one.act, &one.form, &one.fields);
+        let authorization = Arc::new(authorization.confirming(one, shown));
+        let checks = async {
+            self.check_review(one, digest, &view)?;
+            self.check_requester(one).await
         };
-        if !is_signatory && !self.roles.signatory {
-            let why = "Either the requester or the person confirming must be an authorised signatory. Ask a colleague \
-                 who is a signatory to confirm this request.";
-            return self.refuse(StatusCode::FORBIDDEN, "Nothing was signed.", why);
+        if let Err(why) = checks.await {
+            return self.refuse_action(&authorization, &why, &address).await;
         }
-        let authorization = FormAuthorization::for_form(self.desk, &self.session, one.act, &one.form, &one.fields)
-            .confirming(one, (status == StatusCode::OK).then_some(&view));
-        let authorization = Arc::new(match first {
-            Some(_) => authorization,
-            None => authorization.with_note(format!(
-                "{} was not signed in, so their role was not rechecked with the identity provider",
-                one.by.name
-            )),
-        });
         let form = form_request(&one.form, &self.with_token(&one.fields));
         let response =
             dispatch_to_web_ui(self.desk, form, self.user(authorization.clone()), authorization.clone()).await;
-        if authorization.progress() == SigningProgress::Stale {
-            return self.reauthentication_page(
-                &format!("{APPROVALS_PATH}/{}", one.id),
-                "You can confirm the request when you return.",
-            );
-        }
-        let is_over = match authorization.progress() {
-            SigningProgress::Done | SigningProgress::Failed => true,
-            SigningProgress::Delayed => false,
-            // The web UI either rejected the form before signing, which closes the approval, or could not reach the
-            // service, which leaves it pending.
-            _ => !response.status().is_server_error(),
-        };
-        if is_over {
-            self.desk.requests.remove_where(|other| other.id == one.id);
-        }
-        if authorization.progress() == SigningProgress::Done {
-            let by = self.session.who.name.clone();
-            self.desk.outcomes.add(ApprovalOutcome::new(one, ApprovalResolution::Signed { by }));
-        }
-        if is_over && authorization.progress() == SigningProgress::Begun {
-            self.desk.report_expiry(one, "the content changed or there was nothing left to sign").await;
+        let remove = || self.desk.requests.remove_where(|other| other.id == one.id);
+        match authorization.progress() {
+            SigningProgress::Stale => {
+                return self.reauthentication_page(&address, "You can confirm the request when you return.");
+            }
+            SigningProgress::Done => {
+                remove();
+                let by = self.session.who.name.clone();
+                self.desk.outcomes.add(ApprovalOutcome::new(one, ApprovalResolution::Signed { by }));
+            }
+            SigningProgress::Failed => drop(remove()),
+            // The web UI rejected the form before it asked to sign. That ends the request only if its page shows why.
+            SigningProgress::Begun if !response.status().is_server_error() => {
+                authorization.audit_refusal("the form could not be signed as it was submitted").await;
+                let is_withdrawn = shown.is_some_and(|view| view.intent(&one.form, &one.fields).is_none());
+                if is_withdrawn || has_changed(one.field("seen"), status, &view) {
+                    remove();
+                    self.desk.report_expiry(one, "the content changed or there was nothing left to sign").await;
+                }
+            }
+            _ => {}
         }
         response
     }
@@ -282,33 +300,40 @@ impl UserContext<'_> {
         let reason = collapse_whitespace(reason);
         if !self.roles.sign {
             let typed = Some(reason).filter(|reason| !reason.is_empty());
-            return self.reject_missing_role(FormPermission::Votes, APPROVALS_PATH, typed.into_iter().collect()).await;
+            let path = format!("{APPROVALS_PATH}/{id}/decline");
+            return self.reject_missing_role(FormPermission::Votes, &path, typed.into_iter().collect()).await;
         }
         let length = reason.chars().count();
         if length > MAX_TEXT_CHARS {
             let why = format!("The reason is {length} characters long, but the limit is {MAX_TEXT_CHARS}.");
-            let page =
-                ProblemPage { typed: vec![reason], ..ProblemPage::new("The request has not been declined.", &why) };
+            let page = ProblemPage { typed: vec![reason], ..ProblemPage::new(NOT_DECLINED, &why) };
             return page.page(Some(&self.layout_user()), StatusCode::BAD_REQUEST);
         }
         let Some(answering) = self.desk.requests.claim(id) else {
             return self.show_outcome(id).await;
         };
         let one = &answering.one;
-        self.desk.requests.remove_where(|other| other.id == one.id);
-        if self.session.belongs_to(&one.by, one.account()) {
-            // A requester who cancels their own request does not need to be notified.
-            self.desk.audit_expiry(one, "cancelled by the requester").await;
-        } else {
-            let authorization = FormAuthorization::for_form(self.desk, &self.session, one.act, &one.form, &one.fields)
-                .with_pending_approval(one);
-            let reason = Some(reason).filter(|reason| !reason.is_empty());
-            let declined = AuditEntry { note: reason.clone(), ..authorization.entry(AuditEvent::Declined) };
-            self.desk.audit(declined).await;
-            let by = self.session.who.name.clone();
-            self.desk.outcomes.add(ApprovalOutcome::new(one, ApprovalResolution::Declined { by, reason }));
-        }
-        Redirect::to(APPROVALS_PATH).into_response()
+        let authorization = FormAuthorization::for_form(self.desk, &self.session, one.act, &one.form, &one.fields)
+            .with_pending_approval(one);
+        let reason = Some(reason).filter(|reason| !reason.is_empty());
+        let closing = async {
+            authorization.require_role(FormPermission::Votes).await?;
+            if self.session.belongs_to(&one.by, one.account()) {
+                // A requester who cancels their own request does not need to be notified.
+                return self.close(one, expiry_entry(one, "cancelled by the requester")).await;
+            }
+            self.close(one, AuditEntry { note: reason.clone(), ..authorization.entry(AuditEvent::Declined) }).await?;
+            let declined = ApprovalResolution::Declined { by: self.session.who.name.clone(), reason: reason.clone() };
+            self.desk.outcomes.add(ApprovalOutcome::new(one, declined));
+            Ok(())
+        };
+        let Err(why) = closing.await else {
+            return Redirect::to(APPROVALS_PATH).into_response();
+        };
+        let detail = why.message();
+        authorization.audit_refusal(&format!("when declining: {detail}")).await;
+        let page = ProblemPage { typed: reason.into_iter().collect(), ..ProblemPage::new(NOT_DECLINED, &detail) };
+        page.page(Some(&self.layout_user()), status_of(&why))
     }
 }
 

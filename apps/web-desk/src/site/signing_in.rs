@@ -1,9 +1,6 @@
 //! Sign-in and sign-out through the organisation's identity provider.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use axum::{
     body::{Body, to_bytes},
@@ -20,13 +17,13 @@ use crate::{
     pending_approvals::{Fields, field},
     provider::{AuthenticatedUser, Callback, LogoutRequest},
     roles::{Roles, group_warnings},
-    session::{Session, clear_session_cookie},
+    session::{Session, clear_session_cookie, has_session_cookie},
 };
 
 /// Maximum size of a back-channel logout request from the identity provider.
 const MAX_MESSAGE_BYTES: usize = 128 << 10;
-/// Maximum number of rejected sign-ins written to the audit log per hour. Unauthenticated callers can cause any number,
-/// so the rest go only to the server log.
+/// Maximum number of audit log entries per hour for rejected sign-ins and for sign-outs from unknown sessions.
+/// Unauthenticated callers can cause any number of both.
 const MAX_AUDITED_REFUSALS: usize = 50;
 const HOUR: Duration = Duration::from_secs(3600);
 const REVOCATION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -81,7 +78,7 @@ impl Desk {
                 tracing::error!(%why, "sign-in is unavailable");
                 return misconfigured_page();
             }
-            Err(ProviderError::Refused(why) | ProviderError::Ended(why) | ProviderError::Unconfirmed(why)) => {
+            Err(ProviderError::Refused(why) | ProviderError::Ended(why)) => {
                 tracing::info!(%why, "sign-in was denied");
                 let why = format!("Your organisation's sign-in service denied access: {why}.");
                 return again("You are not signed in.", &why, StatusCode::FORBIDDEN);
@@ -130,18 +127,24 @@ impl Desk {
         refusals.1 - 1
     }
 
-    /// Ends the user's portal session, then sends the browser to the identity provider to sign out there too.
-    pub(crate) async fn sign_out(&self, session: Arc<Session>) -> Response {
-        self.sessions.end(&session);
-        let desk = self.clone();
-        let ended = session.clone();
-        // Revoke the tokens in the background so that the user does not have to wait.
-        tokio::spawn(async move { desk.revoke_tokens(&ended).await });
-        self.audit(AuditEntry::new(AuditEvent::SignedOut, Some(&session.who))).await;
+    /// Ends the browser's portal session, then sends the browser to the identity provider to sign out there too. The
+    /// provider's session can outlive the portal's, so that step is taken even if the portal's session is unknown.
+    pub(crate) async fn sign_out(&self, headers: &HeaderMap) -> Response {
+        let session = self.sessions.find_by_cookie(headers);
+        if let Some(session) = session.clone() {
+            self.sessions.end(&session);
+            self.audit(AuditEntry::new(AuditEvent::SignedOut, Some(&session.who))).await;
+            let desk = self.clone();
+            // Revoke the tokens in the background so that the user does not have to wait.
+            tokio::spawn(async move { desk.revoke_tokens(&session).await });
+        } else if has_session_cookie(headers) && self.count_refusal() < MAX_AUDITED_REFUSALS {
+            let note = "the portal no longer knew the session, for example after a restart";
+            self.audit(AuditEntry::new(AuditEvent::SignedOut, None).with_note(note)).await;
+        }
         let back = format!("{}{SIGNED_OUT_PATH}", self.origin);
-        let leaving = self.provider.logout_request(&session.id_token, &back);
-        let response = match &leaving {
-            Some(leaving) if leaving.is_long => logout_form_page(leaving),
+        let id_token = session.as_ref().map(|session| &*session.id_token);
+        let response = match self.provider.logout_request(id_token, &back).await {
+            Some(leaving) if leaving.is_long => logout_form_page(&leaving),
             leaving => logout_redirect_page(leaving.as_ref()),
         };
         with_cookie(response, clear_session_cookie())
@@ -201,16 +204,15 @@ impl Desk {
 /// Returns a page that redirects to the identity provider's logout endpoint. A page is needed because browsers block a
 /// form submission from redirecting to another site.
 fn logout_redirect_page(leaving: Option<&LogoutRequest>) -> Response {
-    let address = leaving.and_then(LogoutRequest::url);
-    let to = address.as_deref().unwrap_or(SIGNED_OUT_PATH);
-    let page = ProblemPage {
-        label: "Signed out",
-        ..ProblemPage::new(
-            "You have signed out of the portal.",
-            "Next, you will be signed out of your organisation's sign-in service.",
-        )
+    let page =
+        |detail| ProblemPage { label: "Signed out", ..ProblemPage::new("You have signed out of the portal.", detail) };
+    let Some(to) = leaving.and_then(LogoutRequest::url) else {
+        let detail = "The portal could not sign you out of your organisation's sign-in service. Sign out there, or the \
+             next person at this browser can sign in as you.";
+        return page(detail).page(None, StatusCode::OK);
     };
-    let mut response = page.with_next(to, "Continue").page(None, StatusCode::OK);
+    let page = page("Next, you will be signed out of your organisation's sign-in service.");
+    let mut response = page.with_next(&to, "Continue").page(None, StatusCode::OK);
     if let Ok(refresh) = HeaderValue::from_str(&format!("0; url={to}")) {
         response.headers_mut().insert("refresh", refresh);
     }

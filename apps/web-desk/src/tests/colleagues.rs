@@ -60,7 +60,7 @@ async fn ended_session_does_not_close_pending_approvals() {
     assert!(stage.desk.requests.get(&asked.id).is_some());
     // Let the remaining session expire through inactivity.
     stage.session("lea").simulate_idle(Duration::from_secs(3600));
-    assert!(stage.desk.session_of(&laptop.who).is_none());
+    assert!(phone.get(&stage, "/desk/record").await.location.starts_with("/desk/sign-in"));
     assert!(stage.desk.requests.get(&asked.id).is_some());
 }
 

@@ -129,6 +129,7 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
     let contract = id.clone();
     let stored = name.clone();
     crate::user::describe_signature(&format!("store the key {name} in {id}{}", host.intent_suffix()));
+    host.declare(visit.service(), &id, &name).await?;
     let options = SecretOptions::default().replace(is_replacing).allow_trusted_host(host.is_allowed);
     let sent = visit
         .session

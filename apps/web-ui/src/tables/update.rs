@@ -114,6 +114,7 @@ async fn use_file(
         host.intent_suffix(),
         file.intent_suffix()
     ));
+    host.declare(visit.service(), contract, name).await?;
     let new = NewVersion {
         contract,
         name,
