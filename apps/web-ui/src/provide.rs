@@ -276,6 +276,7 @@ async fn send(
         host.intent_suffix(),
         file.intent_suffix()
     ));
+    host.declare(visit.service(), contract, name).await?;
     let request = Request {
         contract,
         name,
