@@ -257,6 +257,7 @@ all_confirm() {
 machine_is_lost() {
     as ada
     cgs ledger backup backup
+    cgs service certificate > service_cert.pem
     stop_node
     rm -r "$world/at/server"
 }
