@@ -127,6 +127,7 @@ fn admit_consent<'a>(
     let mut last_withdrawal = None;
     for (grant, what) in grants {
         let withdrawal = grant.last_withdrawal(tx);
+        precondition.require_after(tx, withdrawal)?;
         precondition.check(withdrawal, &what)?;
         last_withdrawal = last_withdrawal.max(withdrawal);
     }

@@ -309,15 +309,14 @@ impl SecretWrite {
         let precondition =
             Precondition::from_query(input)?.and_signed(self.signed.as_ref().map(SignedConsent::read_at));
         let mut last_change = None;
-        if precondition.is_given() {
-            for contract in &terms::lineage(tx, input.param("contractId"))? {
-                let stored = table(contract).written(tx, id);
-                let deleted = Grant::Secret { contract, id }.last_withdrawal(tx);
-                last_change = last_change.max(stored).max(deleted);
+        for contract in &terms::lineage(tx, input.param("contractId"))? {
+            last_change = last_change.max(Grant::Secret { contract, id }.last_withdrawal(tx));
+            if precondition.is_given() {
+                last_change = last_change.max(table(contract).written(tx, id));
             }
         }
         let what = format!("The secret '{id}' was stored or deleted");
-        Ok(precondition.check(last_change, &what).err())
+        Ok(precondition.require_after(tx, last_change).and(precondition.check(last_change, &what)).err())
     }
 }
 

@@ -8,11 +8,11 @@
 //! deleted secret has no record.
 
 use handler::{ApiError, Input, Result};
-use kv::{Tx, TxId};
-use protocol::codes;
+use kv::{Tx, TxId, UNIT_KEY};
+use protocol::{LEVEL_9, codes, tables::RESUME_MODE};
 use serde_json::json;
 
-use crate::{authorisation::Principal, records};
+use crate::{authorisation::Principal, format_level::has_level, records};
 
 /// Private table with an entry for every consent that has ever been withdrawn and every secret that has ever been
 /// deleted. An entry's version is the transaction of the latest withdrawal.
@@ -65,8 +65,7 @@ pub(crate) fn deleted_secrets(tx: &mut Tx) -> Result<Vec<(String, String)>> {
     keys.iter().map(parse).collect()
 }
 
-/// The transaction at which the caller read the service state. Azure CGS clients do not send one, so their requests are
-/// unconditional.
+/// The transaction at which the caller read the service state. Azure CGS clients do not send one.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Precondition(Option<TxId>);
 
@@ -96,6 +95,26 @@ impl Precondition {
     /// Returns whether the request has a precondition.
     pub(crate) fn is_given(&self) -> bool {
         self.0.is_some()
+    }
+
+    /// Rejects a request without a precondition if there has been a `withdrawal`, which the request may predate (D217).
+    /// A service in the `auto` resume mode is exempt, because it has chosen to let its host undo withdrawals.
+    ///
+    /// # Errors
+    /// 412 `PreconditionFailed`
+    pub(crate) fn require_after(self, tx: &mut Tx, withdrawal: Option<TxId>) -> Result {
+        let Some(withdrawal) = withdrawal.filter(|_| !self.is_given() && has_level(tx, LEVEL_9)) else {
+            return Ok(());
+        };
+        if tx.get(RESUME_MODE, &UNIT_KEY).is_some_and(|mode| mode == r#""auto""#) {
+            return Ok(());
+        }
+        let message = format!(
+            "This request would undo your withdrawal in transaction {withdrawal}, and may have been sent before it. \
+             Check the current state, and repeat the request with {PARAMETER} set to that response's \
+             x-ms-ccf-transaction-id, or use cgs or its member agent."
+        );
+        Err(ApiError::new(412, codes::PRECONDITION_FAILED, message))
     }
 
     /// Rejects the request if `change` happened after the caller's read. `what` describes the change, and starts the

@@ -110,7 +110,7 @@ fn d56_delayed_consent_does_not_undo_a_withdrawal() {
         let delayed = service.current_precondition();
         service.switch(withdraw, "active", "").unwrap();
         assert_eq!(refused(service.switch(give, "active", &delayed)), STALE);
-        // Azure CGS clients send no precondition.
+        // Below format level 9, the precondition is optional.
         service.switch(give, "active", "").unwrap();
     }
 }
@@ -185,5 +185,34 @@ fn d56_malformed_precondition_is_refused() {
         let why = Service::new().switch(enable_contract, "active", query).unwrap_err();
         assert_eq!((why.status, why.code), (400, "InvalidInput"));
         assert!(why.message.contains("such as 2.17"), "{why}");
+    }
+}
+
+#[test]
+fn d217_request_without_a_precondition_does_not_undo_a_withdrawal() {
+    for (mode, expected) in [("witnessed", Err(STALE)), ("recovery", Err(STALE)), ("auto", Ok(()))] {
+        let outcome = |result: Result| result.map_err(|why| (why.status, why.code));
+        let at_level_9 = |option| {
+            let mut service = Service { option, ..Service::new() };
+            service.tx.put(protocol::tables::FORMAT, UNIT_KEY.to_vec(), "9");
+            service.tx.put(RESUME_MODE, UNIT_KEY.to_vec(), json!(mode).to_string());
+            service
+        };
+        for (give, withdraw, option) in SWITCHES {
+            let mut service = at_level_9(option);
+            service.switch(withdraw, "other", "").unwrap();
+            service.switch(give, "active", "").unwrap();
+            service.switch(withdraw, "active", "").unwrap();
+            assert_eq!(outcome(service.switch(give, "active", "")), expected);
+            service.switch(give, "active", &service.current_precondition()).unwrap();
+        }
+        let mut service = at_level_9("execution");
+        service.put("", "value", "one").unwrap();
+        service.put("", "value", "two").unwrap();
+        service.delete();
+        for field in ["value", "valueIfAbsent"] {
+            assert_eq!(outcome(service.put("", field, "one")), expected);
+        }
+        service.put(&service.current_precondition(), "value", "one").unwrap();
     }
 }
