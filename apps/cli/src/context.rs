@@ -265,6 +265,9 @@ impl Context {
 
     /// Like [`Self::online`], for `work` that sends `withdrawals`. The profile keeps them before it connects, so that
     /// they are sent later if the command fails or is interrupted.
+    ///
+    /// Confirming a restart sends them too, so `work` that deletes a secret must call [`Self::confirm_restart`] itself,
+    /// once it has checked the deletion.
     pub(crate) async fn withdrawing(
         &self,
         withdrawals: &[AccessWithdrawal],
@@ -281,6 +284,9 @@ impl Context {
             }
         }
         let work = async |session: &Session| {
+            if !withdrawals.iter().any(AccessWithdrawal::is_deletion) {
+                self.confirm_restart(session).await?;
+            }
             let outcome = work(session).await;
             if let Err(CliError::Usage(_) | CliError::Argument(_)) = outcome {
                 for withdrawal in withdrawals.iter().filter(|withdrawal| !earlier.contains(withdrawal)) {
@@ -387,10 +393,8 @@ impl Context {
             // delivered.
             Err(why) => self.note(format!("warning: could not report the accepted rollback to the service yet: {why}")),
         }
-        if self.confirms_restarts {
-            Box::pin(self.confirm_restart(&service)).await?;
-        }
         if resends_withdrawals {
+            self.confirm_restart(&service).await?;
             self.resend_withdrawals(&service, &[]).await;
         }
         let session = Session { service, profile };
@@ -433,8 +437,11 @@ impl Context {
 
 impl Context {
     /// Confirms a restart that has lost nothing, or says why the member must decide. Only a rollback stops the command.
-    async fn confirm_restart(&self, service: &Service) -> Result {
-        match restart::confirm_automatically(service, |_| Ok(())).await {
+    pub(crate) async fn confirm_restart(&self, service: &Service) -> Result {
+        if !self.confirms_restarts {
+            return Ok(());
+        }
+        match Box::pin(restart::confirm_automatically(service, |_| Ok(()))).await {
             Ok(RestartOutcome::NotAwaited) => {}
             Ok(RestartOutcome::Confirmed) => {
                 self.note("note: confirmed the service's restart, which lost nothing that you had seen")

@@ -153,7 +153,10 @@ pub(crate) async fn run(verb: &SecretCommand, context: &Context) -> Result {
         }
         SecretCommand::Delete { contract, name } => {
             let name = own_name(name, context)?;
-            let work = async |session: &Session| delete(contract, name, session, context).await;
+            let work = async |session: &Session| {
+                context.confirm_restart(session).await?;
+                delete(contract, name, session, context).await
+            };
             context.withdrawing(&[AccessWithdrawal::secret(contract, name)], work).await
         }
     }

@@ -9,11 +9,9 @@ use workflows::data_sets::other_contracts_note;
 
 use crate::context::{Context, Session};
 
-// What can undo a withdrawal that no countersigning profile has.
+/// What can undo a withdrawal that no countersigning profile has.
 const HIDDEN_COPY: &str =
     "note: a host that controls most nodes can keep a hidden copy of the service, which ignores this withdrawal";
-const OTHER_MACHINES: &str = "note: if you also use cgs or an agent on another machine, repeat this command there, or \
-    that machine could confirm a restart that undoes the withdrawal";
 
 /// Returns `None` if the caller has no data in the contract. A failure does not change the command's exit code.
 pub(crate) async fn read(contract: &str, session: &Session, context: &Context) -> Option<Guarantee> {
@@ -49,12 +47,9 @@ pub(crate) async fn note_withdrawals(
 ) {
     let is_countersigned = withdrawals.iter().all(|withdrawal| session.holds_everywhere(withdrawal));
     let (guarantee, others) = tokio::join!(read(contract, session, context), other_contracts_note(session, contract));
-    if !is_countersigned {
-        // Without a TEE, the host needs no copy to read the data.
-        if guarantee.as_ref().is_none_or(|found| !found.lacks(Condition::Tee)) {
-            context.note(HIDDEN_COPY);
-        }
-        context.note(OTHER_MACHINES);
+    // Without a TEE, the host needs no copy to read the data.
+    if !is_countersigned && guarantee.as_ref().is_none_or(|found| !found.lacks(Condition::Tee)) {
+        context.note(HIDDEN_COPY);
     }
     if let Some(others) = others {
         context.note(format!("note: {}", one_line(&others)));

@@ -440,6 +440,27 @@ fn d216_profile_does_not_confirm_the_loss_of_another_profiles_withdrawal() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn d216_withdrawals_confirm_a_restart_but_check_a_deletion_first() {
+    let (_scratch, mut node, me) = open_service();
+    me.write("trial.json", &json!({"purpose": "trial"}));
+    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    me.decide("contract propose trial");
+    me.run_line("secret put trial password --value x").expect_exit(0);
+    for (line, succeeds, secrets) in [
+        ("data remove trial password --yes", false, 1),
+        ("secret delete trial password", true, 0),
+        ("consent withdraw trial", true, 0),
+    ] {
+        node.kill();
+        node.start();
+        let output = me.run_line(line);
+        assert_eq!(output.code == 0, succeeds, "{output:#?}");
+        assert_eq!(me.run_json("secret list trial").as_array().unwrap().len(), secrets, "{line}");
+    }
+}
+
+#[test]
 fn d216_restored_profile_does_not_confirm_automatically() {
     let (_scratch, mut node, me) = open_service();
     me.run_line("contract list").expect_exit(0);

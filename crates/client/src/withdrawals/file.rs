@@ -51,7 +51,8 @@ impl AccessWithdrawal {
         Self { contract: contract.to_owned(), item }
     }
 
-    pub(super) fn is_deletion(&self) -> bool {
+    /// Returns whether the withdrawal deletes a secret.
+    pub fn is_deletion(&self) -> bool {
         matches!(self.item, ConsentItem::Secret { .. })
     }
 

@@ -49,6 +49,7 @@ pub(super) async fn run(args: &RemoveArgs, context: &Context) -> Result {
                 let _ = profiles.discard_withdrawal(&profile, withdrawal);
             }
         }
+        context.confirm_restart(session).await?;
         let contract = &removal.contract;
         let is_table = removal.is_table;
         let deleted = removal.run().await?;
