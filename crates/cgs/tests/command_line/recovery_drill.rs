@@ -28,7 +28,9 @@ use damage::{DAMAGES, Damage, DamagedCopy};
 /// `abandoned` is the backup from before the rollback and `backup` is the current one. Both have several chunks and a
 /// snapshot. `early` is from before the histories diverged.
 fn forked_service() -> (TempDir, Node, TestUser) {
-    let (scratch, mut node, first) = open_service();
+    // The restored service must accept writes from a new profile, which cannot confirm the restart.
+    let (scratch, mut node, first) =
+        crate::support::open_service_with(|node| node["command"]["start"]["resume"] = "auto".into());
     first.run_line("member rehearse").expect_exit(0);
     first.write("text.json", &json!({"text": "§ 1"}));
     first.write("snapshot.json", &json!({"actions": [{"name": "trigger_snapshot"}]}));

@@ -204,6 +204,9 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         me.run_line("secret put study-2 patients --value other --replace").expect_exit(0);
         assert!(refresh("study-2").contains("Queries on the table fail until the file is there"));
 
+        // A second profile keeps the commands and the web UI from confirming restarts automatically.
+        TestUser::new(&me.directory, "laptop").run_line(&crate::support::login("me", &node)).expect_exit(0);
+
         // The key is deleted although the withdrawal of consent, which comes first, is only pending.
         node.kill();
         node.start();

@@ -60,8 +60,6 @@ found() {
     as helio server
     cgs node init . --strict --founder "$1" --address 10.0.0.5:8080
     keys_of "$1"
-    jq ".command.start.resume = \"${resume:-auto}\"" node.json > new.json
-    mv new.json node.json
     start_node
     cp service_cert.pem "$world/at/desk/"
     mv "$1"_* "$world/at/desk/"
@@ -223,11 +221,6 @@ policy_is_written() {
   "uvm_endorsements-feed": ["ContainerPlat-AMD-UVM"]
 }
 END
-}
-
-# The service of three members, which waits for them after a restart.
-witnessed_service() {
-    resume=witnessed service
 }
 
 start_node() {
