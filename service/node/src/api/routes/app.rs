@@ -407,7 +407,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         ),
         write_body(Post, "/profiles", profiles::register_profile)
             .auth(MEMBERS)
-            .after_restart(Everyone)
+            .after_restart(Authenticated)
             .summary("Registers one of the caller's client profiles, and returns whether it is the only one."),
         ledger("/changes", changes::list_changes)
             .served_while_closed()

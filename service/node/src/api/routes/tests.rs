@@ -162,10 +162,10 @@ fn d31_only_reads_are_served_before_restart_is_confirmed() {
     ];
     assert_eq!(served(&Caller::anonymous()), reads);
     // Before the restart is confirmed, members and users are also served on the read routes that they share with clean
-    // rooms.
+    // rooms, and members can register their profiles.
     let member = served(&Caller::identified(CallerPolicy::MemberCert, "m"));
     let more: Vec<_> = member.iter().filter(|route| !reads.contains(&route.as_str())).collect();
-    assert!(more.iter().all(|route| route.starts_with("POST ")) && more.len() == 11, "{more:?}");
+    assert!(more.iter().all(|route| route.starts_with("POST ")) && more.len() == 12, "{more:?}");
 }
 
 #[test]
