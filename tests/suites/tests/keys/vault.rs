@@ -63,9 +63,8 @@ async fn member_identity_survives_new_vault_key_versions() -> Result<()> {
     let earlier = format!("{certificate}/{first}");
     stage.log_in("ada", &["--member-key", &earlier])?;
     stage.forget_version(&first)?;
-    let said =
-        let create = ["contract", "create", "refused", "--file", "contract.json", "--allow-unreviewed"];
-        stage.expect_failure(&create, "The vault renewed")?;
+    let create = ["contract", "create", "refused", "--file", "contract.json", "--allow-unreviewed"];
+    let said = stage.expect_failure(&create, "The vault renewed")?;
     assert!(said.contains(&format!("now uses {certificate}/{second}")), "{said}");
     let (_, command) = said.split_once(" login ").ok_or("no command")?;
     assert!(command.contains(&earlier), "{command}");
