@@ -496,7 +496,8 @@ def test_a_table_changes_with_its_files(browser: Browser, study: Study) -> None:
     expect(page.get_by_role("alert")).to_be_hidden()
 
     page.get_by_text("Withdraw", exact=True).click()
-    page.get_by_role("button", name="Sign: withdraw the table visits").click()
+    page.get_by_role("button", name="Pause visits and continue").click()
+    page.get_by_role("button", name="Sign: remove visits").click()
     expect(page.get_by_text("You have withdrawn this table.")).to_be_visible()
     looker.goto(page.url)
     look(looker, "table")

@@ -366,7 +366,7 @@ def test_replaced_input_releases_nothing(parties: Consortium) -> None:
     ada("secret delete trial visits")
 
 
-def test_removed_input_closes_its_output_and_new_file_names_resumed_jobs(parties: Consortium) -> None:
+def test_removed_input_closes_its_output_and_ends_the_approval(parties: Consortium) -> None:
     ada = parties.ada
     file = parties.directory / "beds.csv"
     provide = f"data provide trial beds.csv --raw --to {parties.trial.about['data']}"
@@ -377,30 +377,29 @@ def test_removed_input_closes_its_output_and_new_file_names_resumed_jobs(parties
     ada("job approve trial beds")
     run = parties.birch("job run trial beds --wait").strip()
     assert run in ada("status")
-    assert "can never be opened again" in parties.call("ada", "data remove trial beds").stderr
+    unconfirmed = ada("data remove trial beds", 1)
+    assert f"the result {run} in trial, which awaits review" in unconfirmed
+    assert "the approval of trial.beds.job-1" in unconfirmed
+    assert "has paused beds" in ada(f"result review trial {run}", REFUSED)
+    ada("data remove trial beds --keep")
+    assert "WRONGFILE" in ada(f"result review trial {run}")
+    assert "can never be opened again" in parties.call("ada", "data remove trial beds --yes").stderr
 
     file.write_text("ward\nheart\n")
-    provided = parties.call("ada", f"{provide} --output json")
-    assert "beds (version 1, 1 run left) can run again" in provided.stderr
-    assert [job["name"] for job in json.loads(provided.stdout)["resumedJobs"]] == ["beds"]
+    assert json.loads(ada(f"{provide} --output json"))["resumedJobs"] == []
+    assert "propose the job again" in parties.birch("job run trial beds", REFUSED)
+    assert "no longer approved" in ada("job show trial beds")
     assert run not in ada("status")
     assert "closed for good" in ada(f"result review trial {run}", REFUSED)
     assert "closed for good" in ada(f"result show trial {run}")
     assert "closed for good" in parties.call("ada", f"review trial {run}").stderr
     ada(f"review trial {run} --reject --reason unneeded")
 
+    ada("job propose trial beds.sql --input ada/beds --later-versions ada/beds --asker birch")
+    ada("job approve trial beds")
     later = parties.birch("job run trial beds --wait").strip()
     assert "heart" in ada(f"result review trial {later} --reject unneeded")
-    ada("data remove trial beds")
-
-    # Neither a job that the owner has paused nor a proposed one can run again.
-    ada(provide)
-    ada("job propose trial beds.sql --name paused --input ada/beds --later-versions ada/beds")
-    ada("job approve trial paused")
-    ada("consent withdraw trial --document trial.paused.job-1")
-    ada("job propose trial beds.sql --name proposed --input ada/beds --later-versions ada/beds")
-    ada("data remove trial beds")
-    assert json.loads(ada(f"{provide} --output json"))["resumedJobs"] == []
+    # The job has no run left, and its output is rejected, so a script needs no confirmation.
     ada("data remove trial beds")
 
 

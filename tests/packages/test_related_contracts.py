@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import json
+import os
+import pty
 from typing import TYPE_CHECKING
 
 import pytest
 
+import tools
 from organisations import PATIENTS, Organisation, partners
 
 if TYPE_CHECKING:
@@ -79,3 +82,24 @@ def test_d190_dated_file_is_offered_as_a_refresh(ada: Organisation) -> None:
     said = ada.run("cgs data provide study patients-2027-03.csv --allow-trusted-host")
     assert "pass --name patients\n" in said
     assert "provided ada/patients-2027-03 to study" in said
+
+
+def test_d211_declining_a_removal_lifts_only_its_own_pause(ada: Organisation) -> None:
+    def state() -> str:
+        return str(ada.json("cgs table list stats")[0]["state"])
+
+    def decline() -> None:
+        keyboard, terminal = pty.openpty()
+        process = ada.spawn("cgs data remove stats patients", stdin=terminal, stdout=terminal, stderr=terminal)
+        os.write(keyboard, b"n\n")
+        assert process.wait(tools.LIMIT) == 0
+        os.close(terminal)
+        os.close(keyboard)
+
+    decline()
+    assert state() == "available"
+    ada.run("cgs consent withdraw stats --document stats.patients")
+    decline()
+    assert state() == "paused"
+    assert "patients is paused" in ada.type("cgs data remove stats patients")
+    assert state() == "withdrawn"

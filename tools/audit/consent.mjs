@@ -11,7 +11,7 @@ import { hasCustodyLevel } from "./custody-chain.mjs";
 import { departedApprover, hasRemovedOwner, predatesDepartures, votelessKey, withdrawalCounts } from "./departures.mjs";
 import { compareWrites } from "./expected-writes.mjs";
 import { jobOf } from "./jobs.mjs";
-import { memberInfo } from "./lookups.mjs";
+import { formatLevel, memberInfo } from "./lookups.mjs";
 import { awaited as unconfirmedVoters, decides, expectedVoters, hasVote } from "./resumes.mjs";
 import {
   ACCEPTED_CONTRACTS, ACCEPTED_USER_DOCUMENTS, CHARGES, CONTRACT_TERMS, DOCUMENT_STATUS, EXECUTION_STATUS, MEMBERS_INFO,
@@ -259,6 +259,8 @@ function isRegistered([id, , kind], state) {
 
 // ---- After a recovery ----
 
+const INHERITED_LIMITS_LEVEL = 9;
+
 // What was counted or withdrawn after the end of the recovered files is lost. So a contract that depends on it waits for all who
 // decide on it; the members for whom it waits. A handover loses nothing.
 export function awaitedSinceRecovery(contract, terms, state) {
@@ -274,7 +276,7 @@ export function awaitedSinceRecovery(contract, terms, state) {
   return awaited.length > 0 && dependsOnEarlier(contract, terms, seqnoOf(created), state) ? awaited : [];
 }
 
-// Limits and jobs end with their contract; budgets and withdrawals go on under the contract that replaces it.
+// Jobs end with their contract, as limits do below format level 9; budgets and withdrawals go on under the contract that replaces it.
 function dependsOnEarlier(contract, { budgets, limits }, recovered, state) {
   const isEarlier = (table, key) => state.written(table, key) < recovered;
   const isByMaker = (id) => {
@@ -287,7 +289,8 @@ function dependsOnEarlier(contract, { budgets, limits }, recovered, state) {
     return document?.contractId === textOf(contract) && jobOf(document) !== undefined;
   };
   const hasJob = () => state.entries(ACCEPTED_USER_DOCUMENTS).some(isEarlierJob);
-  const isCounted = (id) => budgets?.length > 0 || (id === contract && (limits?.length > 0 || hasJob()));
+  const isLimited = (id) => limits?.length > 0 && (id === contract || formatLevel(state) >= INHERITED_LIMITS_LEVEL);
+  const isCounted = (id) => budgets?.length > 0 || isLimited(id) || (id === contract && hasJob());
   const ids = lineageOf(textOf(contract), state).map(binaryOf);
   return ids.some((id) => !(state.written(ACCEPTED_CONTRACTS, id) > recovered) && (isCounted(id) || isByMaker(id)));
 }

@@ -133,6 +133,10 @@ test("contracts with something to lose wait for their parties after a recovery",
   assert.match(faultOf([[CONTRACT_TERMS, "new", limited], recovery]), /before member ada had signed/);
   const later = [signed("ada"), recovery, [ACCEPTED_CONTRACTS, "later", {}], [CONTRACT_TERMS, "later", limited]];
   assert.equal(faultOf(later, [RELEASES, "later", SECRET]), "");
+  const replacement = [CONTRACT_TERMS, "later", { terms: { ...limited.terms, replaces: "new" } }];
+  const amendedAt = (level) => faultOf([[FORMAT, ONLY, level], ...later, replacement], [RELEASES, "later", SECRET]);
+  assert.doesNotMatch(amendedAt(8), /had signed/);
+  assert.match(amendedAt(9), /before member birch had signed/, "the replacement counts the releases that may be lost");
 });
 
 test("a run's result needs consent to its job, except for a rejection", () => {

@@ -72,6 +72,7 @@ mod proposals;
 mod provide;
 mod questions;
 mod read_marks;
+mod removal;
 mod restart;
 mod results;
 mod rich_text;
@@ -207,6 +208,7 @@ fn routes() -> Routes {
         start::routes(),
         tables::routes(),
         provide::routes(),
+        removal::routes(),
     ];
     areas.into_iter().fold(Routes::new(), Routes::merge)
 }

@@ -36,7 +36,7 @@ pub(crate) use removals::Removals;
 /// Blocks starting or answering a question, and releasing its answer, while consent to its analysis or to one of its
 /// tables is withdrawn, or while a table's key is deleted. A deletion also closes the earlier questions for good
 /// ([`Removals`]). For a job, its inputs take the place of the tables. `id` can be any result ID. A result that does
-/// not answer a question passes unless a countersigner has left.
+/// not answer a question passes unless a removal has closed it, or an owner is about to remove its data.
 ///
 /// # Errors
 /// 403 `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`, and for a job `PartyMissing`; 503 while an approver
@@ -45,6 +45,7 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
     if let Some(closure) = Removals::new(contract).closure(tx, id)? {
         return Err(ApiError::forbidden(codes::TABLE_KEY_DELETED, closure.message));
     }
+    secrets::pause::require_unaffected(tx, contract, id)?;
     let Some(question) = QuestionRecord::find(tx, contract, id)? else {
         return Ok(());
     };
@@ -58,6 +59,32 @@ pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Res
         }
         for table in tables_of(tx, contract, &question, &approved)? {
             require_table_consent(tx, contract, &table)?;
+        }
+    }
+    Ok(())
+}
+
+/// Withholds the key `id` while its table is paused, or has not been carried over to `contract` (D214). `holder` is the
+/// contract under which the key is stored.
+///
+/// # Errors
+/// 403 `UserDocumentRuntimeOptionDisabled`; 503 while an approver has not confirmed a restart or recovery.
+pub(crate) fn require_table_approval(tx: &mut Tx, contract: &str, holder: &str, id: &str) -> Result {
+    let keys = Vec::from_iter(SecretId::parse(id));
+    for version in terms::lineage(tx, contract)? {
+        let descriptions = jobs::inputs::table_descriptions(tx, &version, &keys)?;
+        if let Some(earlier) = descriptions.first().filter(|_| version != contract) {
+            let message = format!(
+                "The table {earlier} has not been carried over to contract '{contract}', so its key is withheld. Its \
+                 owner can carry it over with `cgs table carry-over`, or provide the data again."
+            );
+            return Err(ApiError::forbidden(codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED, message));
+        }
+        for document in &descriptions {
+            require_document_consent(tx, contract, document)?;
+        }
+        if !descriptions.is_empty() || version == holder {
+            break;
         }
     }
     Ok(())

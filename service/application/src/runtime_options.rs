@@ -17,6 +17,7 @@ use crate::{
     authorisation::{Principal, PrincipalKind, authorise, authorise_write, require_active_member},
     countersigning,
     drafts::USER_DOCUMENT,
+    jobs::inputs::approval_obstacle,
     option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
     principal::stored_approvers,
     records::{ACCEPTED_CONTRACTS, DocumentRecord},
@@ -297,13 +298,16 @@ pub(crate) fn approver_consents(tx: &mut Tx, document: &str, accepted: &Value, p
 type Successors = BTreeMap<String, String>;
 
 /// Returns the error that blocks the use of an accepted document regardless of consent, if an approver has departed, or
-/// has yet to confirm a restart or recovery.
+/// has yet to confirm a restart or recovery, or if a removal has ended a job's approval.
 fn document_obstacle(
     tx: &mut Tx,
     document: &str,
     accepted: &Value,
     successors: &Successors,
 ) -> Result<Option<ApiError>> {
+    if let Some(why) = approval_obstacle(tx, document, accepted) {
+        return Ok(Some(why));
+    }
     let approvers = current_approvers(accepted, successors)?;
     if let Some(why) =
         departures::document_obstacle(tx, document, &approvers, codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED)

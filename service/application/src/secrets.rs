@@ -7,6 +7,7 @@
 pub(crate) mod grants;
 pub(crate) mod history;
 mod inputs;
+pub(crate) mod pause;
 pub(crate) mod tie;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
@@ -35,7 +36,7 @@ use crate::{
     deposit_request::{ConditionalDeposit, DepositRequest, check_custody},
     drafts,
     format_level::{self, has_level_2},
-    question_consent::Removals,
+    question_consent::{Removals, require_table_approval},
     records::{self, DELETED_SECRETS, SecretRecord, add_some},
     signed_consent::{self, SignedConsent},
     terms, trusted_host, unconfirmed_members,
@@ -44,6 +45,7 @@ use crate::{
 use history::Safeguard;
 pub use inputs::{get_file, granted_input, list_inputs};
 pub(crate) use inputs::{of_parties, require_party};
+pub use pause::{pause_secret, resume_secret};
 use tie::{Tie, TiedRelease};
 
 /// Maximum length of a secret, in UTF-16 code units, matching Azure CGS.
@@ -285,12 +287,9 @@ impl SecretWrite {
         let policy = self.conditions.policy.as_deref();
         let tie = policy.map(|digest| Tie::new(tx, contract, id, digest, self.clock));
         tie::set(tx, contract, id, tie.transpose()?.as_ref());
-        let is_grant =
-            |record: &Value| SecretRecord::new(record).value.is_some_and(|value| grants::is_data_grant(id, value));
         // Overwriting a data grant with anything else removes the data, like a deletion.
-        let could_remove = !is_grant(record) && format_level::has_level(tx, REMOVAL_LEVEL);
-        if could_remove && locate(tx, contract, id)?.is_some_and(|(_, previous)| is_grant(&previous)) {
-            Removals::record(tx, contract, id)?;
+        if !is_data_record(id, record) && format_level::has_level(tx, REMOVAL_LEVEL) && is_data(tx, contract, id)? {
+            Removals::record(tx, contract, id, true)?;
         }
         let is_tied = policy.is_some() && !Attributes::of(record).allows_trusted_host;
         let safeguards =
@@ -318,6 +317,15 @@ impl SecretWrite {
         let what = format!("The secret '{id}' was stored or deleted");
         Ok(precondition.require_after(tx, last_change).and(precondition.check(last_change, &what)).err())
     }
+}
+
+/// Returns whether the secret `id` exists and is a data grant.
+pub(crate) fn is_data(tx: &mut Tx, contract: &str, id: &str) -> Result<bool> {
+    Ok(locate(tx, contract, id)?.is_some_and(|(_, record)| is_data_record(id, &record)))
+}
+
+fn is_data_record(id: &str, record: &Value) -> bool {
+    SecretRecord::new(record).value.is_some_and(|value| grants::is_data_grant(id, value))
 }
 
 /// Returns whether the owner has deleted a secret and not stored it again.
@@ -385,7 +393,7 @@ pub(crate) fn version_of(tx: &mut Tx, table: &str, id: &str) -> String {
 /// 404 `SecretNotFound`; 403 `NotParty` if the contract's terms withhold the secret from its clean rooms; 503
 /// `ServiceResuming` if the secret's owner is being removed and has not confirmed the last restart; 403
 /// `TrustedHostNotAllowed` for a trusted host, unless the owner has allowed it; 403 `OwnerLeft` or
-/// `PolicyNotApproved`.
+/// `PolicyNotApproved`; 403 `UserDocumentRuntimeOptionDisabled` if the owner has paused the data or not carried it over.
 pub(crate) fn find(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<(String, Value)> {
     countersigning::require_no_departure(tx, request.contract(), Some(grants::owner_of(id)))?;
     let (holder, record) = locate(tx, request.contract(), id)?.ok_or_else(|| not_found(id))?;
@@ -394,6 +402,12 @@ pub(crate) fn find(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<(
     countersigning::require_nomination(tx, request.contract(), grants::owner_of(id))?;
     if let Some(why) = owner_obstacle(tx, id)? {
         return Err(why);
+    }
+    if format_level::has_level(tx, protocol::LEVEL_9) {
+        pause::require_unpaused(tx, request.contract(), id)?;
+        if is_data_record(id, &record) {
+            require_table_approval(tx, request.contract(), &holder, id)?;
+        }
     }
     let release = TiedRelease {
         id,
@@ -483,7 +497,8 @@ pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 /// `POST /app/contracts/{contractId}/secrets/{secretName}/delete`: deletes one of the caller's secrets. The secret is
 /// also deleted from the contracts that this contract replaced, because it would otherwise be inherited from them. The
 /// deletion is recorded in a public table, with the caller's signature if the body is `{request}`. From format level
-/// 8, deleting a data key closes the queries and runs that have read the data, and their results, for good.
+/// 8, deleting a data key closes the queries and runs that have read the data, and their results, for good. From level 9, it
+/// also ends the approval of the jobs that read the data, and closes every other result that follows a release of the key.
 ///
 /// # Errors
 /// Any error from [`authorise_write`]; 403 `SecretOwnerNotSupported` (D9), 404 `SecretNotFound`.
@@ -492,6 +507,8 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     let contract = input.param("contractId");
     let name = input.param("secretName");
     let id = SecretId::new(owner(caller)?, name).to_string();
+    // A record that cannot be read must not prevent its deletion.
+    let was_data = is_data(tx, contract, &id).unwrap_or(true);
     let mut is_found = false;
     let lineage = terms::lineage(tx, contract)?;
     for contract in &lineage {
@@ -509,7 +526,7 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     for contract in &lineage {
         Grant::Secret { contract, id: &id }.record_withdrawal(tx);
     }
-    Removals::record(tx, contract, &id)?;
+    Removals::record(tx, contract, &id, was_data)?;
     signed_consent::record_withdrawal(tx, caller, input, item, ConsentAction::Delete);
     let by = caller.principal();
     let record = json!({ "secretId": id, "id": by.id, "idType": by.kind.name() });

@@ -217,6 +217,11 @@ pub(crate) fn lineage(tx: &mut Tx, contract: &str) -> Result<Vec<String>> {
     Ok(lineage.all().map(|(contract, _)| contract.to_owned()).collect())
 }
 
+/// Returns the ID of the first contract in a chain of replacements.
+pub(crate) fn first_version(tx: &mut Tx, contract: &str) -> Result<String> {
+    Ok(lineage(tx, contract)?.pop().unwrap_or_else(|| contract.to_owned()))
+}
+
 /// Follows a contract's chain of replacements and returns the latest contract's ID, or the contract's own ID if it has
 /// not been replaced.
 pub(crate) fn latest(tx: &mut Tx, contract: &str) -> Result<String> {

@@ -133,9 +133,7 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
         match workflows::tables::consent_note(session, &one.contract, document).await {
             Ok(Some(note)) => context.remark(&format!("note: {}", one_line(&note))),
             Ok(None) => {}
-            Err(why) => {
-                context.note(format!("warning: could not check whether a table's key is still available: {why}"))
-            }
+            Err(why) => context.note(format!("warning: could not read the table's state: {why}")),
         }
     }
     if to == Switch::Disabled {

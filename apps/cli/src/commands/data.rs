@@ -88,9 +88,9 @@ pub(crate) enum DataCommand {
     /// Deletes the grant and the files that `cgs data provide` uploaded. For a table for queries, the
     /// command also withdraws your consent. Delete the files of `cgs data encrypt` yourself.
     ///
-    /// Once all nodes are upgraded, the answers and job outputs that were computed from the data can
-    /// never be opened again, even if you provide it again. To pause access instead, use
-    /// `cgs consent withdraw`.
+    /// The results that were computed from the data can never be opened again, and the jobs that read it
+    /// need a new approval. The command therefore pauses the data, lists them, and asks. Declining lifts
+    /// the pause. If anything would close, a script must pass --yes.
     ///
     /// Clean rooms keep what they have already read. To undo the configuration of your key service and
     /// storage as well, run `cgs data setup CONTRACT --remove`.
@@ -259,8 +259,7 @@ pub(crate) enum TableCommand {
     /// An analysis reads the first version of a table, unless its `tables` field maps the table's name to
     /// the digest of another version.
     ///
-    /// A paused table cannot be queried, but clean rooms can still obtain its key. To withdraw a table with
-    /// its key, run `cgs data remove`.
+    /// A paused table cannot be queried. To delete its key too, run `cgs data remove`.
     ///
     ///   cgs table list study
     #[command(verbatim_doc_comment)]

@@ -199,6 +199,8 @@ async fn obstacle(context: &PartContext, version: &JobVersion) -> client::Result
     } else if !version.paused_by.is_empty() {
         let who = names(&version.paused_by);
         Some(format!("This version cannot run, because {who} paused it."))
+    } else if version.has_ended {
+        Some("An input was removed, which ended this approval. To run the job again, propose its next version.".into())
     } else if version.runs_left() == 0 {
         Some("All approved runs have been used. To run the job again, propose its next version.".into())
     } else {

@@ -65,6 +65,7 @@ impl VersionRow {
             VersionState::Approved if !version.paused_by.is_empty() => {
                 format!("<b>Paused</b> by {}", context.list_members(&version.paused_by).0)
             }
+            VersionState::Approved if version.has_ended => "<b>Ended</b> by the removal of an input".into(),
             VersionState::Approved => format!("Approved, {} left", runs(version.runs_left())),
         };
         Self {

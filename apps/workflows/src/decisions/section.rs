@@ -12,6 +12,9 @@ use crate::{
     terms::comparison::{Replacement, TermChange},
 };
 
+const INHERITED_LIMITS: &str =
+    "earlier releases count towards each limit with the same kind, item and period, once all nodes are upgraded";
+
 /// One subject of a decision. Any of its strings can contain text that members have written.
 pub struct Section {
     pub title: String,
@@ -85,7 +88,7 @@ impl Section {
         [text, Self::of_terms(&replaced, changes)]
             .into_iter()
             .chain(Self::list("New readers of results", new_readers))
-            .chain(has_limits.then(|| Self::statement("Key release limits", "counted again from zero")))
+            .chain(has_limits.then(|| Self::statement("Key release limits", INHERITED_LIMITS)))
             .chain(Self::list("Inherited countersigners", countersigners))
             .collect()
     }

@@ -33,7 +33,7 @@ pub enum JobEffect {
     OtherFormat,
     /// The service would start the job, but its script was written for the current columns.
     OtherColumns,
-    /// The job cannot read the data set now, for example after a removal, but its approval covers the new version.
+    /// The job cannot read the data set now, for example after a change of format, but its approval covers the new version.
     Resumed,
 }
 

@@ -3,7 +3,7 @@
 use client::{
     ChargedQuestions, ContractState, JobRejection, Names, Service, UserBallot, UserDocument, UserProposal, UserVote,
 };
-use protocol::jobs::parse_document_id;
+use protocol::{codes, jobs::parse_document_id};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -39,6 +39,8 @@ pub struct JobVersion {
     pub runs_used: u64,
     /// The member IDs of the owners that have withdrawn their consent to an approved version.
     pub paused_by: Vec<String>,
+    /// Whether the removal of an input has ended the approval, which leaves the version without runs.
+    pub has_ended: bool,
     /// Who rejected a draft's last proposal, and why. Older services do not record this.
     pub rejection: Option<JobRejection>,
 }
@@ -108,6 +110,7 @@ impl JobVersion {
             awaited: Vec::new(),
             runs_used: 0,
             paused_by: Vec::new(),
+            has_ended: false,
             rejection: None,
         })
     }
@@ -135,6 +138,7 @@ impl JobVersion {
                 let runs = started.iter().filter(|runs| runs.analysis == self.document.id);
                 self.runs_used = runs.map(|runs| runs.count as u64).sum();
                 let consent = service.document_consent(&self.contract, &self.document.id).await?;
+                self.has_ended = consent.status.reason.is_some_and(|why| why.code == codes::INPUT_REPLACED);
                 self.paused_by = consent.disabled_by;
             }
         }
@@ -145,12 +149,13 @@ impl JobVersion {
     pub fn state_label(&self, names: &Names) -> String {
         match &self.rejection {
             Some(rejection) => format!("rejected by {}", names.of(&rejection.by)),
+            None if self.has_ended => "no longer approved, because an input was removed".to_owned(),
             None => self.state.label().to_owned(),
         }
     }
 
     pub fn runs_left(&self) -> u64 {
-        self.definition.job.runs.saturating_sub(self.runs_used)
+        if self.has_ended { 0 } else { self.definition.job.runs.saturating_sub(self.runs_used) }
     }
 
     /// Returns whether the version's open proposal still needs a vote from `member`.

@@ -1,10 +1,9 @@
-//! Whether clean rooms can use a table. The service keeps a table's consent and its key separately, and releases the key
-//! even without consent to the table.
+//! Whether clean rooms can use a table. The service keeps a table's consent and its key separately.
 
-use client::{Service, UserDocument};
+use client::Service;
 use serde::Serialize;
 
-use super::{PublishedTable, data_name, read_terms, replaced_contracts};
+use super::{PublishedTable, data_name};
 use crate::versions::Versions;
 
 /// A table's state, according to the service.
@@ -12,7 +11,7 @@ use crate::versions::Versions;
 #[serde(rename_all = "camelCase")]
 pub enum TableState {
     Available,
-    /// Consent is withdrawn, but the key is still released.
+    /// Consent is withdrawn, but the key is still stored.
     Paused,
     /// Consent is given, but the contract has no key for the table.
     KeyMissing,
@@ -50,7 +49,7 @@ impl TableState {
     pub fn label(self) -> Option<&'static str> {
         match self {
             Self::Available => None,
-            Self::Paused => Some("paused with its key still available"),
+            Self::Paused => Some("paused"),
             Self::KeyMissing => Some("key missing"),
             Self::Withdrawn => Some("withdrawn"),
         }
@@ -60,7 +59,7 @@ impl TableState {
     pub fn effect(self) -> &'static str {
         match self {
             Self::Available => "It can be used in queries.",
-            Self::Paused => "No one can query it, but clean rooms can still obtain its key and read its rows.",
+            Self::Paused => "No one can query it until its owner gives consent again.",
             Self::KeyMissing => "Its key is missing, so a new clean room cannot read it.",
             Self::Withdrawn => "Clean rooms can no longer obtain its key.",
         }
@@ -85,65 +84,8 @@ fn find_key<'a>(table: &PublishedTable, secrets: &'a [String]) -> Option<&'a Str
     secrets.iter().find(|id| id.strip_suffix(&suffix).is_some_and(|owner| table.is_signed_by(owner)))
 }
 
-/// Says whether the clean rooms of `successor` can read a table of a contract that it has replaced.
-pub async fn successor_note(service: &Service, successor: &str, table: &PublishedTable) -> client::Result<String> {
-    let name = &table.name;
-    let secrets = service.secrets(successor).await?;
-    let namesake = PublishedTable::read(service, successor, name).await?;
-    let republished = namesake.filter(|later| later.owner == table.owner);
-    let command = if republished.as_ref().is_some_and(|later| find_key(later, &secrets).is_some()) {
-        removal_command(successor, table, false)
-    } else if find_key(table, &secrets).is_some() {
-        removal_command(successor, table, republished.is_some())
-    } else {
-        return Ok(format!("{successor} has no key for {name}"));
-    };
-    Ok(format!(
-        "the clean rooms of {successor} can still obtain the key of {name}. To delete it, its owner runs: {command}"
-    ))
-}
-
-/// Describes each key that `contract` has inherited from an earlier table, and that none of its own `tables` uses.
-pub async fn inherited_key_notes(
-    service: &Service,
-    contract: &str,
-    tables: &[PublishedTable],
-    accepted: &[UserDocument],
-) -> client::Result<Vec<String>> {
-    let mut notes = Vec::new();
-    let replaced = replaced_contracts(service, contract).await?;
-    if replaced.is_empty() {
-        return Ok(notes);
-    }
-    let secrets = service.secrets(contract).await?;
-    let mut later = tables.to_vec();
-    for earlier in replaced {
-        for table in PublishedTable::all_in(&earlier, &read_terms(service, &earlier).await?, accepted) {
-            let key = find_key(&table, &secrets);
-            if key.is_some() && later.iter().all(|other| find_key(other, &secrets) != key) {
-                let name = &table.name;
-                let command = removal_command(contract, &table, later.iter().any(|other| other.name == *name));
-                notes.push(format!(
-                    "{contract} has inherited the key of the table {name} from {earlier}, so its clean rooms can read \
-                     the rows. To delete the key, its owner runs: {command}"
-                ));
-            }
-            later.push(table);
-        }
-    }
-    Ok(notes)
-}
-
-/// Returns the command that deletes a table's key. `cgs data remove` finds only the latest table with a given name.
-fn removal_command(contract: &str, table: &PublishedTable, is_name_reused: bool) -> String {
-    match is_name_reused {
-        true => format!("cgs secret delete {contract} {}", crypto::shell_word(data_name(&table.first.table))),
-        false => format!("cgs data remove {contract} {}", table.name),
-    }
-}
-
 /// Describes the state of the table that has `document` among its descriptions, for an owner who has changed its consent
-/// to that document. Returns `None` for an available table and for any other document.
+/// to that document. Returns `None` for an available table, under a replaced contract, and for any other document.
 pub async fn consent_note(service: &Service, contract: &str, document: &str) -> client::Result<Option<String>> {
     let name =
         document.strip_prefix(&format!("{contract}.")).and_then(|rest| rest.split('.').next()).unwrap_or_default();
@@ -153,7 +95,7 @@ pub async fn consent_note(service: &Service, contract: &str, document: &str) -> 
     };
     let versions = Versions::read(service, contract).await?;
     if versions.latest() != contract {
-        return successor_note(service, versions.latest(), &table).await.map(Some);
+        return Ok(None);
     }
     let state = TableState::read(service, contract, &table).await?;
     let effect = state.effect();

@@ -39,7 +39,7 @@ pub struct Replacement {
     pub new_readers: Vec<Phrase>,
     /// The countersigners that the replacement inherits.
     pub countersigners: Vec<Phrase>,
-    /// Whether the replacement has key release limits, which do not count the replaced contract's releases.
+    /// Whether the replacement has key release limits.
     pub has_limits: bool,
 }
 

@@ -134,15 +134,8 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
 
 /// `study-3` has inherited the key of a table that was not carried over.
 fn check_inherited_key(me: &TestUser) {
-    let pause = "consent withdraw study --document study.patients";
-    for line in ["table list study-3", "table list study", pause] {
-        let said = me.run_line(line).expect_exit(0);
-        assert!(said.contains("data remove study-3 patients"), "{line}: {said}");
-    }
     assert_eq!(me.run_json("table list study")[0]["successor"], "study-3");
     me.run_line("data remove study-3 patients").expect_exit(0);
-    assert!(me.run_line(pause).err.contains("study-3 has no key for patients"));
-    assert!(!me.run_line("table list study-3").out.contains("inherited"));
     assert!(me.online("me", async |service| service.secrets("study-3").await).is_empty());
 }
 
@@ -198,6 +191,17 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         assert!(refresh("study-2").contains("Queries use the previous file until then"));
         assert_eq!(key_transaction(&me, "study-2"), None);
 
+        // Keeping the data lifts only the pause that the page has shown.
+        let pause = || browser.post(&form, "/ui/contracts/study-2/tables/patients/pause-table", "");
+        let keep = |page: &str| {
+            let fields = format!("read_at={}", field(page, "read_at"));
+            browser.post(&form, "/ui/contracts/study-2/data/patients/keep-data", &fields)
+        };
+        let [earlier, later] = [pause(), pause()];
+        assert!(later.contains("closes no result") && later.contains("/tables/patients/take-back"), "{later}");
+        assert!(keep(&earlier).starts_with("HTTP/1.1 4"));
+        assert_eq!(location(&keep(&later)), "/ui/contracts/study-2/data");
+
         check_states(&me, &browser);
 
         // The web UI notices that the key was replaced elsewhere, and then stores a new key.
@@ -211,7 +215,7 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         node.kill();
         node.start();
         assert_eq!(me.run_json("table list study-2")[0]["state"], "available", "a restart is not a withdrawal");
-        me.run_line("data remove study-2 patients").expect_exit(6);
+        me.run_line("data remove study-2 patients --yes").expect_exit(6);
         let confirm_restart = || {
             me.run_line("member confirm-restart").expect_exit(0);
             assert_eq!(me.run_json("table list study-2")[0]["state"], "withdrawn");
@@ -226,7 +230,10 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         // The member's name differs from its profile's.
         assert!(refresh("study-2").contains("can be used in queries"));
         node.kill();
-        me.run_line("data remove study-2 member0/patients").expect_exit(3);
+        assert!(me.run_line("data remove study-2 patients").expect_exit(3).contains("nothing was removed"));
+        let unlisted = browser.post(&form, "/ui/contracts/study-2/tables/patients/pause-table", "");
+        assert!(unlisted.contains("could not be paused") && unlisted.contains("/take-back"), "{unlisted}");
+        me.run_line("data remove study-2 member0/patients --yes").expect_exit(3);
         node.start();
         confirm_restart();
     });
@@ -237,7 +244,7 @@ fn check_states(me: &TestUser, browser: &Browser) {
     let pause = "consent withdraw study-2 --document study-2.patients.v2";
     assert!(me.run_line(pause).err.contains("data remove study-2 patients"));
     for (line, state, sentence) in [
-        (pause, "paused", "can still obtain its key"),
+        (pause, "paused", "until its owner gives consent again"),
         ("consent give study-2 --document study-2.patients.v2", "available", "can be used in queries"),
         ("data remove study-2 patients", "withdrawn", "can no longer obtain its key"),
         ("data remove study-2 patients", "withdrawn", "Restore the table"),
@@ -250,7 +257,7 @@ fn check_states(me: &TestUser, browser: &Browser) {
         assert_eq!(listed["withdrawn"], matches!(state, "paused" | "withdrawn"));
         let page = browser.get("/ui/contracts/study-2/tables/patients");
         assert!(page.contains(sentence), "{line}: {page}");
-        assert_eq!(page.contains("/take-back"), state != "withdrawn");
+        assert_eq!(page.contains("/pause-table"), state != "withdrawn");
         assert!(!page.contains("have not been deleted"), "{line}: {page}");
     }
 }

@@ -7,12 +7,12 @@
 use std::path::Path;
 
 use crypto::{Certificate, ExposedKey, KeyFile, PeerPublicKey};
-use protocol::{consent::ConsentItem, imported_tables::DescribedInput, jobs::GrantedInput};
+use protocol::{consent::ConsentItem, imported_tables::DescribedInput, jobs::GrantedInput, results::Dependent};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use super::{deposit_request::DepositRequest, path};
-use crate::{AccessWithdrawal, Answer, ClientError, Member, Result, Service, custody::DataKeys};
+use crate::{AccessWithdrawal, Answer, Body, ClientError, Member, Result, Service, custody::DataKeys};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -239,6 +239,28 @@ impl Service {
     pub async fn delete_secret(&self, contract: &str, name: &str) -> Result<String> {
         let answer = self.send_withdrawal(&AccessWithdrawal::secret(contract, name)).await?;
         Ok(answer.success()?.json::<SecretIdResponse>("the response to the deletion request")?.secret_id)
+    }
+
+    /// Withholds one of the caller's secrets until the caller deletes or [resumes](Self::resume_secret) it, and returns
+    /// what its deletion would close.
+    ///
+    /// # Errors
+    /// 404 `SecretNotFound`; 400 `UpgradeIncomplete` or 404 `ResourceNotFound` below format level 9.
+    pub async fn pause_secret(&self, contract: &str, name: &str) -> Result<Vec<Dependent>> {
+        let path =
+            format!("{}/secrets/{}/pause", path::stored_contract(contract)?, path::stored_segment("secret", name)?);
+        self.connection().post(&path, Body::Empty).await?.list("the list of what a removal would close")
+    }
+
+    /// Lifts the pause that [`Self::pause_secret`] has made. Withdrawals of consent stay in force.
+    ///
+    /// # Errors
+    /// 412 `PreconditionFailed` if the secret has been paused again since the [precondition](Self::precondition).
+    pub async fn resume_secret(&self, contract: &str, name: &str) -> Result<()> {
+        let path =
+            format!("{}/secrets/{}/resume", path::stored_contract(contract)?, path::stored_segment("secret", name)?);
+        let path = self.precondition(contract).await?.add_to(&path);
+        self.connection().post(&path, Body::Empty).await.map(drop)
     }
 
     /// Returns the IDs of a contract's secrets in sorted order.

@@ -3,6 +3,7 @@
 
 mod audit;
 mod history;
+pub(crate) mod received;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Digest, Zeroizing, sha256, sha256_hex, sha256_parts, wrap};
@@ -18,11 +19,13 @@ use super::{
 };
 use crate::{
     evidence::{self, EvidenceQueue},
+    format_level::has_level,
     groups,
     idempotency::LAST_REPORTS,
     option_status::require_consent,
     records::{CHARGES, RELEASES, add_some, invalid},
     result_record::RecordedStep,
+    secrets,
     software::ProvenSoftware,
     terms::{self, CountedRelease, LimitedKind, Lineage, Moment},
 };
@@ -316,6 +319,14 @@ pub(crate) fn release_with_transaction(
     };
     let release = PendingRelease::new(context, request, Box::new(make))?;
     let record = count(tx, context, request, &lineage, item)?;
+    if lineage.in_force.terms.results.is_some() && has_level(tx, protocol::LEVEL_9) {
+        let contract = request.contract();
+        if item.kind == RESULT_KEY {
+            received::record_result(tx, contract, item.id, &request.key_digest())?;
+        } else if item.kind == LimitedKind::Secret.name() && secrets::is_data(tx, contract, item.id)? {
+            received::record_release(tx, contract, item.id, &request.key_digest())?;
+        }
+    }
     let mut output = Output::empty();
     output.claims_digest = record.write(tx, context, EvidenceQueue::Releases)?;
     let released = AttestedOutput { output, record: Some(record), release: Some(release), withheld: None };

@@ -1,15 +1,20 @@
 //! The checks of a job's inputs against their owners' grants. Audits do not replay them, because grants are private.
 
+use std::collections::BTreeMap;
+
 use handler::{ApiError, Result};
 use kv::Tx;
 use protocol::{
-    PrincipalKind, codes,
+    PrincipalKind, SecretId, codes,
     jobs::{GrantedInput, Job, JobInput, OutputStore},
     table_documents::contracts_of,
     tables::ACCEPTED_USER_DOCUMENTS,
 };
+use serde::Deserialize as _;
+use serde_json::Value;
 
 use crate::{
+    attested::release::received::DataRemoval,
     countersigning::require_no_departure,
     drafts::USER_DOCUMENT,
     principal::{is_voting_member, stored_approvers},
@@ -65,6 +70,21 @@ pub(crate) fn require_approved_versions(tx: &mut Tx, contract: &str, job: &Job) 
     Ok(())
 }
 
+/// Returns the 403 `InputReplaced` error if the accepted document `id` is a job whose approval a removal has ended (D212).
+/// The job is as old as its draft, because an owner may have signed before the removal, and the last approver after it.
+pub(crate) fn approval_obstacle(tx: &mut Tx, id: &str, accepted: &Value) -> Option<ApiError> {
+    let inputs = BTreeMap::<String, JobInput>::deserialize(accepted.pointer("/data/analysis/job/inputs")?).ok()?;
+    let contract = DocumentRecord::new(accepted).contract_id?;
+    let drafted = USER_DOCUMENT.drafts.written(tx, id);
+    let removals = DataRemoval::table(contract);
+    let (name, _) = inputs.iter().find(|(_, input)| drafted < removals.written(tx, &input.secret_id()))?;
+    let message = format!(
+        "The approval of {id} has ended, because the owner of input {name} has removed that data. Once the data is \
+         provided again, propose the job again with `cgs job propose`, and have its owners approve the new version."
+    );
+    Some(ApiError::forbidden(codes::INPUT_REPLACED, message))
+}
+
 /// Blocks a run and its output while an input's owner has left, has deleted the grant, or has withdrawn consent to a
 /// table description of the input.
 ///
@@ -94,8 +114,7 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, job: &Job) -> Result 
         }
         if secrets::granted_input(tx, contract, &id)?.is_none() {
             let message = format!(
-                "Member m[{}] has deleted the grant for input {name}. The job's runs and outputs are blocked. New \
-                 runs are possible once that member grants the data again.",
+                "Member m[{}] has deleted the grant for input {name}. The job's runs and outputs are blocked.",
                 input.owner
             );
             return Err(ApiError::forbidden(codes::TABLE_KEY_DELETED, message));
@@ -104,7 +123,8 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, job: &Job) -> Result 
             return Err(why);
         }
     }
-    for document in table_descriptions(tx, contract, job, &in_force)? {
+    let keys: Vec<_> = job.inputs.values().map(|input| SecretId::new(&input.owner, &input.data)).collect();
+    for document in table_descriptions(tx, contract, &keys)? {
         require_document_consent(tx, contract, &document)?;
     }
     Ok(())
@@ -120,9 +140,10 @@ pub(crate) fn allow_trusted_hosts(tx: &mut Tx, contract: &str, job: &Job) -> Res
     Ok(true)
 }
 
-/// Returns the IDs of the table descriptions that an input's owner has accepted for that input. A table's name can
+/// Returns the IDs of the table descriptions that the owner of one of `keys` has accepted for that key. A table's name can
 /// differ from the name of its data, so the descriptions cannot be looked up by ID.
-fn table_descriptions(tx: &mut Tx, contract: &str, job: &Job, in_force: &EffectiveTerms) -> Result<Vec<String>> {
+pub(crate) fn table_descriptions(tx: &mut Tx, contract: &str, keys: &[SecretId<'_>]) -> Result<Vec<String>> {
+    let in_force = EffectiveTerms::read(tx, contract)?;
     let mut ids = records::keys_with_prefix(tx, ACCEPTED_USER_DOCUMENTS, &format!("{contract}."));
     ids.retain(|id| contracts_of(id).any(|other| other == contract));
     let mut descriptions = Vec::new();
@@ -134,11 +155,11 @@ fn table_descriptions(tx: &mut Tx, contract: &str, job: &Job, in_force: &Effecti
         };
         let mut approvers = stored_approvers(&document)?;
         approvers.retain(|approver| approver.kind == PrincipalKind::Member);
-        let is_described = |input: &JobInput| {
-            let owner = in_force.current_id(&input.owner);
-            input.data == key_name && approvers.iter().any(|approver| in_force.current_id(&approver.id) == owner)
+        let is_described = |key: &SecretId<'_>| {
+            let owner = in_force.current_id(key.owner);
+            key.name == key_name && approvers.iter().any(|approver| in_force.current_id(&approver.id) == owner)
         };
-        if job.inputs.values().any(is_described) {
+        if keys.iter().any(is_described) {
             descriptions.push(id);
         }
     }

@@ -121,7 +121,7 @@ pub fn get_owner_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result
         let message = format!("Contract '{contract}' does not exist or has not been accepted yet.");
         return Err(ApiError::not_found(codes::CONTRACT_NOT_FOUND, message));
     }
-    let first = first_version(tx, contract)?;
+    let first = terms::first_version(tx, contract)?;
     Output::from_body(&OwnerIdentity {
         issuer: voted_issuer(tx),
         subject: owner_subject(owner, &first, false),
@@ -160,11 +160,6 @@ fn parse_purpose(input: &Input) -> Result<AccessPurpose> {
     let name = input.query.get("purpose").unwrap_or(AccessPurpose::Store.name());
     let purpose = AccessPurpose::ALL.into_iter().find(|purpose| purpose.name() == name);
     purpose.ok_or_else(|| invalid(format!("Value for purpose '{name}' is invalid: use store, key, renew or output.")))
-}
-
-/// Returns the ID of the first contract in a chain of replacements.
-fn first_version(tx: &mut Tx, contract: &str) -> Result<String> {
-    Ok(terms::lineage(tx, contract)?.pop().unwrap_or_else(|| contract.to_owned()))
 }
 
 /// Returns the voted issuer URL. A tenant's URL is never used, because any member of that tenant can change it.
@@ -265,7 +260,7 @@ impl TokenSigner {
         Ok(Self {
             pair,
             issuer,
-            subject: owner_subject(owner, &first_version(tx, request.contract())?, operator.is_some()),
+            subject: owner_subject(owner, &terms::first_version(tx, request.contract())?, operator.is_some()),
             issued_at,
             expires_at,
             id: hex::encode(context.random("ID of an owner token").as_slice()),

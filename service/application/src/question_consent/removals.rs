@@ -11,15 +11,17 @@ use std::collections::{BTreeMap, btree_map::Entry};
 
 use handler::Result;
 use kv::{Tx, TxId};
-use protocol::{Reason, codes, results::REMOVAL_LEVEL, tables::ACCEPTED_USER_DOCUMENTS};
+use protocol::{LEVEL_9, Reason, codes, results::REMOVAL_LEVEL, tables::ACCEPTED_USER_DOCUMENTS};
 use serde_json::json;
 
 use super::{QuestionTable, read_tables::read_tables};
 use crate::{
     analyses::ApprovedAnalysis,
+    attested::release::received::{DataRemoval, follows_removed_key},
     countersigning::departure,
     drafts::USER_DOCUMENT,
     format_level::has_level,
+    languages::{PEOPLE_1, PEOPLE_2, PEOPLE_3},
     principal::owner_of,
     question_record::{QuestionRecord, QuestionState},
     secrets, terms,
@@ -47,8 +49,8 @@ impl<'a> Removals<'a> {
 
     /// Records the removal of the secret `id` under every contract that loses it: `contract`, the contracts that it has
     /// replaced, and the replacements that have inherited the secret. An older node would still answer and open closed
-    /// questions, so a removal during an upgrade remains a pause.
-    pub(crate) fn record(tx: &mut Tx, contract: &str, id: &str) -> Result {
+    /// questions, so a removal during an upgrade remains a pause. `was_data` says whether the secret was a data grant.
+    pub(crate) fn record(tx: &mut Tx, contract: &str, id: &str, was_data: bool) -> Result {
         if has_level(tx, REMOVAL_LEVEL) {
             let mut affected = terms::lineage(tx, contract)?;
             // A replacement with invalid terms releases nothing, and must not prevent a withdrawal.
@@ -56,7 +58,11 @@ impl<'a> Removals<'a> {
             affected.extend(successors.into_iter().take_while(|successor| !secrets::table(successor).has(tx, id)));
             for contract in &affected {
                 tx.put(&table(contract), id.to_owned(), "{}");
+                if was_data && has_level(tx, LEVEL_9) {
+                    DataRemoval::record(tx, contract, id)?;
+                }
             }
+            secrets::pause::end(tx, contract, id)?;
         }
         Ok(())
     }
@@ -82,9 +88,23 @@ impl<'a> Removals<'a> {
         let message = match QuestionRecord::find(tx, self.contract, id)? {
             Some(question) if can_close(&question) => self.since(tx, id, &question)?,
             Some(_) => None,
+            None if follows_removed_key(tx, self.contract, id)? => Some(
+                "An owner has removed data that a clean room had received before this result was submitted, so the \
+                 result is closed for good. Run the workload again."
+                    .to_owned(),
+            ),
             None => departure.map(|why| why.message),
         };
         Ok(message.map(|message| Reason { code: codes::TABLE_KEY_DELETED.into(), message }))
+    }
+
+    /// Returns whether a removal applies to the question or result `id`. Unlike [`Self::closure`], this includes a
+    /// waiting run.
+    pub(crate) fn reach(&mut self, tx: &mut Tx, id: &str) -> Result<bool> {
+        Ok(match QuestionRecord::find(tx, self.contract, id)? {
+            Some(question) => self.since(tx, id, &question)?.is_some(),
+            None => self.closure(tx, id)?.is_some(),
+        })
     }
 
     /// Describes a removal of the question's data that is newer than the question's last step. This includes waiting
@@ -128,6 +148,12 @@ impl Removal {
                     removed: TxId::new(u64::MAX, u64::MAX),
                 }]);
             }
+        }
+        let data_removals = DataRemoval::table(contract);
+        if !question.is_job && ![PEOPLE_1, PEOPLE_2, PEOPLE_3].contains(&approved.analysis.source().0) {
+            // A member's own workload can read any data that it receives.
+            let released = data_removals.all::<Vec<_>>(tx)?.into_iter().filter(|(_, removal)| removal.was_released);
+            keys.extend(released.map(|(id, _)| ("an input", None, id)));
         }
         let kind = if question.is_job { "run" } else { "query" };
         let removals = keys.into_iter().filter_map(|(name, published, id)| {

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{
-    CONTRACT_TERMS, EffectiveTerms, Limit, Lineage, Moment, Terms, dates::latest_signed, effective_parties,
-    has_recent_record, in_force_with, moment_from_clock, time_under,
+    CONTRACT_TERMS, EffectiveTerms, Limit, Lineage, Moment, dates::latest_signed, effective_parties, has_recent_record,
+    in_force_with, moment_from_clock, time_under,
 };
 use crate::{
     attested::{hold::is_countersigned, matching::NEXT_POLICIES},
@@ -107,7 +107,7 @@ pub(crate) fn charge(
         return Ok(CountedRelease { is_repeat: true, ..charge });
     }
     for (at, limit) in terms.limits.iter().enumerate().filter(|(_, limit)| counts(limit, item)) {
-        let spent = LimitUsage::current(tx, contract, terms, limit, &now)?;
+        let spent = LimitUsage::current(tx, lineage, limit, &now)?;
         if spent.left(limit, terms.valid_until) == 0 {
             return Err(limit_reached(contract, at, limit));
         }
@@ -127,7 +127,7 @@ pub(crate) fn check_allowance(tx: &mut Tx, lineage: &Lineage, item: (&str, &str)
     let (contract, terms) = (&lineage.contract, &lineage.in_force.terms);
     for (at, limit) in terms.limits.iter().enumerate().filter(|(_, limit)| counts(limit, item)) {
         let now = Instant { date: time_under(tx, terms, clock)?, uptime: None };
-        let allowance = LimitUsage::current(tx, contract, terms, limit, &now)?.allowance;
+        let allowance = LimitUsage::current(tx, lineage, limit, &now)?.allowance;
         if allowance.is_some_and(|allowance| allowance.used > allowance.most) {
             return Err(limit_reached(contract, at, limit));
         }
@@ -147,9 +147,10 @@ pub(crate) fn remaining_releases(
     in_force: &EffectiveTerms,
     now: &Instant,
 ) -> Result<Vec<u64>> {
+    let lineage = Lineage::read(tx, contract)?;
     let mut left = Vec::new();
     for limit in &in_force.terms.limits {
-        let spent = LimitUsage::current(tx, contract, &in_force.terms, limit, now)?;
+        let spent = LimitUsage::current(tx, &lineage, limit, now)?;
         left.push(spent.left(limit, in_force.terms.valid_until));
     }
     Ok(left)
@@ -233,8 +234,10 @@ fn accrued(limit: &Limit, from: i64, end: i64) -> u64 {
 }
 
 impl LimitUsage {
-    fn current(tx: &mut Tx, contract: &str, terms: &Terms, limit: &Limit, now: &Instant) -> Result<Self> {
-        let mut usage = Self::read(tx, &limit_key(contract, limit))?;
+    fn current(tx: &mut Tx, lineage: &Lineage, limit: &Limit, now: &Instant) -> Result<Self> {
+        let contract = lineage.contract.as_str();
+        let terms = &lineage.in_force.terms;
+        let mut usage = Self::latest(tx, lineage, limit)?;
         if limit.per_seconds.is_some() && has_level(tx, LEVEL) {
             let signed = latest_signed(tx, terms)?.unwrap_or(now.date).0;
             // A party can correct a wrong date.
@@ -244,6 +247,20 @@ impl LimitUsage {
             usage.allowance = Some(Allowance { from, used, most });
         }
         Ok(usage.at(limit, now))
+    }
+
+    /// Reads a limit's usage in the latest version of the contract that has counted a release against it. Below format
+    /// level 9, each version counts from zero.
+    fn latest(tx: &mut Tx, lineage: &Lineage, limit: &Limit) -> Result<Self> {
+        let own = limit_key(&lineage.contract, limit);
+        if !USAGE.has(tx, &own) && has_level(tx, protocol::LEVEL_9) {
+            let mut earlier = lineage.replaced.iter().map(|(contract, _)| limit_key(contract, limit));
+            if let Some(key) = earlier.find(|key| USAGE.has(tx, key)) {
+                // An allowance accrues at one version's rate, so only the total and the current window carry over.
+                return Ok(Self { allowance: None, ..Self::read(tx, &key)? });
+            }
+        }
+        Self::read(tx, &own)
     }
 
     /// Reads a limit's usage. An invalid record is an error, because counting from zero would restore the allowance.

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::{EffectiveTerms, Lineage, Moment, Terms, effective_parties, last_signed, moment_from_clock};
 use crate::{
     drafts::USER_DOCUMENT,
+    format_level::has_level,
     principal::is_active_voting_member,
     records::{self, ACCEPTED_CONTRACTS, DocumentRecord, RECOVERY_RECORDS, RecoveryRecord},
     software, unconfirmed_members,
@@ -184,16 +185,17 @@ impl Lineage {
     }
 
     /// Returns whether the contract depends on state that the recovery may have lost: usage counters, the runs of a
-    /// job, or withdrawals of publisher-signed software. Budget spending and withdrawals carry over from replaced
-    /// contracts, whereas limits and jobs do not.
+    /// job, or withdrawals of publisher-signed software. Jobs do not carry over from replaced contracts, and limits
+    /// do so only from format level 9.
     fn may_have_lost_state(&self, tx: &mut Tx, recovery: TxId) -> Result<bool> {
         let terms = &self.in_force.terms;
+        let inherits_limits = has_level(tx, protocol::LEVEL_9);
         for (generation, (id, _)) in self.all().enumerate() {
             let accepted = tx.written(ACCEPTED_CONTRACTS, &id);
             if accepted.is_some_and(|accepted| accepted.seqno > recovery.seqno) {
                 continue;
             }
-            let is_counted = !terms.budgets.is_empty() || (generation == 0 && has_counters(terms));
+            let is_counted = !terms.budgets.is_empty() || ((generation == 0 || inherits_limits) && has_counters(terms));
             if is_counted || software::admitted_by_publisher_before(tx, id, recovery.seqno)? {
                 return Ok(true);
             }

@@ -5,9 +5,7 @@ use serde_json::json;
 use text_diff::one_line;
 use toolkit::error::{Result, bail};
 use workflows::{
-    tables::{
-        CarryOver, PublishedTable, TableState, accepted_documents, inherited_key_notes, read_terms, successor_note,
-    },
+    tables::{CarryOver, PublishedTable, TableState, accepted_documents, read_terms},
     versions::Versions,
 };
 
@@ -23,17 +21,9 @@ pub(super) async fn list(contract: &str, session: &Session, context: &Context) -
     let tables = PublishedTable::all_in(contract, &terms, &accepted);
     let history = Versions::read(session, contract).await?;
     let successor = Some(history.latest()).filter(|latest| *latest != contract);
-    let mut notes = match successor {
-        Some(_) => Vec::new(),
-        None => inherited_key_notes(session, contract, &tables, &accepted).await?,
-    };
     for table in &tables {
         let state = TableState::read(session, contract, table).await?;
-        let mut label = state.label();
-        if let Some(successor) = successor {
-            label = Some("contract replaced");
-            notes.push(successor_note(session, successor, table).await?);
-        }
+        let label = successor.map_or(state.label(), |_| Some("contract replaced"));
         let label = label.map(|label| format!(", {label}")).unwrap_or_default();
         lines.push(format!("{} (owned by {}{label})", table.name, members.name(&table.owner)));
         let mut versions = Vec::new();
@@ -53,7 +43,6 @@ pub(super) async fn list(contract: &str, session: &Session, context: &Context) -
     if tables.is_empty() {
         lines.push(format!("{contract} has no published tables"));
     }
-    lines.extend(notes.iter().map(|note| one_line(&context.complete(note)).into_owned()));
     context.show(&json!(values), || lines.join("\n"))
 }
 

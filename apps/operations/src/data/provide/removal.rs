@@ -3,6 +3,7 @@
 use client::{AccessWithdrawal, ClientError, Service};
 use futures_util::future::BoxFuture;
 use owner_services::EarlierVersions;
+use protocol::{codes, results::Dependent};
 use toolkit::error::{CliError, Result, usage};
 use workflows::{
     tables::{self, data_name, inherited_table},
@@ -47,6 +48,8 @@ pub struct Removal<'a> {
     pub is_table: bool,
     pub withdrawals: Vec<AccessWithdrawal>,
     name: &'a str,
+    /// The name of the secret that holds the data's key.
+    key: String,
     lineage: Lineage,
     owner: &'a Owner<'a>,
 }
@@ -58,8 +61,9 @@ impl<'a> Removal<'a> {
             let versions = Versions::read(owner.service, contract).await?;
             let contract = versions.latest();
             let lineage = Lineage::read_current(contract, owner.service).await?;
-            let mut withdrawals = table_withdrawals(contract, name, owner.service).await?;
-            let is_table = !withdrawals.is_empty();
+            let table = table_withdrawals(contract, name, owner.service).await?;
+            let is_table = table.is_some();
+            let (key, mut withdrawals) = table.unwrap_or_else(|| (name.to_owned(), Vec::new()));
             if !lineage.holders(name, owner)?.is_empty() {
                 withdrawals.push(AccessWithdrawal::secret(contract, name));
                 withdrawals.dedup();
@@ -71,8 +75,23 @@ impl<'a> Removal<'a> {
                      {names:?}. To delete any other grant, use `cgs secret delete`"
                 ));
             }
-            Ok(Self { contract: contract.to_owned(), is_table, withdrawals, name, lineage, owner })
+            Ok(Self { contract: contract.to_owned(), is_table, withdrawals, name, key, lineage, owner })
         })
+    }
+
+    /// Withholds the data until the owner [removes](Self::run) or [keeps](Self::keep) it, and returns what the removal
+    /// would close.
+    pub async fn pause(&self) -> Result<Vec<Dependent>> {
+        match self.owner.service.pause_secret(&self.contract, &self.key).await {
+            // Only the files of an earlier removal are left.
+            Err(why) if why.code() == Some(codes::SECRET_NOT_FOUND) => Ok(Vec::new()),
+            paused => Ok(paused?),
+        }
+    }
+
+    /// Lifts the pause. The owner's withdrawals of consent stay in force.
+    pub async fn keep(&self) -> Result {
+        Ok(self.owner.service.resume_secret(&self.contract, &self.key).await?)
     }
 
     /// Sends the withdrawals, and then deletes every object that this profile has provided under the name.
@@ -117,13 +136,20 @@ async fn delete_objects(lineage: &Lineage, name: &str, is_table: bool, owner: &O
     Ok(total)
 }
 
-/// Returns nothing unless the caller owns a table called `name`.
-async fn table_withdrawals(contract: &str, name: &str, service: &Service) -> Result<Vec<AccessWithdrawal>> {
+/// Returns the name of the key of the caller's table `name`, and the requests that withdraw the table.
+async fn table_withdrawals(
+    contract: &str,
+    name: &str,
+    service: &Service,
+) -> Result<Option<(String, Vec<AccessWithdrawal>)>> {
     let me = service.connection().identity()?.id();
     if let Some(table) = own_table(contract, name, service).await? {
-        return Ok(tables::withdrawals(contract, name, data_name(&table.first.table)).into());
+        let key = data_name(&table.first.table);
+        return Ok(Some((key.to_owned(), tables::withdrawals(contract, name, key).into())));
     }
     // The contract inherits the key even if the table is never carried over.
-    let inherited = inherited_table(service, contract, name, me).await?;
-    Ok(Vec::from_iter(inherited.map(|table| AccessWithdrawal::secret(contract, data_name(&table.first.table)))))
+    Ok(inherited_table(service, contract, name, me).await?.map(|table| {
+        let key = data_name(&table.first.table);
+        (key.to_owned(), vec![AccessWithdrawal::secret(contract, key)])
+    }))
 }

@@ -1,16 +1,17 @@
 //! Tests that removing a table closes its answers for good (D172).
 
-use protocol::{results::REMOVAL_LEVEL, tables::DEPARTURES};
+use protocol::{LEVEL_9, results::REMOVAL_LEVEL, tables::DEPARTURES};
 
 use super::{consent::DELETED, *};
 use crate::{
     records::ACCEPTED_CONTRACTS,
     results::list_results,
-    secrets::{self, delete_secret},
-    testing::stored_record,
+    secrets::{self, delete_secret, get_secret, pause_secret, resume_secret},
+    testing::{CleanRoom, machine, stored_record},
 };
 
 const GRANT: &str = "AGE-SECRET-KEY-1TEST";
+const PAUSED: (u16, &str) = (403, "UserDocumentRuntimeOptionDisabled");
 
 impl World {
     /// Sets up Birch's table `patients`, with the answers `approved` and `pending`.
@@ -35,6 +36,69 @@ impl World {
             None => delete_secret(&mut self.tx, &member(owner), &request).map(drop),
         }
         .unwrap();
+        self.tx = commit(self.tx.clone());
+    }
+
+    /// Sets up a contract that was accepted at format level 9, with Birch's table `patients`.
+    fn at_level_9(analysis: Value) -> Self {
+        let mut world = Self::with_analysis(|_| analysis);
+        world.switch_to_level(LEVEL_9);
+        let accepted = world.tx.get(ACCEPTED_CONTRACTS, b"c").unwrap();
+        world.tx.put(ACCEPTED_CONTRACTS, "c", accepted);
+        world.add_table("patients", &world.birch.id.clone());
+        world.set_key("c", Some(GRANT));
+        world
+    }
+
+    /// Returns Birch's request about its key.
+    fn key_request(&self, query: &str) -> (Caller, Input) {
+        let mut request = Input { now: self.now, ..input("contractId", "c", query, b"") };
+        request.params.push(("secretName", "patients".to_owned()));
+        (member(&self.birch.id), request)
+    }
+
+    /// Pauses Birch's key, and returns the kind and ID of everything that its removal would close.
+    fn pause(&mut self) -> Value {
+        let (caller, request) = self.key_request("");
+        let listed = body(&pause_secret(&mut self.tx, &caller, &request).unwrap());
+        self.tx = commit(self.tx.clone());
+        listed["value"].as_array().unwrap().iter().map(|one| json!([one["kind"], one["id"]])).collect()
+    }
+
+    fn resume(&mut self, query: &str) -> Result {
+        let (caller, request) = self.key_request(query);
+        resume_secret(&mut self.tx, &caller, &request)?;
+        self.tx = commit(self.tx.clone());
+        Ok(())
+    }
+
+    /// Releases Birch's key to a clean room of the contract `c`.
+    fn release_key(&mut self, room: &CleanRoom) -> Result {
+        let mut request = input("contractId", "c", "", room.request().to_string().as_bytes());
+        request.params.push(("secretName", format!("{}_patients", self.birch.id)));
+        run_attested_at(self.now, &mut self.tx, |tx, context| get_secret(tx, &Caller::anonymous(), &request, context))?;
+        self.tx = commit(self.tx.clone());
+        Ok(())
+    }
+
+    /// Announces the result of a member's own workload.
+    fn submit_result(&mut self, room: &CleanRoom, id: &str) -> Result {
+        let data = json!({"name": "rows.csv", "summary": "Rows", "digest": "0".repeat(64), "size": 1});
+        let before = self.tx.clone();
+        let announced = self.call(announce, &Caller::anonymous(), id, &room.signed_request(&data.to_string()));
+        announced.map(drop).inspect_err(|_| self.tx = before)
+    }
+
+    /// Makes `c` the replacement of the accepted contract `old`. Both have `limits`.
+    fn replace_old(&mut self, limits: &Value) {
+        let mut record = stored_record(&mut self.tx, CONTRACT_TERMS, b"c").unwrap().unwrap();
+        record["terms"]["limits"] = limits.clone();
+        record["terms"]["validUntil"] = "2026-12-30T00:00:00Z".into();
+        let old = json!({"terms": record["terms"], "replacedBy": "c"});
+        record["terms"]["replaces"] = "old".into();
+        self.tx.put(CONTRACT_TERMS, "c", record.to_string());
+        self.tx.put(CONTRACT_TERMS, "old", old.to_string());
+        self.tx.put(ACCEPTED_CONTRACTS, "old", "{}");
         self.tx = commit(self.tx.clone());
     }
 
@@ -222,4 +286,165 @@ fn d172_owner_that_returns_after_its_removal_does_not_reopen_answers() {
     world.tx = commit(world.tx.clone());
     world.set_key("c", Some(GRANT));
     assert_eq!(refused(world.open_as_recipient("approved")), (403, "UserDocumentRuntimeOptionDisabled"));
+}
+
+fn cheap() -> Value {
+    json!({"amounts": {"privacy": 100}})
+}
+
+#[test]
+fn d211_pause_withholds_the_key_and_lists_what_a_removal_then_closes() {
+    let mut world = World::at_level_9(cheap());
+    let ada = world.ada.id.clone();
+    world.submit_result(&machine(), "unrelated").unwrap();
+    world.release_key(&container()).unwrap();
+    world.submit_result(&container(), "custom").unwrap();
+    for (id, decision) in [("approved", "approve"), ("rejected", "reject")] {
+        world.complete(id);
+        let request = world.decision(id, decision);
+        match decision {
+            "approve" => world.as_reviewer(results::approve, id, &request).unwrap(),
+            _ => world.as_reviewer(results::reject, id, &json!({"request": request["request"]})).unwrap(),
+        };
+    }
+    world.ask("waiting", 60).unwrap();
+
+    let closing = json!([["approvedResult", "approved"], ["pendingResult", "custom"], ["query", "waiting"]]);
+    assert_eq!(world.pause(), closing);
+    assert_eq!(refused(world.release_key(&container())), PAUSED);
+    assert_eq!(refused(world.open_as_recipient("approved")), PAUSED);
+    assert_eq!(refused(world.as_reviewer(results::review, "custom", &json!({}))), PAUSED);
+    assert_eq!(refused(world.begin("waiting")), PAUSED);
+    world.as_reviewer(results::review, "unrelated", &json!({})).unwrap();
+    world.set_key("c", Some(GRANT));
+    assert_eq!(refused(world.release_key(&container())), PAUSED, "a refresh does not end a pause");
+
+    world.resume("").unwrap();
+    world.release_key(&container()).unwrap();
+    world.get_content(&ada, "approved").unwrap();
+
+    assert_eq!(world.pause(), closing);
+    world.set_key("c", None);
+    world.set_key("c", Some(GRANT));
+    world.release_key(&machine()).unwrap();
+    let closed = json!([["approved", DELETED.1], ["custom", DELETED.1], ["rejected", null], ["unrelated", null]]);
+    assert_eq!(world.closures(""), closed);
+    assert_eq!(world.pause(), json!([]));
+}
+
+#[test]
+fn d211_lifting_a_pause_undoes_neither_a_withdrawal_nor_a_later_pause() {
+    let mut world = World::at_level_9(cheap());
+    let birch = world.birch.id.clone();
+    world.pause();
+    let delayed = format!("if_unchanged_since={}", world.tx.base().tx_id());
+    world.pause();
+    assert_eq!(refused(world.resume(&delayed)), (412, "PreconditionFailed"));
+
+    let (_, request) = world.key_request("");
+    let ada = member(&world.ada.id);
+    assert_eq!(refused(pause_secret(&mut world.tx, &ada, &request)), (404, "SecretNotFound"));
+    resume_secret(&mut world.tx, &ada, &request).unwrap();
+    assert_eq!(refused(world.release_key(&container())), PAUSED, "only the owner lifts its pause");
+
+    world.set_granted(&birch, "c.patients", false);
+    world.resume("").unwrap();
+    assert_eq!(refused(world.release_key(&container())), PAUSED);
+
+    world.switch_to_level(LEVEL_9 - 1);
+    assert_eq!(refused(pause_secret(&mut world.tx, &member(&birch), &request)), (400, "UpgradeIncomplete"));
+}
+
+#[test]
+fn d213_removal_closes_the_custom_results_that_follow_a_release() {
+    let mut world = World::at_level_9(cheap());
+    world.submit_result(&machine(), "earlier").unwrap();
+    world.release_key(&container()).unwrap();
+    world.submit_result(&machine(), "later").unwrap();
+    world.set_key("c", None);
+    assert_eq!(refused(world.submit_result(&container(), "late")), DELETED, "this clean room still has the rows");
+    world.set_key("c", Some(GRANT));
+    world.submit_result(&machine(), "later").unwrap();
+    world.submit_result(&machine(), "new").unwrap();
+    assert_eq!(world.closures(""), json!([["earlier", null], ["later", DELETED.1], ["new", null]]));
+    assert_eq!(refused(world.as_reviewer(results::review, "later", &json!({}))), DELETED);
+}
+
+#[test]
+fn d213_releases_from_before_the_upgrade_count_but_earlier_removals_do_not() {
+    let mut world = World::at_level_9(cheap());
+    world.switch_to_level(REMOVAL_LEVEL);
+    world.release_key(&container()).unwrap();
+    world.submit_result(&container(), "old").unwrap();
+    world.set_key("c", None);
+    world.set_key("c", Some(GRANT));
+    world.switch_to_level(LEVEL_9);
+    world.submit_result(&container(), "upgraded").unwrap();
+    assert_eq!(world.closures(""), json!([["old", null], ["upgraded", null]]));
+    world.set_key("c", None);
+    assert_eq!(world.closures(""), json!([["old", DELETED.1], ["upgraded", DELETED.1]]));
+}
+
+#[test]
+fn d213_only_a_released_data_key_closes_answers_in_other_languages() {
+    for (value, is_released, is_closed) in [(GRANT, true, true), (GRANT, false, false), ("password", true, false)] {
+        let mut world = World::at_level_9(json!({"language": "sql", "text": "SELECT 1", "amounts": {}}));
+        world.set_key("c", Some(value));
+        if is_released {
+            world.release_key(&container()).unwrap();
+        }
+        world.complete("q");
+        world.set_key("c", None);
+        assert_eq!(world.closures(""), json!([["q", is_closed.then_some(DELETED.1)]]), "{value}");
+    }
+}
+
+#[test]
+fn d214_key_of_a_paused_table_is_withheld() {
+    let mut world = World::at_level_9(cheap());
+    let birch = world.birch.id.clone();
+    world.set_granted(&birch, "c.patients", false);
+    assert_eq!(refused(world.release_key(&container())), PAUSED);
+    world.set_granted(&birch, "c.patients", true);
+    world.release_key(&container()).unwrap();
+}
+
+#[test]
+fn d214_inherited_key_is_withheld_until_its_table_is_carried_over_or_provided_again() {
+    for is_carried in [true, false] {
+        let mut world = World::at_level_9(cheap());
+        let mut table = stored_record(&mut world.tx, USER_DOCUMENT.accepted.name, b"c.patients").unwrap().unwrap();
+        let copy = table.to_string();
+        table["contractId"] = "old".into();
+        world.tx.put(USER_DOCUMENT.accepted.name, "old.patients", table.to_string());
+        world.tx.remove(USER_DOCUMENT.accepted.name, "c.patients");
+        world.set_key("c", None);
+        world.replace_old(&json!([]));
+        world.set_key("old", Some(GRANT));
+        assert_eq!(refused(world.release_key(&container())), PAUSED);
+        if is_carried {
+            world.tx.put(USER_DOCUMENT.accepted.name, "c.patients", copy);
+        } else {
+            world.set_key("c", Some(GRANT));
+        }
+        world.release_key(&container()).unwrap();
+    }
+}
+
+#[test]
+fn d214_limits_count_the_releases_under_replaced_contracts_from_level_9() {
+    for limit in [json!({"kind": "secret", "most": 2}), json!({"kind": "secret", "most": 2, "perSeconds": 3600})] {
+        for level in [LEVEL_9 - 1, LEVEL_9] {
+            let mut world = World::at_level_9(cheap());
+            world.switch_to_level(level);
+            world.replace_old(&json!([limit]));
+            let mut count = |contract: &str| {
+                let lineage = Lineage::read(&mut world.tx, contract).unwrap();
+                terms::charge(&mut world.tx, &lineage, ("secret", "key"), None, (NOW, None)).map_err(|why| why.code)
+            };
+            count("old").unwrap();
+            count("c").unwrap();
+            assert_eq!(count("c").err(), (level == LEVEL_9).then_some("LimitReached"), "{limit}");
+        }
+    }
 }

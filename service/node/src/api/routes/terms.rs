@@ -178,6 +178,12 @@ pub(super) static TEXT_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         write(Post, "/contracts/{contractId}/secrets/{secretName}/delete", secrets::delete_secret)
             .withdraws()
             .summary("Deletes a secret that the caller has stored."),
+        write(Post, "/contracts/{contractId}/secrets/{secretName}/pause", secrets::pause_secret)
+            .summary("Withholds one of the caller's secrets, and lists what its deletion would close."),
+        write(Post, "/contracts/{contractId}/secrets/{secretName}/resume", secrets::resume_secret)
+            .query(&["if_unchanged_since"])
+            .errors(&[412])
+            .summary("Lifts the pause of one of the caller's secrets."),
         attested(Post, "/contracts/{contractId}/secrets/{secretName}/access", oidc::access_grant)
             .key_release()
             .query(&["purpose", "received"])
