@@ -56,7 +56,8 @@ impl Site {
 
     /// Returns the columns and the number of rows of an imported table as a workload reads it.
     pub(crate) fn read_table(&self, contract: &str, name: &str) -> Option<typed::Plan> {
-        let script = format!("{CGS} data open member0/{name} --to - > read.parquet");
+        let open = format!("{CGS} data open member0/{name} --to $CGS_WORK_DIR/table");
+        let script = format!("rm -rf read.parquet; {open}; cp -r $CGS_WORK_DIR/table read.parquet");
         self.run(contract, &script).ok()?;
         let input = typed::Input::path(&self.path("read.parquet"), false);
         let plan = typed::inspect(&input, &typed::Options::default(), &mut |_| Ok(())).unwrap();

@@ -51,14 +51,16 @@ pub fn get(origin: &str, path: &str) -> io::Result<Response> {
 }
 
 /// Sends one request to the port of `origin` on 127.0.0.1. Each header has the form `NAME: VALUE`.
-pub fn send(origin: &str, method: &str, path: &str, headers: &[&str], body: &str) -> io::Result<Response> {
+pub fn send(origin: &str, method: &str, path: &str, headers: &[&str], body: impl AsRef<[u8]>) -> io::Result<Response> {
+    let body = body.as_ref();
     let (scheme, authority) = origin.split_once("://").unwrap();
     let (host, port) = authority.split_once(':').unwrap();
     let headers: String = headers.iter().flat_map(|header| [header, "\r\n"]).collect();
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nhost: {authority}\r\nconnection: close\r\ncontent-length: {}\r\n{headers}\r\n{body}",
+        "{method} {path} HTTP/1.1\r\nhost: {authority}\r\nconnection: close\r\ncontent-length: {}\r\n{headers}\r\n",
         body.len()
     );
+    let request = [request.as_bytes(), body].concat();
     let stream = TcpStream::connect(format!("127.0.0.1:{port}"))?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
@@ -81,8 +83,8 @@ fn tls_client(host: &str) -> ClientConnection {
     ClientConnection::new(Arc::new(configuration), ServerName::try_from(host.to_owned()).unwrap()).unwrap()
 }
 
-fn exchange(mut stream: impl Read + Write, request: &str) -> io::Result<Response> {
-    stream.write_all(request.as_bytes())?;
+fn exchange(mut stream: impl Read + Write, request: &[u8]) -> io::Result<Response> {
+    stream.write_all(request)?;
     let mut received = Vec::new();
     // A server that responds without reading the whole request resets the connection afterwards.
     let ended = stream.read_to_end(&mut received);

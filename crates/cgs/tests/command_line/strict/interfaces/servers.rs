@@ -134,38 +134,39 @@ impl Client {
             format!("{name}={}", escapes.concat())
         };
         let pairs: Vec<String> = fields.iter().map(encode).collect();
-        self.submit(path, "application/x-www-form-urlencoded", &pairs.join("&"))
+        self.submit(path, "application/x-www-form-urlencoded", pairs.join("&"))
     }
 
     /// Submits a form that can contain files. A value that starts with `@` is a file's path.
     pub(super) fn upload(&self, path: &str, fields: &[(&str, &str)]) -> Response {
-        let mut body = String::new();
+        let mut body = Vec::new();
         for (name, value) in fields {
-            body += &format!("--part\r\ncontent-disposition: form-data; name=\"{name}\"");
-            body += &match value.strip_prefix('@') {
-                Some(file) => format!(
-                    "; filename=\"{}\"\r\n\r\n{}\r\n",
-                    file.rsplit('/').next().unwrap(),
-                    fs::read_to_string(file).unwrap()
-                ),
-                None => format!("\r\n\r\n{value}\r\n"),
+            let (file_name, content) = match value.strip_prefix('@') {
+                Some(file) => (format!("; filename=\"{}\"", file.rsplit('/').next().unwrap()), fs::read(file).unwrap()),
+                None => (String::new(), value.as_bytes().to_vec()),
             };
+            body.extend(
+                format!("--part\r\ncontent-disposition: form-data; name=\"{name}\"{file_name}\r\n\r\n").bytes(),
+            );
+            body.extend(content);
+            body.extend(b"\r\n");
         }
-        self.submit(path, "multipart/form-data; boundary=part", &format!("{body}--part--\r\n"))
+        body.extend(b"--part--\r\n");
+        self.submit(path, "multipart/form-data; boundary=part", body)
     }
 
     /// Calls the agent's API.
     pub(super) fn call(&self, method: &str, path: &str, body: &serde_json::Value, headers: &[&str]) -> Response {
         let headers = [&["content-type: application/json"], headers].concat();
-        self.send(method, path, &headers, &body.to_string())
+        self.send(method, path, &headers, body.to_string())
     }
 
-    fn submit(&self, path: &str, content_type: &str, body: &str) -> Response {
+    fn submit(&self, path: &str, content_type: &str, body: impl AsRef<[u8]>) -> Response {
         let origin = format!("origin: {}", self.origin);
         self.send("POST", path, &[&origin, &format!("content-type: {content_type}")], body)
     }
 
-    fn send(&self, method: &str, path: &str, headers: &[&str], body: &str) -> Response {
+    fn send(&self, method: &str, path: &str, headers: &[&str], body: impl AsRef<[u8]>) -> Response {
         let mut cookies = self.cookies.borrow_mut();
         let pairs: Vec<String> = cookies.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let cookie = (!pairs.is_empty()).then(|| format!("cookie: {}", pairs.join("; ")));
