@@ -147,7 +147,11 @@ def demonstration(name: str) -> Iterator[Consortium]:
     directory = scratch(name) / "demo"
     shutil.copytree(finished_demonstration(), directory)
     with ExitStack() as stack, node(directory / "node"):
-        yield Consortium(directory, stack)
+        consortium = Consortium(directory, stack)
+        # A copied profile does not confirm a restart automatically.
+        for profile in ("helio", "ada-hospital", "birch"):
+            consortium.cgs(profile, "member", "confirm-restart")
+        yield consortium
 
 
 @contextmanager
