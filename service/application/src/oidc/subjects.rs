@@ -37,30 +37,28 @@ pub(crate) fn claim_subject(tx: &mut Tx, contract: &str, subject: &str) -> Resul
         return refuse("because relying parties can take '${' for a policy variable");
     }
     let lineage = terms::lineage(tx, contract)?;
-    if lineage.iter().any(|own| own == subject) {
-        return Ok(());
+    let is_own_id = lineage.iter().any(|own| own == subject);
+    if !is_own_id {
+        // Relying parties may trust any other subject as representing the whole consortium.
+        terms::require_unanimous(tx, contract, &format!("The subject '{subject}'"))?;
+        unconfirmed_members::check_foreign_subject(tx, subject)?;
     }
-    // Relying parties may trust any other subject as representing the whole consortium.
-    terms::require_unanimous(tx, contract, &format!("The subject '{subject}'"))?;
-    if tx.has(ACCEPTED_CONTRACTS, subject) {
-        return refuse("which is the ID of another contract");
-    }
-    unconfirmed_members::check_foreign_subject(tx, subject)?;
-    let users = match VOTED_USERS.get(tx, subject)? {
-        Some(voted) => voted,
-        None => vec![first_user(tx, contract, subject)?],
+    let first = FIRST_USERS.get(tx, subject)?.into_iter().flatten().next();
+    // If a contract is named after a subject that is in use, neither gets the subject without a vote.
+    let users = match (VOTED_USERS.get(tx, subject)?, first) {
+        (Some(voted), _) => voted,
+        (None, None) if is_own_id => return Ok(()),
+        (None, _) if !is_own_id && tx.has(ACCEPTED_CONTRACTS, subject) => {
+            return refuse("which is the ID of another contract");
+        }
+        (None, Some(first)) => vec![first],
+        (None, None) => {
+            FIRST_USERS.put(tx, subject, &vec![contract.to_owned()]);
+            return Ok(());
+        }
     };
     if users.iter().any(|user| lineage.contains(user)) {
         return Ok(());
     }
-    refuse("which is reserved for other contracts. The members can share it with the action set_token_subject")
-}
-
-/// Returns the contract that used a subject first, and records `contract` if there is none.
-fn first_user(tx: &mut Tx, contract: &str, subject: &str) -> Result<String> {
-    if let Some(first) = FIRST_USERS.get(tx, subject)?.into_iter().flatten().next() {
-        return Ok(first);
-    }
-    FIRST_USERS.put(tx, subject, &vec![contract.to_owned()]);
-    Ok(contract.to_owned())
+    refuse("which is reserved for other contracts. The members can assign it with the action set_token_subject")
 }

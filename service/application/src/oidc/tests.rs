@@ -344,17 +344,14 @@ fn d36_subject_is_shared_only_by_a_vote() {
 }
 
 #[test]
-fn d36_contract_can_always_use_own_id_as_subject() {
+fn d36_contract_named_after_a_used_subject_does_not_take_it() {
     let mut tx = with_issuer_enabled();
-    generate(&mut tx).unwrap();
-    // Contract `d` delegated the subject `c` before contract `c` was accepted.
-    tx.put("public:cgs.federation_subjects", "c", r#"["d"]"#);
-    let vouchers = json!([{"x-ms-sevsnpvm-hostdata": HOST_DATA}]);
-    let claims = json!({"x-ms-sevsnpvm-hostdata": ["aa"]});
-    let row = json!({"delegateType": FEDERATION, "delegateId": "c", "claims": claims, "vouchers": vouchers});
-    tx.put("public:policies.cleanroom-delegates-d", crate::records::composite_key(FEDERATION, "c"), row.to_string());
-    tx.put("public:ccf.gov.policies.cleanroom-d", "x-ms-sevsnpvm-hostdata", json!([HOST_DATA]).to_string());
-    assert!(request_token(&mut tx, &token_query(&[("sub", "c")])).is_ok());
+    claim_subject(&mut tx, "c", "reports").unwrap();
+    tx.put("public:ccf.gov.accepted_contracts", "reports", "{}");
+    let may_use = |tx: &mut Tx| ["c", "reports"].map(|contract| claim_subject(tx, contract, "reports").is_ok());
+    assert_eq!(may_use(&mut tx), [false, false]);
+    tx.put("public:ccf.gov.token_subjects", "reports", r#"["c"]"#);
+    assert_eq!(may_use(&mut tx), [true, false]);
 }
 
 #[test]
