@@ -127,6 +127,9 @@ def test_d207_host_runs_only_under_a_policy_that_it_voted_for(tmp_path: Path) ->
         assert ada.json("cgs policy show study-2")["policy"]
         hosted = host.json("cgs room start")["hostedRooms"]
         assert (hosted["rooms"], hosted["skipped"]) == ({}, ["study", "study-2"])
+        status = host.run("cgs status")
+        assert "study-2: not running, because you have not voted for its policy" in status
+        assert "room run" not in status
 
 
 def test_d205_rows_stay_in_memory_and_are_swept_after_a_crash(tmp_path: Path) -> None:

@@ -34,6 +34,9 @@ pub(crate) struct HostedRooms {
     pub(crate) rooms: BTreeMap<String, HostedRoom>,
     /// The accepted contracts that the supervisor does not run.
     pub(crate) skipped: BTreeSet<String>,
+    /// The skipped contracts whose policy admits this machine without the member's vote.
+    #[serde(default)]
+    pub(crate) unvoted: BTreeSet<String>,
 }
 
 /// One contract's clean room. Times are Unix times.
@@ -95,8 +98,12 @@ impl HostedRooms {
             return format!("your turn: start this machine's clean rooms again\n  {command}\n");
         }
         let error = self.error.iter().map(|why| format!("this machine cannot start clean rooms: {}\n", one_line(why)));
-        let rooms = self.rooms.iter().filter(|(contract, _)| only.is_none_or(|only| only == contract.as_str()));
-        error.chain(rooms.map(|(contract, room)| room.text(contract))).collect()
+        let is_shown = |contract: &str| only.is_none_or(|only| only == contract);
+        let rooms = self.rooms.iter().filter(|(contract, _)| is_shown(contract));
+        let unvoted = self.unvoted.iter().filter(|contract| is_shown(contract)).map(|contract| {
+            format!("clean room {}: not running, because you have not voted for its policy\n", one_line(contract))
+        });
+        error.chain(rooms.map(|(contract, room)| room.text(contract))).chain(unvoted).collect()
     }
 }
 

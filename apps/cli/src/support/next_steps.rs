@@ -242,6 +242,7 @@ fn command(action: &TaskAction, contract: Option<&str>, context: &Context) -> St
             let key = if *trusted_host { " --trusted-host-key KEY --data-dir DIR" } else { "" };
             match jobs {
                 None | Some(JobTask::StartRunner) if *is_generated => "deployment generate --help".into(),
+                None | Some(JobTask::StartRunner) if hosted().unvoted.contains(id) => format!("policy show {contract}"),
                 None | Some(JobTask::StartRunner)
                     if *has_purpose && *trusted_host && !hosted().skipped.contains(id) =>
                 {

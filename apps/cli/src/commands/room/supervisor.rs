@@ -157,11 +157,12 @@ impl<'a> Supervisor<'a> {
             }
             let is_due = self.state.rooms.get(&contract).is_none_or(|room| room.retry_at <= Some(client::now()));
             // One contract's error must not keep the others from starting.
-            let hosted = unless_refused(is_hosted(&contract, key.as_ref(), &service).await);
-            match hosted {
-                Ok(Some(true)) if is_due => outcome = outcome.and(self.start_room(contract)),
-                Ok(Some(true)) => {}
-                Ok(_) => {
+            self.state.unvoted.remove(&contract);
+            match unless_refused(hosting(&contract, key.as_ref(), &service).await) {
+                Ok(Some(Hosting::Here)) if is_due => outcome = outcome.and(self.start_room(contract)),
+                Ok(Some(Hosting::Here)) => {}
+                Ok(hosting) => {
+                    self.state.unvoted.extend((hosting == Some(Hosting::UnvotedPolicy)).then(|| contract.clone()));
                     self.state.rooms.remove(&contract);
                     self.state.skipped.insert(contract);
                 }
@@ -190,19 +191,31 @@ impl<'a> Supervisor<'a> {
     }
 }
 
-/// Returns whether this machine must run the contract's clean room. Anybody can put the public operator key in a policy,
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Hosting {
+    Here,
+    Elsewhere,
+    /// The policy admits this machine, but the member has not voted for it.
+    UnvotedPolicy,
+}
+
+/// Decides whether this machine must run the contract's clean room. Anybody can put the public operator key in a policy,
 /// so the member must have voted for both the contract and its policy (D207).
-async fn is_hosted(contract: &str, key: Option<&OperatorKey>, service: &Service) -> client::Result<bool> {
+async fn hosting(contract: &str, key: Option<&OperatorKey>, service: &Service) -> client::Result<Hosting> {
     // Such an ID would become an option of `cgs room run`.
-    let Some(key) = key.filter(|_| !contract.starts_with('-')) else { return Ok(false) };
+    let Some(key) = key.filter(|_| !contract.starts_with('-')) else { return Ok(Hosting::Elsewhere) };
     let status = service.contract_terms(contract).await?;
     let has_ended = status.terms.and_then(|terms| terms.end()).is_some_and(|end| end <= client::now());
-    Ok(status.replaced_by.is_none()
+    let is_admitted = status.replaced_by.is_none()
         && !has_ended
         && has_voted_for(service, &service.contract(contract).await?)
         && key.is_needed(contract, service).await?
-        && service.has_voted_for_policy(contract).await?
-        && Purpose::read(service, contract).await?.is_some())
+        && Purpose::read(service, contract).await?.is_some();
+    Ok(match is_admitted {
+        true if service.has_voted_for_policy(contract).await? => Hosting::Here,
+        true => Hosting::UnvotedPolicy,
+        false => Hosting::Elsewhere,
+    })
 }
 
 fn delay_seconds(earlier_failures: u32) -> i64 {
