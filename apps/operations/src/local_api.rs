@@ -21,7 +21,8 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// Returns the address of the sidecar in the same clean room. Like the SDKs, it takes the port from `GOVERNANCE_PORT`.
 pub fn address() -> String {
     let port = variable("GOVERNANCE_PORT").map_or(PORT.to_string(), |port| port.display().to_string());
-    format!("localhost:{port}")
+    // `localhost` can also mean `[::1]`, where another account could listen on the same port.
+    format!("127.0.0.1:{port}")
 }
 
 #[derive(Debug)]

@@ -54,8 +54,8 @@ const PRINT_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 ///   cgs sidecar --endpoint https://10.0.0.5:8080 --service-cert service_cert.pem \
 ///       --contract trial --attestation-report attestation.json > pin.json
-///   curl -X POST localhost:8300/consentcheck/execution
-///   curl -X POST localhost:8300/secrets/SECRET_ID
+///   curl -X POST 127.0.0.1:8300/consentcheck/execution
+///   curl -X POST 127.0.0.1:8300/secrets/SECRET_ID
 ///
 /// Cloud providers authenticate a clean room by its ID token. Their SDKs can read the token from a file
 /// or request it from the local port. See "Run a clean room" in the manual.
@@ -66,7 +66,7 @@ const PRINT_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 ///   cgs sidecar ... --data-dir /mnt/data
 ///   cgs sidecar ... --data-url https://storage.example/claims
-///   curl --fail localhost:8300/data/hospital/patients | tar -x -C /run
+///   curl --fail 127.0.0.1:8300/data/hospital/patients | tar -x -C /run
 ///
 /// On exit, the sidecar prints a pinned receipt for the latest transaction it has seen. Pass the
 /// receipt to the next clean room with --pin pin.json, so that its sidecar rejects a service that has

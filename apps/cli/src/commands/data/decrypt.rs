@@ -60,7 +60,7 @@ pub(crate) struct OpenArgs {
     /// New file or directory on a tmpfs or in $CGS_WORK_DIR; use `-` for standard output
     #[arg(long, value_name = "PATH")]
     pub(super) to: PathBuf,
-    /// Address of the sidecar's local API [default: localhost, with the port in GOVERNANCE_PORT or 8300]
+    /// Address of the sidecar's local API [default: 127.0.0.1, with the port in GOVERNANCE_PORT or 8300]
     #[arg(long, value_name = "HOST:PORT", default_value_t = local_api::address(), hide_default_value = true)]
     sidecar: String,
 }

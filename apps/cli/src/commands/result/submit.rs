@@ -44,7 +44,7 @@ pub(crate) struct SubmitArgs {
     /// URL where reviewers and recipients can find the encrypted file
     #[arg(long, value_name = "URL")]
     location: Option<String>,
-    /// Address of the sidecar's local API [default: localhost, with the port in GOVERNANCE_PORT or 8300]
+    /// Address of the sidecar's local API [default: 127.0.0.1, with the port in GOVERNANCE_PORT or 8300]
     #[arg(long, value_name = "HOST:PORT", default_value_t = local_api::address(), hide_default_value = true)]
     sidecar: String,
 }
