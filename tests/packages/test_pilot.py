@@ -79,7 +79,7 @@ class Reader:
             self.waiting.result(tools.LIMIT)
         for file in re.findall(r"\S+\.(?:pem|json)", command):
             self.files += self.partners.send(file, who)
-        if command.endswith("--wait"):
+        if command.startswith("cgs member invite") and command.endswith("--wait"):
             self.waiting = ThreadPoolExecutor().submit(member.type, command, self.approve)
             while not self.waiting.done() and not self.partners["ada"].json("cgs review"):
                 time.sleep(0.1)
