@@ -1,8 +1,9 @@
 //! One file in the store's directory: `KEY.json` describes it, and its bytes are in `KEY.part` and then in `KEY.file`.
 
 use std::{
-    fs::{self, File},
+    fs::{self, DirBuilder, File},
     io::{self, Write as _},
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
 };
 
@@ -30,9 +31,9 @@ impl Entry {
         Ok(Self { contract, file, seqno: request.state.tx_id().seqno })
     }
 
-    /// Reads every description, and creates the directory if it is missing. Other files are left alone.
+    /// Reads every description, and creates a private directory if it is missing. Other files are left alone.
     pub(super) fn all(directory: &Path) -> io::Result<Vec<Self>> {
-        fs::create_dir_all(directory)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         let paths = fs::read_dir(directory)?.filter_map(|found| Some(found.ok()?.path()));
         let descriptions = paths.filter(|path| path.extension().is_some_and(|extension| extension == DESCRIPTION));
         Ok(descriptions.filter_map(|path| serde_json::from_slice(&fs::read(path).ok()?).ok()).collect())
