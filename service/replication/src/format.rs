@@ -47,6 +47,13 @@ use crate::{
 /// A request whose retry must be recognised is stored in any of 16 slots, instead of one.
 /// A proposal fails if the [policy that it requires](protocol::consent::has_policy_changed) has changed.
 /// A countersigner can move or leave, and each new countersigner extends the custody chain.
+///
+/// At level 9, the requester of a result reads it last, and a contract with a budget refuses jobs. Terms count as older
+/// if they were accepted before the level was last written, so a later level must record when level 9 began.
+/// Limits count the releases under replaced contracts. An owner can pause a secret, and the key of a table that is paused
+/// or not carried over is withheld. A removal ends the approval of jobs, and closes custom results.
+/// A grant's exclusions are stored apart from it, because an older node would release them with the grant.
+/// A stored service's resume mode changes from `auto` to `witnessed`, and undoing a withdrawal needs a precondition.
 pub const FORMAT_LEVEL: u64 = protocol::LEVEL_9;
 
 /// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops
