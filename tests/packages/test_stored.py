@@ -27,8 +27,9 @@ ARCHIVES = tools.REPOSITORY / "tests/data/released/collaborations"
 HOUR = 60 * 60
 #: The outputs that the recorded version gave.
 RECORDINGS = ("answers.json", "stored.json")
-#: Fields that are not stored: the clock, a summary's wording, hints, and whether the constitution is today's default.
-COMPUTED = re.compile(r"/(termsStatus/time|facts/\d+/text|next/\d+|shipped)$")
+#: Fields that are not stored: the clock, a summary's wording, hints, whether the constitution is today's
+#: default, and the budgets that a job would bypass.
+COMPUTED = re.compile(r"/(termsStatus/time|facts/\d+/text|next/\d+|shipped|wards/budgets)$")
 
 
 def unpack(name: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
@@ -94,6 +95,8 @@ def test_demo_of_0_2_answers_as_before(tmp_path: Path, monkeypatch: pytest.Monke
     recorded = json.loads((root / "answers.json").read_text())
     outputs = {line: json.loads(text) for line, (code, text) in recorded.items() if code == 0}
     with running(root, "profiles", monkeypatch) as machine:
+        for profile in ("helio", "ada-hospital", "birch"):
+            machine.run(f"cgs member confirm-restart --profile {profile}")
         check_outputs(machine, outputs)
 
 
@@ -112,6 +115,8 @@ def test_stored_results_open_and_finish_their_review(
     root = unpack(name, tmp_path, monkeypatch)
     stored = json.loads((root / "stored.json").read_text())
     with running(root, "config/cgs", monkeypatch) as machine:
+        for profile in ("birch", "ada"):
+            machine.run(f"cgs member confirm-restart --profile {profile}")
         check_outputs(machine, stored["outputs"])
         for profile in ("birch", "ada", "birch"):
             machine.type(f"cgs review --profile {profile}")
@@ -128,6 +133,10 @@ def test_pilot_of_0_4_continues(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
         everybody.known = {home.name: Organisation(home, {}) for home in root.iterdir()}
         everybody[HOST].run("cgs service start")
         host, ada, birch = (everybody[name] for name in (HOST, "ada", "birch"))
+        # The service cannot know yet whether a profile is its member's only one.
+        for member in (host, ada, birch):
+            assert "cgs member confirm-restart" in member.run("cgs status")
+            member.run("cgs member confirm-restart")
         assert "heart,1000,150000" in host.run("cgs result open study spend-f02af76e")
         assert "±" in host.run("cgs result open stats wards-85a7cb7f57c0")
 

@@ -28,6 +28,12 @@ pytest_runs! {
         ..DEFAULT
     },
 
+    #[ignore = "needs the SDKs, Node.js, bubblewrap, a working job sandbox, root, curl"]
+    pilot_goal: Run { directory: "tests/packages", files: Files::Only(&["test_pilot_goal.py"]), ..DEFAULT },
+
+    #[ignore = "needs the SDKs, Node.js, bubblewrap, a working job sandbox, libfaketime, openssl"]
+    stored_collaborations: Run { directory: "tests/packages", files: Files::Only(&["test_stored.py"]), ..DEFAULT },
+
     #[ignore = "needs the SDKs, Node.js, bubblewrap, a working job sandbox"]
     amendments: Run {
         directory: "tests/packages",
