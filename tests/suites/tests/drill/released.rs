@@ -94,7 +94,8 @@ async fn services_from_older_versions_start_from_disk() -> Result<()> {
 async fn check_start_from_disk(release: &str) -> Result<()> {
     let stored = unpack(&archive_path(release), &format!("drill-stored-{release}"))?;
     let keys = KeyFolder::existing(&stored.join("keys"));
-    let consortium = Consortium::from_keys(&keys)?;
+    let mut consortium = Consortium::from_keys(&keys)?;
+    consortium.members.push(keys.member("stranger")?);
     let mut node = Node::prepare(&stored, keys.path(), Settings::on_free_port()?)?;
     node.start().await?;
     let api = node.api(Some(consortium.first()))?;

@@ -124,6 +124,7 @@ fn assert_both_audits_pass(node: &Node) -> Result<()> {
     let report: Value = serde_json::from_slice(&std::fs::read(file)?)?;
     assert_eq!(report["agrees"], true, "{}", report["contradictions"]);
     let told = report["timeline"].to_string();
-    assert_eq!(told.matches("was missing after the restart in").count(), 3, "{told}");
+    // All three members confirmed the first restart, and the withdrawal's command confirmed the second.
+    assert_eq!(told.matches("was missing after the restart in").count(), 4, "{told}");
     Ok(())
 }

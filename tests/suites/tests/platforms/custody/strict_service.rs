@@ -77,6 +77,7 @@ impl<'a> StrictService<'a> {
         for (index, member) in self.service.consortium.members.iter().enumerate() {
             fs::remove_dir_all(self.profiles(&member.name))?;
             self.log_in(&member.name, index, images)?;
+            self.member(index, &["member", "confirm-restart", "--only-profile"])?;
         }
         Ok(())
     }
