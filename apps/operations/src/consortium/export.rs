@@ -81,7 +81,8 @@ impl Export {
         // Another client can have written a contract that the key `for` would refuse or change. The purpose then stays
         // in the text file.
         let has_key = |purpose: &Purpose| {
-            purpose.check_terms(contract.terms.as_ref()).is_ok() && purpose::split(&contract.data).1.is_none()
+            let completed = crate::terms::purpose::complete_terms(*purpose, &mut contract.terms.clone(), false);
+            matches!(completed, Ok(None)) && purpose::split(&contract.data).1.is_none()
         };
         let in_file = contract.purpose.filter(|purpose| !has_key(purpose));
         let mut entry = self.source(id, &purpose::join(&contract.data, in_file));

@@ -50,7 +50,7 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     let exported = fs::read_to_string(file("agreement/consortium.yaml")).unwrap();
     assert!(exported.contains("for: queries"), "{exported}");
     founder.run_line("plan agreement --check").expect_exit(0);
-    fs::write(file("agreement/consortium.yaml"), exported.replace("for: queries", "for: jobs")).unwrap();
+    fs::write(file("agreement/consortium.yaml"), exported.replace("for: queries", "for: none")).unwrap();
     assert!(founder.run_line("plan agreement").expect_exit(5).contains("different purpose"));
 
     // A key alone is no table.

@@ -106,7 +106,7 @@ impl PendingResult {
             ResultState::Approved => {
                 let open = format!("result open {} {}", shell_word(contract), shell_word(&after.id));
                 let next = match is_opened_by_approval(&after, session.me()) {
-                    true => "It is now released, and you have opened it. To see or save it again",
+                    true => "It is released. To save it",
                     false => "Recipients can open it",
                 };
                 format!("{next}: {}", context.command(&open))

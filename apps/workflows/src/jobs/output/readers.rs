@@ -21,7 +21,7 @@ impl ReaderGroup {
     }
 }
 
-/// Says when each recipient can read a pending result if `reviewer` approves it, earliest first. A recipient that
+/// Says when each other recipient can read a pending result if `reviewer` approves it, earliest first. A recipient that
 /// reviews last can read one approval before the release. `run` is the run that produced the result, if any did.
 pub fn readers_after_approval(
     terms: &ResultTerms,
@@ -40,10 +40,13 @@ pub fn readers_after_approval(
     let others = result.approvals.iter().filter(|id| *id != reviewer).count();
     let missing = result.needs.saturating_sub(others + 1);
     let mut groups: BTreeMap<_, Vec<String>> = BTreeMap::new();
-    for recipient in &terms.recipients {
+    // Those who have read the result in order to approve it gain nothing.
+    let has_read = |recipient: &Principal| {
+        recipient.is_member(reviewer) || (terms.looks_early(recipient) && result.approvals.contains(&recipient.id))
+    };
+    for recipient in terms.recipients.iter().filter(|recipient| !has_read(recipient)) {
         let id = &recipient.id;
-        let decides_later =
-            missing > 0 && terms.is_reviewer(recipient) && id != reviewer && !result.approvals.contains(id);
+        let decides_later = missing > 0 && terms.is_reviewer(recipient) && !result.approvals.contains(id);
         let wait = (!terms.looks_early(recipient)).then_some((missing - usize::from(decides_later), decides_later));
         groups.entry(wait).or_default().push(match recipient.kind {
             PrincipalKind::Member => names.of(id).to_owned(),
