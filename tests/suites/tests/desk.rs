@@ -235,7 +235,8 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     let lea = desk.sign_in(&company, "lea")?;
     // An approver who has just lost the role is refused, and the request waits for someone else.
     company.behaviour().groups.insert("lou".into(), Vec::new());
-    assert_eq!(confirm(&lou)?.status, 403);
+    let refused = confirm(&lou)?;
+    assert!(refused.status >= 400 && refused.text.contains("You no longer have the role"), "{}", refused.text);
     assert_eq!(vote_count(&profiles, &proposal)?, 0);
     company.behaviour().groups.insert("lou".into(), vec!["legal"]);
     let signed = confirm(&lou)?;
