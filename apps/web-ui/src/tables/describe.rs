@@ -9,7 +9,10 @@ use axum::{
     extract::{Multipart, Path, State},
     response::Html,
 };
-use operations::data::table::{self, Publication};
+use operations::data::{
+    provide::KnownExclusions,
+    table::{self, Publication},
+};
 use protocol::terms::Budget;
 use tabular::{ConversionSummary, Guess, Table, TableWarning, convert_leaving_out};
 use tokio::task::spawn_blocking;
@@ -31,6 +34,7 @@ use crate::{
     form::{Form, seen, value_of},
     host_permission::{self, HostPermission},
     own_grant::own_grant,
+    owner::{AgentOwner, failed},
     page::{PageLayout, Section, redirect_to},
     rich_text::RichText,
     state::Site,
@@ -231,6 +235,7 @@ impl<'a> DescriptionDraft<'a> {
         let budgets = own_budgets(visit, contract).await?;
         let mut fields = TableFields::new(&guess, &file.name, &budgets);
         fields.key.declared = declared;
+        Box::pin(preset_exclusions(&mut fields, form, contract, visit)).await?;
         fields.fill(form);
         let mut host = HostPermission::read(visit.service(), contract).await?;
         let choice = value_of(form, host_permission::FIELD);
@@ -292,6 +297,36 @@ impl<'a> DescriptionDraft<'a> {
             problem,
         }))
     }
+}
+
+/// Starts the form without the columns that the owner has left out of an earlier table with the same name.
+async fn preset_exclusions(
+    fields: &mut TableFields,
+    form: &[(String, String)],
+    contract: &str,
+    visit: &PageContext,
+) -> Result<()> {
+    let name = value_of(form, "name").unwrap_or(&fields.name).trim().to_owned();
+    if !tabular::is_name(&name) {
+        return Ok(());
+    }
+    let agent_owner = AgentOwner::new(&visit.site.agent);
+    let owner = agent_owner.on(visit.service());
+    let (earlier, known) = tokio::join!(
+        table::earlier_table(contract, &name, owner.service),
+        KnownExclusions::read(contract, &name, &owner)
+    );
+    let earlier = earlier?;
+    let exclusions = known.map_err(failed)?.all;
+    for (number, column) in fields.columns.iter_mut().enumerate() {
+        if fields.person != Some(number) && table::stays_out(&column.header, earlier.as_ref(), &exclusions) {
+            column.kind = ColumnFieldKind::LeftOut;
+            if fields.rows == number.to_string() {
+                fields.rows = "several".to_owned();
+            }
+        }
+    }
+    Ok(())
 }
 
 fn owner_name(visit: &PageContext) -> String {

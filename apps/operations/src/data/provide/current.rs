@@ -21,7 +21,7 @@ use crate::data::{
     Original,
     import::{ImportedTable, columns_of, schema_of},
     owner::Owner,
-    table::own_table,
+    table::{earlier_table, own_table},
 };
 
 impl RecordedData {
@@ -103,6 +103,8 @@ pub struct CurrentData {
     pub read_at: Precondition,
     /// The owner's table for queries with this name.
     pub table: Option<PublishedTable>,
+    /// Its description under a replaced contract, if the table has not been carried over.
+    pub earlier_table: Option<tabular::Table>,
     /// The columns that the owner shares as complete.
     pub complete: Vec<String>,
     /// What the owner has left out of earlier versions, even if they have been removed.
@@ -132,6 +134,11 @@ impl CurrentData {
         );
         Box::pin(confirm_grant(contract, name, &lineage, owner)).await?;
         let granted = granted?;
+        let table = table?;
+        let earlier_table = match table {
+            Some(_) => None,
+            None => Box::pin(earlier_table(contract, name, service)).await?,
+        };
         let mut recorded = RecordedData::in_lineage(&lineage, name, owner)?.granted;
         let mut complete = granted.as_ref().map(|granted| granted.complete.clone()).unwrap_or_default();
         if let Some(data) = &recorded {
@@ -151,7 +158,8 @@ impl CurrentData {
             purpose: purpose?,
             has_budget: !or_default(budgets)?.is_empty(),
             read_at,
-            table: table?,
+            table,
+            earlier_table,
             complete,
             exclusions: exclusions?.all,
             granted,
@@ -169,6 +177,10 @@ impl CurrentData {
         let settled = previous.or(self.purpose);
         let purpose = match (wish, settled) {
             (Wish::Raw, _) => None,
+            // Any other handling would provide the columns that the earlier description left out.
+            (Wish::Default, _) if self.earlier_table.is_some() && previous.is_none() && !self.was_raw => {
+                Some(Purpose::Queries)
+            }
             // Raw data stays raw, so that repeating a command never publishes anything new.
             (Wish::Default, _) if self.granted.is_some() || self.recorded.is_some() => previous,
             (Wish::Default, Some(Purpose::Queries)) if self.was_raw => previous,

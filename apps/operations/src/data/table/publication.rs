@@ -7,7 +7,7 @@ use toolkit::{
     error::{Result, usage},
     members::MemberDirectory,
 };
-use workflows::tables::{NewTable, Progress, PublishedTable, data_name};
+use workflows::tables::{NewTable, Progress, PublishedTable, data_name, replaced_contracts};
 
 /// A description that the owner can sign, or has already signed.
 #[derive(Debug)]
@@ -65,6 +65,17 @@ pub async fn own_table(contract: &str, name: &str, service: &Service) -> client:
     let published = PublishedTable::read(service, contract, name).await?;
     let me = service.connection().identity().ok();
     Ok(published.filter(|table| me.is_some_and(|me| table.is_signed_by(me.id()))))
+}
+
+/// Returns the caller's latest table `name` under the contracts that `contract` has replaced, even if another party has
+/// used the name since.
+pub async fn earlier_table(contract: &str, name: &str, service: &Service) -> client::Result<Option<Table>> {
+    for replaced in replaced_contracts(service, contract).await? {
+        if let Some(table) = own_table(&replaced, name, service).await? {
+            return Ok(Some(table.newest().table.clone()));
+        }
+    }
+    Ok(None)
 }
 
 /// Checks the fields of a handwritten description that cannot be corrected once it is signed. With another owner, clean

@@ -61,7 +61,7 @@ pub fn keep_out(suggested: &mut Table, inherited: Option<&Table>, exclusions: &E
     let mut omitted = Vec::new();
     suggested.columns.retain(|name, column| {
         let header = column.header(name);
-        let is_kept = !exclusions.removes(header) && inherited.is_none_or(|table| describes(table, header));
+        let is_kept = !stays_out(header, inherited, exclusions);
         omitted.extend((!is_kept).then(|| header.to_owned()));
         is_kept
     });
@@ -69,6 +69,11 @@ pub fn keep_out(suggested: &mut Table, inherited: Option<&Table>, exclusions: &E
         order.take_if(|name| !suggested.columns.contains_key(name.as_str()));
     }
     omitted
+}
+
+/// Returns whether the owner has excluded the column with this header, or left it out of its `inherited` description.
+pub fn stays_out(header: &str, inherited: Option<&Table>, exclusions: &Exclusions) -> bool {
+    exclusions.removes(header) || inherited.is_some_and(|table| !describes(table, header))
 }
 
 fn describes(table: &Table, header: &str) -> bool {

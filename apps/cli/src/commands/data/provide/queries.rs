@@ -164,8 +164,7 @@ async fn suggest(
 ) -> Result<(Table, Vec<TableWarning>)> {
     let CurrentData { contract, name, .. } = current;
     let me = session.me().unwrap_or_default();
-    let inherited = inherited_table(session, contract, name, me).await?;
-    if args.queries.person.is_none() && inherited.is_some() {
+    if args.queries.person.is_none() && inherited_table(session, contract, name, me).await?.is_some() {
         bail!(
             "{name} is a table of the contract that {contract} has replaced. To keep its description and its analyses, \
              first run `cgs review {contract}`. To describe it anew, pass --person COLUMN"
@@ -174,8 +173,7 @@ async fn suggest(
     let options =
         ReadOptions { person: args.queries.person.clone(), sheet: args.sheet.clone(), encoding: args.encoding.clone() };
     let (mut description, found) = table::suggest(contract, name, original, options, session).await?;
-    let inherited = inherited.as_ref().map(|table| &table.newest().table);
-    let omitted = table::keep_out(&mut description, inherited, &current.exclusions);
+    let omitted = table::keep_out(&mut description, current.earlier_table.as_ref(), &current.exclusions);
     if !omitted.is_empty() {
         context.note(format!("note: the columns {omitted:?} stay left out. To add one, pass --description"));
     }

@@ -175,6 +175,19 @@ fn d210_script_confirms_each_new_list_and_an_amendment_adds_no_column() {
     site.owner.run_json(&format!("contract create next --file text.json --replaces study --for queries {ROLES}"));
     site.owner.decide("contract propose next");
     site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+    // The usual refresh must not store the file as it is.
+    let said = site.owner.run_line("data provide next visits.csv --allow-trusted-host").expect_exit(1);
+    assert!(said.contains("cgs review next"), "{said}");
+
+    let server = Server::start(Interface::WebUi, &site.owner, "me");
+    let browser = server.client("lea");
+    let form = browser.get("/ui/contracts/next/data");
+    let token = ("form_token", form.field("form_token"));
+    let file = format!("@{}", site.path("visits.csv").display());
+    let page = browser.get(&browser.upload("/ui/contracts/next/tables", &[token, ("file", &file)]).location).text;
+    let (_, signed) = page.split_once("What you sign").expect(&page);
+    assert!(signed.contains("Tavish") && !signed.contains("heart"), "{signed}");
+
     site.owner.run_json("data provide next visits.csv --person email --publish-values --allow-trusted-host");
     let rows = site.read("next", "visits").unwrap();
     assert!(rows.contains("Tavish") && !rows.contains("heart"), "{rows}");
