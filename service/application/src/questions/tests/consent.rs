@@ -28,7 +28,9 @@ impl World {
     /// `item`.
     pub(super) fn set_granted(&mut self, owner: &str, item: &str, is_granted: bool) {
         let params = [("contractId", "c"), ("documentId", item), ("secretName", item), ("option", "execution")];
-        let request = Input { params: params.map(|(name, value)| (name, value.to_owned())).into(), ..Input::default() };
+        let query = format!("if_unchanged_since={}", self.tx.base().tx_id());
+        let params = params.map(|(name, value)| (name, value.to_owned())).into();
+        let request = Input { params, ..input("", "", &query, b"") };
         let (tx, caller) = (&mut self.tx, member(owner));
         match (tx.has(USER_DOCUMENT.accepted.name, item.as_bytes()), is_granted) {
             (true, true) => enable_document(tx, &caller, &request).map(drop),

@@ -28,7 +28,8 @@ impl World {
 
     /// Stores the key of Birch's table `patients` under `contract`, or deletes it.
     fn set_key(&mut self, contract: &str, value: Option<&str>) {
-        let mut request = input("contractId", contract, "", b"");
+        let query = format!("if_unchanged_since={}", self.tx.base().tx_id());
+        let mut request = input("contractId", contract, &query, b"");
         request.params.push(("secretName", "patients".to_owned()));
         let owner = &self.birch.id;
         match value {
