@@ -460,6 +460,7 @@ service: {recovery-threshold: 2}
             (contract("party: []"), "trial: party: the list is empty"),
             ("cgs: 1\njwt-issuers: {a: {jwks: a.json, audience: []}}".to_owned(), "a: audience: the list is empty"),
             (contract("next-policy: policy.json"), "trial: missing: next-policy-from"),
+            (contract("allow-spark: true"), "trial: missing: reviewer"),
             (contract("reviewer: ada"), "trial: missing: party, recipient"),
             (contract("policy: policy.json, host-data: ab"), "policy cannot be used with host-data"),
             (contract("policy: ../policy.json"), "trial: policy: \"../policy.json\" is outside"),

@@ -20,6 +20,8 @@ use super::parse;
 /// Terms of a draft.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Terms (enforced by the service)")]
+#[command(group(clap::ArgGroup::new("with_parties").args(["parties", "replaces"]).multiple(true)))]
+#[command(group(clap::ArgGroup::new("with_reviewers").args(["reviewers", "replaces"]).multiple(true)))]
 pub struct TermsArgs {
     /// Make this member a party; can be repeated. Only the parties vote on the contract and on anything associated with
     /// it
@@ -32,17 +34,17 @@ pub struct TermsArgs {
     #[arg(long, value_name = "CONTRACT")]
     replaces: Option<String>,
     /// Seal the text, so that only the parties and their clean rooms can read it
-    #[arg(long, requires = "parties")]
+    #[arg(long, requires = "with_parties")]
     sealed: bool,
     #[command(flatten)]
     results: ResultArgs,
     /// Allow jobs to give one party a file, such as a trained model, that the other reviewers cannot read. The owner of
     /// every input must still sign each job
-    #[arg(long, requires = "reviewers")]
+    #[arg(long, requires = "with_reviewers")]
     allow_private_outputs: bool,
     /// Allow jobs on Apache Spark. Hosts and storage providers can observe such a job's reads and traffic, through which
     /// a malicious script can signal rows. The owner of every input must still sign each job
-    #[arg(long, requires = "reviewers")]
+    #[arg(long, requires = "with_reviewers")]
     allow_spark: bool,
     /// Allow a draft without reviewers, under which the workload alone decides what leaves the clean room
     #[arg(long)]
@@ -55,7 +57,8 @@ pub struct TermsArgs {
 /// Approval of results.
 #[derive(Debug, clap::Args)]
 struct ResultArgs {
-    /// Make this party a reviewer, so that results require approval before they leave the clean room; can be repeated
+    /// Make this party a reviewer, so that results require approval before they leave the clean room; can be repeated.
+    /// With --replaces, no recipient, first reviewer or number of approvals is then copied
     #[arg(long = "reviewer", value_name = "MEMBER", requires_all = ["parties", "recipients"])]
     reviewers: Vec<String>,
     /// Allow this member or `user:ID` to open approved results; can be repeated

@@ -198,9 +198,10 @@ fn d223_replacement_copies_every_term_that_is_not_specified() {
     me.write("c.json", &json!({"purpose": "trial"}));
     me.run_json(&format!("contract create one --file c.json {REVIEW} --limit tokens:5 --until 2098-01-01"));
     me.decide("contract propose one");
-    me.paste("cgs contract create two --file c.json --replaces one --until 2099-01-01").expect_exit(0);
+    me.paste("cgs contract create two --file c.json --replaces one --until 2099-01-01 --allow-spark").expect_exit(0);
     let mut expected = me.run_json("contract show one")["terms"].take();
     assert!(expected["results"].is_object() && expected["limits"].is_array(), "{expected}");
+    expected["spark"] = true.into();
     expected["replaces"] = "one".into();
     expected["validUntil"] = "2099-01-01T00:00:00Z".into();
     assert_eq!(me.run_json("contract show two")["terms"], expected);

@@ -134,8 +134,9 @@ fn explain(error: &clap::Error) -> String {
     }
 }
 
-/// Extracts the key from an option's usage notation, such as `until` from `--until <DATE>`.
+/// Extracts the key from an option's usage notation, such as `until` from `--until <DATE>`. Of alternatives,
+/// returns the first.
 fn key_of(option: &str) -> &str {
-    let option = option.strip_prefix("--").unwrap_or(option);
+    let option = option.trim_start_matches(['<', '-']);
     option.split([' ', '=']).next().unwrap_or(option)
 }
