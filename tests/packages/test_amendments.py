@@ -232,3 +232,43 @@ def test_d222_copy_that_was_left_as_a_draft_is_resumed(everybody: Partners, purp
     assert "carried over to" in ada.type(f"cgs review {contract}-2", lambda _: "")
     birch.type(f"cgs review {contract}-2")
     assert ada.json(f"cgs user-document show {copy}")["state"] == "Accepted"
+
+
+def agree_on_queries(everybody: Partners, contract: str) -> None:
+    """Puts the queries `declined` and `kept` in force, and proposes a replacement."""
+    agree(everybody, contract, "queries")
+    (everybody["birch"].home / "wards.txt").write_text("people in patients and claims\nby patients.ward\n")
+    for name in ("declined", "kept"):
+        everybody["birch"].run(f"cgs query propose {contract} wards.txt --name {name} --vote")
+    everybody["ada"].type(f"cgs review {contract}")
+    everybody[HOST].run(f"cgs contract amend {contract} --until 2099-01-01 --vote")
+
+
+def offered_at_next_amendment(everybody: Partners, contract: str) -> list[str]:
+    """Returns the queries that Ada's plain approval of the third version would carry over."""
+    (everybody[HOST].home / "third.md").write_text("Only counts leave the clean room.\n")
+    everybody[HOST].run(f"cgs contract amend {contract}-2 --file third.md --vote")
+    return re.findall(r"\d\. the query (\S+)", everybody["ada"].type(f"cgs review {contract}-3", lambda _: ""))
+
+
+def test_d222_pausing_the_original_does_not_erase_a_decline(everybody: Partners) -> None:
+    ada, birch = everybody["ada"], everybody["birch"]
+    agree_on_queries(everybody, "pause")
+    assert "2. the query declined" in ada.type("cgs review pause-2", lambda _: "approve except 2")
+    birch.run("cgs consent withdraw pause --document pause.declined")
+    vote_by_script(birch, "pause-2")
+    assert "declined in" not in ada.type("cgs review pause-2", lambda _: "")
+    birch.run("cgs consent give pause --document pause.declined")
+    # The decline is either signed now, or still hides the query.
+    assert offered_at_next_amendment(everybody, "pause") == ["kept"]
+
+
+def test_d222_renaming_the_copy_does_not_bypass_a_rejection(everybody: Partners) -> None:
+    ada, birch = everybody["ada"], everybody["birch"]
+    agree_on_queries(everybody, "named")
+    ada.type("cgs review named-2", lambda _: "approve except 2")
+    vote_by_script(birch, "named-2")
+    assert "declined in" in ada.type("cgs review named-2", lambda _: "")
+    birch.run("cgs user-document delete named-2.declined")
+    birch.type("cgs data provide named-2 claims.csv --name declined --person patient")
+    assert offered_at_next_amendment(everybody, "named") == ["kept"]

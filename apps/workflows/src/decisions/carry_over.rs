@@ -92,11 +92,14 @@ impl CarryOffer {
                 Some(proposal) if proposal.state == "Accepted" => {
                     Self::read(&id, &service.proposal_actions(&id).await?, service).await?
                 }
-                _ => None,
+                _ => {
+                    Self::keep(&id, BTreeMap::new(), service)?;
+                    continue;
+                }
             };
             match offer.and_then(|offer| offer.restrict_to(&chosen)) {
                 Some(offer) => due.push(offer),
-                None => Self::keep(&id, BTreeMap::new(), service)?,
+                None => Self::drop_approvals(&id, service)?,
             }
         }
         Ok(due)
@@ -111,9 +114,18 @@ impl CarryOffer {
             for item in &offer.items {
                 Box::pin(item.sign(service)).await?;
             }
-            Self::keep(&offer.proposal, BTreeMap::new(), service)?;
+            Self::drop_approvals(&offer.proposal, service)?;
         }
         Ok(due)
+    }
+
+    /// A decline stays until a ballot spends it, because another party can take an item out of the offer for a while.
+    fn drop_approvals(proposal: &str, service: &Service) -> client::Result<()> {
+        service.update_carry_choices(|choices| {
+            if let Some(chosen) = choices.get_mut(proposal) {
+                chosen.retain(|_, is_approved| !*is_approved);
+            }
+        })
     }
 
     /// Keeps only the items that were shown exactly as they are now.
@@ -163,18 +175,13 @@ async fn read_items(contract: &str, proposed: Terms, service: &Service) -> clien
         Box::pin(CarryOver::read_under(service, contract, &terms, current, me, &accepted)),
         CastBallots::read(service, decided.as_slice())
     )?;
-    let stored = service.carry_choices()?;
 
     let mut items = Vec::new();
     let mut add =
         |item: Item<'_>, label: String, original: &str, content: Value, copy: ItemCopy| -> client::Result<()> {
-            let prefix = |contract: &str| service.carry_choice_prefix(contract, &item.first_document(contract));
-            // The caller may have declined the item at the previous amendment, and not have signed the rejection yet.
-            let earlier = prefix(&replaced)?;
-            let is_declined =
-                stored.values().flatten().any(|(key, is_approved)| !is_approved && key.starts_with(&earlier));
-            if !is_declined && !ballots.has_voted(contract, item, me) {
-                let digest = prefix(contract)? + &digest(&json!([contract, readers(&terms), original, content]));
+            if !ballots.has_voted(contract, item, me) {
+                let prefix = service.carry_choice_prefix(contract, &item.first_document(contract))?;
+                let digest = prefix + &digest(&json!([contract, readers(&terms), original, content]));
                 items.push(OfferedItem { label, original: original.to_owned(), digest, is_approved: true, copy });
             }
             Ok(())
@@ -185,11 +192,17 @@ async fn read_items(contract: &str, proposed: Terms, service: &Service) -> clien
         ItemCopy::Document(one)
     };
     for table in &plan.tables {
+        if is_declined(&[Item::Table(&table.name)], &plan.replaced_after(&table.from), service)? {
+            continue;
+        }
         let content = table.versions.iter().map(|version| version.data.clone()).collect();
         let newest = table.versions.last().map_or("", |version| version.document.as_str());
         add(Item::Table(&table.name), format!("the table {}", table.name), newest, content, only(&table.name))?;
     }
     for query in &plan.analyses {
+        if is_declined(&query.items(), &plan.replaced_after(&query.from_contract), service)? {
+            continue;
+        }
         let content = json!([query.document, query.data, query.approvers]);
         add(Item::Query(&query.name), format!("the query {}", query.name), &query.from, content, only(&query.name))?;
     }
@@ -206,6 +219,18 @@ async fn read_items(contract: &str, proposed: Terms, service: &Service) -> clien
         }
     }
     Ok(items)
+}
+
+/// Returns whether the caller has declined one of the items under one of the contracts, but not signed the rejection.
+fn is_declined(items: &[Item<'_>], contracts: &[&str], service: &Service) -> client::Result<bool> {
+    let stored = service.carry_choices()?;
+    for (item, contract) in itertools::iproduct!(items, contracts) {
+        let prefix = service.carry_choice_prefix(contract, &item.first_document(contract))?;
+        if stored.values().flatten().any(|(key, is_approved)| !is_approved && key.starts_with(&prefix)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 #[cfg(test)]

@@ -67,16 +67,21 @@ impl CarriedJob {
         let copies = copies.into_iter().zip(existing);
         let copies = copies.map(|((job, original), existing)| Self { from: from.clone(), job, original, existing });
         let allowed = copies.filter(|copy| {
-            let job = &copy.job.definition.job;
-            let owners = Vec::from_iter(job.owners());
-            let askers = copy.job.definition.askers.iter().flatten().map(String::as_str);
-            owners.iter().copied().chain(askers).all(|member| terms.has_party(member) != Some(false))
-                && (job.workers.is_none() || terms.spark)
-                && job.check(&copy.job.definition.script).is_ok()
-                && !ballots.is_rejected(contract, Item::Job(&copy.job.name), &owners)
+            let owners = Vec::from_iter(copy.job.definition.job.owners());
+            is_allowed(&copy.job, terms) && !ballots.is_rejected(contract, Item::Job(&copy.job.name), &owners)
         });
         Ok(allowed.collect())
     }
+}
+
+/// Returns whether a copy could be approved and run under these terms. A contract with a budget refuses jobs (D203).
+fn is_allowed(copy: &NewJob, terms: &Terms) -> bool {
+    let job = &copy.definition.job;
+    let askers = copy.definition.askers.iter().flatten().map(String::as_str);
+    job.owners().into_iter().chain(askers).all(|member| terms.has_party(member) != Some(false))
+        && terms.budgets.is_empty()
+        && (job.workers.is_none() || terms.spark)
+        && job.check(&copy.definition.script).is_ok()
 }
 
 /// Returns `None` if the version is used up, paused or outdated. The key of a private output belongs to one contract, so
@@ -84,6 +89,8 @@ impl CarriedJob {
 fn copy(version: JobVersion, contract: &str, results: &ResultTerms, granted: &[GrantedInput]) -> Option<NewJob> {
     let runs = version.runs_left();
     let mut definition = version.definition;
+    // The copy is a new job, so it gets the default askers. Every owner must derive the same ones.
+    definition.askers.get_or_insert_with(|| vec![version.document.proposer_id]);
     let job = &mut definition.job;
     let is_outdated = outdated_note(job, granted, &client::Names::default()).is_some();
     if runs == 0 || is_outdated || !version.paused_by.is_empty() || !job.private_outputs.is_empty() {
@@ -97,4 +104,50 @@ fn copy(version: JobVersion, contract: &str, results: &ResultTerms, granted: &[G
         input.version = grant.version.clone()?;
     }
     Some(NewJob { contract: contract.to_owned(), name: version.name, definition })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::jobs::{inputs::Grants, proposal::JobOptions, script::Script, target::Choice};
+
+    /// Copies a job on Ada's table that Birch has proposed.
+    fn copy_with(askers: Option<Vec<String>>) -> NewJob {
+        let grant = json!({"owner": "ada", "data": "patients", "format": "csv", "version": "ab".repeat(32)});
+        let granted: [GrantedInput; 1] = [serde_json::from_value(grant).unwrap()];
+        let ada = json!({"memberId": "ada", "memberData": {"identifier": "ada"}, "recoveryRole": "Participant", "status": "Active"});
+        let members = [serde_json::from_value(ada).unwrap()];
+        let grants = Grants { contract: "study", members: &members, granted: &granted };
+        let results = json!({"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "birch", "idType": "member"}]});
+        let results: ResultTerms = serde_json::from_value(results).unwrap();
+        let script = Script::from_file("rows.py", b"print(1)\n".to_vec()).unwrap();
+        let options = JobOptions { inputs: vec!["ada/patients".parse().unwrap()], ..JobOptions::default() };
+        let mut job =
+            NewJob::build(script, &options, &grants, results.clone(), &Choice::default(), BTreeMap::new()).unwrap();
+        job.definition.askers = askers;
+        let document = json!({
+            "id": "study.rows.job-1", "state": "Accepted", "contractId": "study", "proposerId": "birch",
+            "data": job.definition.to_document(), "approvers": job.definition.approvers(),
+        });
+        let version = JobVersion::parse(serde_json::from_value(document).unwrap()).unwrap();
+        copy(version, "study-2", &results, &granted).unwrap()
+    }
+
+    #[test]
+    fn copy_of_a_job_without_askers_can_be_run_only_by_its_author() {
+        assert_eq!(copy_with(None).definition.askers.unwrap(), ["birch"]);
+        assert_eq!(copy_with(Some(vec!["ada".into()])).definition.askers.unwrap(), ["ada"]);
+    }
+
+    #[test]
+    fn d203_job_is_not_offered_under_a_replacement_with_a_budget() {
+        let mut terms = json!({"parties": ["ada", "birch"]});
+        assert!(is_allowed(&copy_with(None), &Terms::from_json_lossy(&terms)));
+        terms["budgets"] = json!([{"name": "privacy", "most": 1000}]);
+        assert!(!is_allowed(&copy_with(None), &Terms::from_json_lossy(&terms)));
+    }
 }

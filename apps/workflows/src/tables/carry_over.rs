@@ -24,6 +24,8 @@ use crate::{analyses::SqlSource, answers::AnalysisText};
 pub struct CarryOver {
     contract: String,
     member: String,
+    /// The contracts that `contract` has replaced, most recent first.
+    replaced: Vec<String>,
     pub tables: Vec<CarriedTable>,
     pub analyses: Vec<CarriedAnalysis>,
     /// The documents that cannot be carried over, by ID, each with the reason.
@@ -58,7 +60,7 @@ pub struct CarriedAnalysis {
     /// Everyone who must approve the copy.
     pub approvers: Vec<Approver>,
     /// The contract under which the analysis was approved.
-    from_contract: String,
+    pub(crate) from_contract: String,
     /// The copy, if another approver or an earlier attempt has already written it.
     existing: Option<UserDocument>,
 }
@@ -73,6 +75,8 @@ struct Source<'a> {
     secrets: Vec<String>,
 }
 
+/// Ends the name of an analysis's copy if a table has the original's name.
+const RENAMED: &str = "-analysis";
 const NO_BUDGET: &str = "the new contract does not have its budget";
 const IS_JOB: &str = "it is a job, which must be proposed and approved again under the new contract's terms";
 const REJECTED: &str = "an approver has rejected it since, so it must be proposed anew";
@@ -159,7 +163,13 @@ impl CarryOver {
         let mut versions = Vec::from_iter((contract == current).then_some(contract));
         versions.extend(earlier.iter().map(String::as_str));
         plan.leave_rejected(service, &versions).await?;
+        plan.replaced = earlier;
         Ok(plan)
+    }
+
+    /// Returns the replaced contracts that are more recent than `from`.
+    pub(crate) fn replaced_after(&self, from: &str) -> Vec<&str> {
+        self.replaced.iter().map(String::as_str).take_while(|contract| *contract != from).collect()
     }
 
     /// Leaves behind each item that was rejected under a later contract than its own (D222). `versions` lists the
@@ -178,7 +188,7 @@ impl CarryOver {
         self.left_behind.extend(tables.map(|table| (super::document(&table.from, &table.name), REJECTED)));
         let analyses = self.analyses.extract_if(.., |analysis| {
             let approvers: Vec<&str> = analysis.approvers.iter().map(|approver| approver.id.as_str()).collect();
-            is_rejected(&analysis.from_contract, Item::Query(&analysis.name), &approvers)
+            analysis.items().into_iter().any(|item| is_rejected(&analysis.from_contract, item, &approvers))
         });
         self.left_behind.extend(analyses.map(|analysis| (analysis.from, REJECTED)));
         Ok(())
@@ -337,6 +347,11 @@ impl CarryOver {
 }
 
 impl CarriedAnalysis {
+    /// Returns the names that its copies can have had. Any party can change the name by publishing a table.
+    pub(crate) fn items(&self) -> [Item<'_>; 2] {
+        [self.name.as_str(), self.name.strip_suffix(RENAMED).unwrap_or(&self.name)].map(Item::Query)
+    }
+
     /// Returns the reason, if any, why the analysis could never run under these terms.
     fn obstacle(&self, terms: &Terms) -> Option<&'static str> {
         let analysis = self.data.get("analysis")?;
@@ -369,7 +384,7 @@ impl CarriedAnalysis {
 fn name_of_copy(id: &str, replaced: &str, tables: &BTreeSet<String>) -> String {
     let name = id.strip_prefix(&format!("{replaced}.")).unwrap_or(id);
     let stem = name.split_once('.').map_or(name, |(stem, _)| stem);
-    if tables.contains(stem) { format!("{name}-analysis") } else { name.to_owned() }
+    if tables.contains(stem) { format!("{name}{RENAMED}") } else { name.to_owned() }
 }
 
 fn budget_names(data: &Value) -> impl Iterator<Item = &String> {
