@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::authorisation::require_active_member;
+use crate::{authorisation::require_active_member, records::WitnessRecord};
 
 /// Private table with the SHA-256 of each member's only profile ID, or `null` once the member has several profiles.
 const PROFILES: Table<Option<String>> = Table::plain("profiles");
@@ -53,17 +53,22 @@ pub fn register_profile(
     let ProfileRegistration { id, replaces_others } = request.read()?;
     let own = Some(crypto::sha256_hex(&id));
     let known = PROFILES.get(tx, &caller.id)?;
+    let witness = Table::<Value>::new(RESUME_WITNESSES).get(tx, &caller.id)?;
+    let restart_nonce = restart_nonce(tx, witness.as_ref())?;
+    // A restored ledger from before the first registration says nothing about the member's other profiles.
+    if known.is_none() && !replaces_others && witness.is_some_and(|row| !WitnessRecord::new(&row).has_confirmed()) {
+        return Output::from_body(&ProfileStanding { is_only: false, restart_nonce });
+    }
     let is_only = replaces_others || known.as_ref().is_none_or(|known| *known == own);
     let record = own.filter(|_| is_only);
     if known.as_ref() != Some(&record) {
         PROFILES.put(tx, &caller.id, &record);
     }
-    Output::from_body(&ProfileStanding { is_only, restart_nonce: restart_nonce(tx, &caller.id)? })
+    Output::from_body(&ProfileStanding { is_only, restart_nonce })
 }
 
-fn restart_nonce(tx: &mut Tx, member: &str) -> Result<Option<String>> {
-    let row = Table::<Value>::new(RESUME_WITNESSES).get(tx, member)?;
-    let Some(counter) = row.as_ref().and_then(|row| row.get("counter")) else {
+fn restart_nonce(tx: &mut Tx, witness: Option<&Value>) -> Result<Option<String>> {
+    let Some(counter) = witness.and_then(|row| row.get("counter")) else {
         return Ok(None);
     };
     let restart = Table::<Value>::new(RESTARTS).get(tx, &counter.to_string())?;
@@ -100,6 +105,17 @@ mod tests {
             tx = commit(tx);
         }
         assert_eq!(refused(register(&mut tx, "accepted", &json!({ "id": "c" }))), (403, "CallerNotAuthorized"));
+    }
+
+    #[test]
+    fn d216_first_profile_is_not_the_only_one_while_a_restart_awaits_its_member() {
+        let mut tx = world();
+        for (witness, is_only) in [(r#"{"counter":2}"#, false), (r#"{"counter":2,"request":"signed"}"#, true)] {
+            tx.put(RESUME_WITNESSES, "active", witness);
+            for _ in 0..2 {
+                assert_eq!(register(&mut tx, "active", &json!({ "id": "a" })).unwrap()["isOnly"], is_only);
+            }
+        }
     }
 
     #[test]

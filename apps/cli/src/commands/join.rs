@@ -181,7 +181,8 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
         context
             .profiles()?
             .check_recovery_key_is_unshared(&me.profile, &RecoveryKey::from_public_pem(&recovery_key)?)?;
-        let outcome = quiet.online(joining).await;
+        // No restart awaits a member that is not active yet.
+        let outcome = quiet.without_automatic_confirmation()?.online(joining).await;
         // Once the checks have passed, something may have been signed, so the profile must stay.
         if !is_checked.get() {
             return outcome;

@@ -303,12 +303,16 @@ async fn create_profile(
     if let Some(invitation) = invitation {
         profiles.keep_invitation(&args.name, invitation)?;
     }
-    // The service refuses a member that is not active yet, whose next commands try again.
-    if member.is_some()
-        && answer.is_ok()
-        && let Err(why) = service.register_profile(profiles, &args.name, false).await
-    {
-        tracing::debug!(%why, "the profile is not registered yet");
+    // The service refuses a member that is not active yet, such as an invited one, whose next commands try again.
+    if member.is_some() && answer.is_ok() && invitation.is_none() {
+        match service.register_profile(profiles, &args.name, false).await {
+            Ok(true) => {}
+            Ok(false) => context.note(
+                "note: if you still use another profile, run `cgs status` there now. Until then, it could confirm a \
+                 restart that undoes a withdrawal from this one",
+            ),
+            Err(why) => tracing::debug!(%why, "the profile is not registered yet"),
+        }
     }
     let is_strict = profiles.is_strict(&args.name)?;
     if !is_strict && member.is_some() {

@@ -51,12 +51,17 @@ impl Service {
     }
 
     /// Tells the service that the calling member uses this profile, so that its other profiles stop confirming restarts
-    /// automatically. With `replaces_others`, the member declares that it no longer uses them.
+    /// automatically. With `replaces_others`, the member declares that it no longer uses them, nor the original of a
+    /// restored profile. Returns whether the profile is the member's only one.
     ///
     /// # Errors
     /// [`ClientError::Refused`] unless the service is open and the member is active, or [`ClientError::File`].
-    pub async fn register_profile(&self, profiles: &Profiles, name: &str, replaces_others: bool) -> Result<()> {
-        self.profile_standing(profiles, name, replaces_others).await.map(drop)
+    pub async fn register_profile(&self, profiles: &Profiles, name: &str, replaces_others: bool) -> Result<bool> {
+        let standing = self.profile_standing(profiles, name, replaces_others).await?;
+        if replaces_others {
+            profiles.pin_file(name)?.update_notes(|notes| notes.is_restored = false)?;
+        }
+        Ok(standing.is_only)
     }
 
     /// Returns why only the member can tell whether a checked restart has lost a withdrawal, if that is so.

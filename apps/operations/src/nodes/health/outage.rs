@@ -117,9 +117,9 @@ impl Outage {
         }
         format!(
             "there has been no quorum{since}, with {} of the {count} voting nodes not responding ({named}). The \
-             service resumes automatically once you reconnect or restart them. {nothing} If they are permanently \
-             lost, recover the service from the longest copy of the ledger. See \"Back up and recover\" in the \
-             manual. {manual}",
+             service resumes once you reconnect or restart them, and its members have confirmed any restart. \
+             {nothing} If they are permanently lost, recover the service from the longest copy of the ledger. See \
+             \"Back up and recover\" in the manual. {manual}",
             silent.len()
         )
     }
