@@ -86,7 +86,7 @@ class Organisation:
                     os.write(keyboard, b"y\n" if self.delivers else b"n\n")
                 elif question.endswith("[y/N] "):
                     os.write(keyboard, b"y\n")
-                elif question.startswith("Folder for your spare key") and question.endswith(": "):
+                elif question.startswith("Removable drive for your spare key") and question.endswith(": "):
                     drive = self.home.parent / "drives" / self.home.name
                     drive.mkdir(parents=True, exist_ok=True)
                     os.write(keyboard, f"{drive}\n".encode())

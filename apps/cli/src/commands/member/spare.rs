@@ -81,7 +81,7 @@ impl MemberSpareArgs {
 
     /// Lets a person at a terminal choose another folder, so that the key is never written to the signing key's disk.
     pub(super) fn ask_for_folder(mut self, context: &Context) -> Result<Self> {
-        let question = "Folder for your spare key, such as a USB drive (Enter to move the key later):";
+        let question = "Removable drive for your spare key (Enter skips):";
         while !context.output.is_json()
             && let Some(answer) = confirmation::ask_line(question)?.filter(|answer| !answer.is_empty())
         {
@@ -124,7 +124,7 @@ impl RegisteredSpareKey {
     /// replaces a lost spare key.
     pub(super) fn remarks(&self) -> impl Iterator<Item = String> {
         let file = self.file.display();
-        let place = format!("move {file} to safe offline storage");
+        let place = format!("keep {file} offline");
         let from = self.keys.next_spare_key.as_ref().map(|next| {
             format!(
                 "the new spare key will replace the lost one on {}, unless the lost key signs a request first",
