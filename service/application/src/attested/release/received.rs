@@ -3,10 +3,16 @@
 
 use handler::{ApiError, Result, Table};
 use kv::Tx;
-use protocol::{LEVEL_9, codes, tables::FORMAT};
+use protocol::{LEVEL_9, SecretId, codes, tables::FORMAT};
 use serde::{Deserialize, Serialize};
 
-use crate::{format_level::has_level, question_record::is_asked, records::ACCEPTED_CONTRACTS, result_record, terms};
+use crate::{
+    format_level::has_level,
+    question_record::is_asked,
+    records::ACCEPTED_CONTRACTS,
+    result_record, secrets,
+    terms::{self, EffectiveTerms},
+};
 
 /// Maximum number of clean rooms that are remembered for each data key, newest first.
 const MAX_ROOMS: usize = 64;
@@ -28,7 +34,8 @@ impl DataRemoval {
     pub(crate) fn record(tx: &mut Tx, contract: &str, secret: &str) -> Result {
         let first = terms::first_version(tx, contract)?;
         let rooms = receivers(&first).get_or_default(tx, secret)?;
-        let was_released = !rooms.is_empty() || has_unrecorded_releases(tx, &first);
+        let was_released =
+            !rooms.is_empty() || (has_unrecorded_releases(tx, &first) && is_possible_input(tx, contract, secret)?);
         Self::table(contract).put(tx, secret, &Self { was_released, rooms });
         Ok(())
     }
@@ -58,7 +65,7 @@ pub(super) fn record_result(tx: &mut Tx, contract: &str, id: &str, room: &str) -
         if removal.rooms.iter().any(|known| known == room) {
             let message = format!(
                 "This clean room has received the data '{secret}', which its owner has since removed. Only a new \
-                 clean room can submit results."
+                 clean room, with fresh evidence, can submit results."
             );
             return Err(ApiError::forbidden(codes::TABLE_KEY_DELETED, message));
         }
@@ -77,8 +84,31 @@ pub(crate) fn follows_removed_key(tx: &mut Tx, contract: &str, id: &str) -> Resu
     let announced = sources(contract).written(tx, id);
     let released = sources(contract).get(tx, id)?.flatten();
     let removals = DataRemoval::table(contract);
-    let keys = released.unwrap_or_else(|| tx.text_keys(&removals.name));
+    let keys = match released {
+        Some(keys) => keys,
+        None => {
+            let all = removals.all::<Vec<_>>(tx)?.into_iter();
+            all.filter_map(|(secret, removal)| removal.was_released.then_some(secret)).collect()
+        }
+    };
     Ok(keys.iter().any(|secret| announced < removals.written(tx, secret)))
+}
+
+/// Returns whether a key belongs to a party, or is older than the format level. Any member can store another key, and
+/// must not close the parties' results by deleting it.
+fn is_possible_input(tx: &mut Tx, contract: &str, secret: &str) -> Result<bool> {
+    let owner = SecretId::parse(secret).map_or("", |id| id.owner);
+    if !EffectiveTerms::read(tx, contract).is_ok_and(|in_force| in_force.terms.has_party(owner) == Some(false)) {
+        return Ok(true);
+    }
+    // The transaction has already removed the key.
+    let mut before = Tx::new(tx.base().clone());
+    let level = before.written(FORMAT, &kv::UNIT_KEY);
+    let lineage = terms::lineage(tx, contract)?;
+    Ok(lineage
+        .iter()
+        .filter_map(|version| secrets::table(version).written(&mut before, secret))
+        .any(|stored| Some(stored) < level))
 }
 
 /// Returns whether the contract's first version is older than the format level, below which nothing was recorded.

@@ -387,6 +387,21 @@ fn d213_releases_from_before_the_upgrade_count_but_earlier_removals_do_not() {
 }
 
 #[test]
+fn d213_outsider_closes_no_older_result_with_a_key_of_its_own() {
+    let mut world = World::with_analysis(|_| cheap());
+    world.submit_result(&container(), "old").unwrap();
+    world.switch_to_level(LEVEL_9);
+    let outsider = add_member(&mut world.tx, "cedar").id;
+    let mut request = input("contractId", "c", "", b"");
+    request.params.push(("secretName", "dummy".to_owned()));
+    secrets::store(&mut world.tx, &request, &format!("{outsider}_dummy"), &json!({"value": GRANT})).unwrap();
+    world.tx = commit(world.tx.clone());
+    delete_secret(&mut world.tx, &member(&outsider), &request).unwrap();
+    world.tx = commit(world.tx.clone());
+    assert_eq!(world.closures(""), json!([["old", null]]));
+}
+
+#[test]
 fn d213_only_a_released_data_key_closes_answers_in_other_languages() {
     for (value, is_released, is_closed) in [(GRANT, true, true), (GRANT, false, false), ("password", true, false)] {
         let mut world = World::at_level_9(json!({"language": "sql", "text": "SELECT 1", "amounts": {}}));
