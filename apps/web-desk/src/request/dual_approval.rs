@@ -54,8 +54,9 @@ impl UserContext<'_> {
             let _claim = requests.claim(&earlier.id).ok_or_else(|| Failure::new(409, "RequestInProgress", why))?;
             self.close(earlier, expiry_entry(earlier, "replaced by the requester")).await?;
         }
-        if let Some(same) = same.first() {
-            // Another user has already requested this exact signature, or the form was submitted twice.
+        // Another user may have requested this exact signature, or the form was submitted twice. Nobody can confirm the
+        // request of a user that has no session.
+        if let Some(same) = same.iter().find(|same| self.desk.session_of(&same.by).is_some()) {
             return Ok(same.id.clone());
         }
         let Session { who, account, .. } = &*self.session;

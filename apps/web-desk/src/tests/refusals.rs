@@ -207,6 +207,17 @@ async fn corrected_request_replaces_the_earlier_one() {
 }
 
 #[tokio::test]
+async fn d218_request_of_an_absent_person_does_not_block_an_identical_one() {
+    let stage = start_portal().await;
+    let mut lea = Browser::sign_in(&stage, "lea").await;
+    Browser::sign_in(&stage, "lou").await;
+    let vote = [("seen", "ab"), ("vote", "yes")];
+    let abandoned = hold(&stage, "lea", &vote).await.unwrap();
+    lea.post(&stage, "/desk/sign-out", "").await;
+    assert_ne!(hold(&stage, "lou", &vote).await.unwrap(), abandoned);
+}
+
+#[tokio::test]
 async fn d219_refused_signature_and_lost_role_are_logged() {
     let stage = start_portal().await;
     Browser::sign_in(&stage, "lea").await;
