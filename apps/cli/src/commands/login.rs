@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use cli_support::arguments::hex;
 use client::{
-    ClientError, Connection, Identity, Invitation, Names, NodePolicy, Profile, Service,
+    ClientError, Connection, Identity, Invitation, Names, NodePolicy, Profile, Profiles, Service,
     protection::{TrustedPrograms, attested_service_certificate, reported_software},
 };
 use crypto::Certificate;
@@ -305,14 +305,7 @@ async fn create_profile(
     }
     // The service refuses a member that is not active yet, such as an invited one, whose next commands try again.
     if member.is_some() && answer.is_ok() && invitation.is_none() {
-        match service.register_profile(profiles, &args.name, false).await {
-            Ok(true) => {}
-            Ok(false) => context.note(
-                "note: if you still use another profile, run `cgs status` there now. Until then, it could confirm a \
-                 restart that undoes a withdrawal from this one",
-            ),
-            Err(why) => tracing::debug!(%why, "the profile is not registered yet"),
-        }
+        register(&service, profiles, &args.name, context).await;
     }
     let is_strict = profiles.is_strict(&args.name)?;
     if !is_strict && member.is_some() {
@@ -344,6 +337,18 @@ async fn create_profile(
             context.follow_up().command_as(&args.name, &verify)
         )
     })
+}
+
+/// Tells the service about a member's new profile (D216).
+async fn register(service: &Service, profiles: &Profiles, name: &str, context: &Context) {
+    match service.register_profile(profiles, name, false).await {
+        Ok(true) => {}
+        Ok(false) => context.note(
+            "note: if you still use another profile, run `cgs status` there now. Until then, it could confirm a restart \
+             that undoes a withdrawal from this one",
+        ),
+        Err(why) => tracing::debug!(%why, "the profile is not registered yet"),
+    }
 }
 
 /// Updates an existing profile's URL and any other given settings. The service at the new URL must be a continuation of
