@@ -263,6 +263,16 @@ def test_d222_pausing_the_original_does_not_erase_a_decline(everybody: Partners)
     assert offered_at_next_amendment(everybody, "pause") == ["kept"]
 
 
+def test_d222_table_carry_over_leaves_a_declined_query_behind(everybody: Partners) -> None:
+    ada, birch = everybody["ada"], everybody["birch"]
+    agree_on_queries(everybody, "early")
+    ada.type("cgs review early-2", lambda _: "approve except 2")
+    vote_by_script(birch, "early-2")
+    carried = ada.json("cgs table carry-over early-2")
+    assert carried["analyses"] == ["early-2.kept"]
+    assert [left["document"] for left in carried["leftBehind"]] == ["early.declined"]
+
+
 def test_d222_renaming_the_copy_does_not_bypass_a_rejection(everybody: Partners) -> None:
     ada, birch = everybody["ada"], everybody["birch"]
     agree_on_queries(everybody, "named")

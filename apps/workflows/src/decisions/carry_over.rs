@@ -171,10 +171,12 @@ async fn read_items(contract: &str, proposed: Terms, service: &Service) -> clien
     let accepted: Vec<&UserDocument> = accepted.iter().collect();
     // A contract that is only proposed has no ballots yet.
     let decided = (contract == current).then_some(contract);
-    let (plan, ballots) = tokio::try_join!(
+    let (mut plan, ballots) = tokio::try_join!(
         Box::pin(CarryOver::read_under(service, contract, &terms, current, me, &accepted)),
         CastBallots::read(service, decided.as_slice())
     )?;
+    // An item that was declined for this contract stays in the offer, so that its rejection gets signed.
+    plan.leave_declined(service, None)?;
 
     let mut items = Vec::new();
     let mut add =
@@ -192,17 +194,11 @@ async fn read_items(contract: &str, proposed: Terms, service: &Service) -> clien
         ItemCopy::Document(one)
     };
     for table in &plan.tables {
-        if is_declined(&[Item::Table(&table.name)], &plan.replaced_after(&table.from), service)? {
-            continue;
-        }
         let content = table.versions.iter().map(|version| version.data.clone()).collect();
         let newest = table.versions.last().map_or("", |version| version.document.as_str());
         add(Item::Table(&table.name), format!("the table {}", table.name), newest, content, only(&table.name))?;
     }
     for query in &plan.analyses {
-        if is_declined(&query.items(), &plan.replaced_after(&query.from_contract), service)? {
-            continue;
-        }
         let content = json!([query.document, query.data, query.approvers]);
         add(Item::Query(&query.name), format!("the query {}", query.name), &query.from, content, only(&query.name))?;
     }
@@ -219,18 +215,6 @@ async fn read_items(contract: &str, proposed: Terms, service: &Service) -> clien
         }
     }
     Ok(items)
-}
-
-/// Returns whether the caller has declined one of the items under one of the contracts, but not signed the rejection.
-fn is_declined(items: &[Item<'_>], contracts: &[&str], service: &Service) -> client::Result<bool> {
-    let stored = service.carry_choices()?;
-    for (item, contract) in itertools::iproduct!(items, contracts) {
-        let prefix = service.carry_choice_prefix(contract, &item.first_document(contract))?;
-        if stored.values().flatten().any(|(key, is_approved)| !is_approved && key.starts_with(&prefix)) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 #[cfg(test)]

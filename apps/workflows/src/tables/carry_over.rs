@@ -60,7 +60,7 @@ pub struct CarriedAnalysis {
     /// Everyone who must approve the copy.
     pub approvers: Vec<Approver>,
     /// The contract under which the analysis was approved.
-    pub(crate) from_contract: String,
+    from_contract: String,
     /// The copy, if another approver or an earlier attempt has already written it.
     existing: Option<UserDocument>,
 }
@@ -80,6 +80,7 @@ const RENAMED: &str = "-analysis";
 const NO_BUDGET: &str = "the new contract does not have its budget";
 const IS_JOB: &str = "it is a job, which must be proposed and approved again under the new contract's terms";
 const REJECTED: &str = "an approver has rejected it since, so it must be proposed anew";
+const DECLINED: &str = "you have declined it";
 const NAME_TAKEN: &str = "another document in the new contract has its name";
 
 impl CarryOver {
@@ -92,7 +93,11 @@ impl CarryOver {
         accepted: &[&UserDocument],
     ) -> client::Result<Self> {
         let terms = read_terms(service, contract).await?;
-        Self::read_under(service, contract, &terms, contract, member, accepted).await
+        let mut plan = Self::read_under(service, contract, &terms, contract, member, accepted).await?;
+        if crate::tasks::caller(service) == Some(member) {
+            plan.leave_declined(service, Some(contract))?;
+        }
+        Ok(plan)
     }
 
     /// Like [`Self::read`], for a contract that may only be proposed. `current` is the version that is in force.
@@ -167,9 +172,34 @@ impl CarryOver {
         Ok(plan)
     }
 
-    /// Returns the replaced contracts that are more recent than `from`.
-    pub(crate) fn replaced_after(&self, from: &str) -> Vec<&str> {
-        self.replaced.iter().map(String::as_str).take_while(|contract| *contract != from).collect()
+    /// Leaves behind each item that the caller has declined without signing the rejection, under a replaced contract that
+    /// is more recent than the item's own, or under `current`.
+    pub(crate) fn leave_declined(&mut self, service: &Service, current: Option<&str>) -> client::Result<()> {
+        let stored = service.carry_choices()?;
+        let is_declined = |items: &[Item<'_>], from: &str| -> client::Result<bool> {
+            let replaced = self.replaced.iter().map(String::as_str).take_while(|contract| *contract != from);
+            for (contract, item) in itertools::iproduct!(replaced.chain(current), items) {
+                let prefix = service.carry_choice_prefix(contract, &item.first_document(contract))?;
+                if stored.values().flatten().any(|(key, is_approved)| !is_approved && key.starts_with(&prefix)) {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        };
+        for table in std::mem::take(&mut self.tables) {
+            match is_declined(&[Item::Table(&table.name)], &table.from)? {
+                true => self.left_behind.push((super::document(&table.from, &table.name), DECLINED)),
+                false => self.tables.push(table),
+            }
+        }
+        for analysis in std::mem::take(&mut self.analyses) {
+            let is_left = is_declined(&analysis.items(), &analysis.from_contract)?;
+            match is_left {
+                true => self.left_behind.push((analysis.from, DECLINED)),
+                false => self.analyses.push(analysis),
+            }
+        }
+        Ok(())
     }
 
     /// Leaves behind each item that was rejected under a later contract than its own (D222). `versions` lists the
