@@ -235,8 +235,7 @@ impl<'a> DescriptionDraft<'a> {
         let budgets = own_budgets(visit, contract).await?;
         let mut fields = TableFields::new(&guess, &file.name, &budgets);
         fields.key.declared = declared;
-        Box::pin(preset_exclusions(&mut fields, form, contract, visit)).await?;
-        fields.fill(form);
+        Box::pin(fill_after_exclusions(&mut fields, form, contract, visit)).await?;
         let mut host = HostPermission::read(visit.service(), contract).await?;
         let choice = value_of(form, host_permission::FIELD);
         let host_problem = host.choose_explicitly(choice.unwrap_or_default()).err();
@@ -299,7 +298,23 @@ impl<'a> DescriptionDraft<'a> {
     }
 }
 
-/// Starts the form without the columns that the owner has left out of an earlier table with the same name.
+/// Fills in the form, which starts without the columns that the owner has left out of an earlier table with the same
+/// name. If the name was typed after the form was rendered, the submitted fields cannot have chosen to restore them.
+async fn fill_after_exclusions(
+    fields: &mut TableFields,
+    form: &[(String, String)],
+    contract: &str,
+    visit: &PageContext,
+) -> Result<()> {
+    if value_of(form, "rendered-for").is_some_and(|rendered| Some(rendered) != value_of(form, "name")) {
+        fields.fill(form);
+        return preset_exclusions(fields, form, contract, visit).await;
+    }
+    preset_exclusions(fields, form, contract, visit).await?;
+    fields.fill(form);
+    Ok(())
+}
+
 async fn preset_exclusions(
     fields: &mut TableFields,
     form: &[(String, String)],

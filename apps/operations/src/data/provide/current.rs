@@ -178,7 +178,7 @@ impl CurrentData {
         let purpose = match (wish, settled) {
             (Wish::Raw, _) => None,
             // Any other handling would provide the columns that the earlier description left out.
-            (Wish::Default, _) if self.earlier_table.is_some() && previous.is_none() && !self.was_raw => {
+            (Wish::Default | Wish::Table, _) if self.earlier_table.is_some() && previous.is_none() && !self.was_raw => {
                 Some(Purpose::Queries)
             }
             // Raw data stays raw, so that repeating a command never publishes anything new.

@@ -188,6 +188,17 @@ fn d210_script_confirms_each_new_list_and_an_amendment_adds_no_column() {
     let (_, signed) = page.split_once("What you sign").expect(&page);
     assert!(signed.contains("Tavish") && !signed.contains("heart"), "{signed}");
 
+    // The same holds if the name is typed into a form that was rendered with every column.
+    site.write("february.csv", &std::fs::read_to_string(site.path("visits.csv")).unwrap());
+    let file = format!("@{}", site.path("february.csv").display());
+    let address = browser.upload("/ui/contracts/next/tables", &[token, ("file", &file)]).location;
+    let rendered = browser.get(&address).field("rendered-for").to_owned();
+    for (name, has_ward) in [("other", true), ("visits", false)] {
+        let fields = [token, ("rendered-for", &rendered), ("name", name), ("kind-2", "text")];
+        let page = browser.post(&format!("{address}/look"), &fields).text;
+        assert_eq!(page.split_once("What you sign").expect(&page).1.contains("heart"), has_ward, "{page}");
+    }
+
     site.owner.run_json("data provide next visits.csv --person email --publish-values --allow-trusted-host");
     let rows = site.read("next", "visits").unwrap();
     assert!(rows.contains("Tavish") && !rows.contains("heart"), "{rows}");
