@@ -287,6 +287,9 @@ impl SecretWrite {
         let policy = self.conditions.policy.as_deref();
         let tie = policy.map(|digest| Tie::new(tx, contract, id, digest, self.clock));
         tie::set(tx, contract, id, tie.transpose()?.as_ref());
+        if is_data_record(id, record) {
+            release::received::record_refresh(tx, contract, id)?;
+        }
         // Overwriting a data grant with anything else removes the data, like a deletion.
         if !is_data_record(id, record) && format_level::has_level(tx, REMOVAL_LEVEL) && is_data(tx, contract, id)? {
             Removals::record(tx, contract, id, true)?;

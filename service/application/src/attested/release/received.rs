@@ -17,6 +17,9 @@ use crate::{
 /// Maximum number of clean rooms that are remembered for each data key, newest first.
 const MAX_ROOMS: usize = 64;
 
+/// Stands for the clean rooms that received a key before format level 9.
+const UNKNOWN_ROOM: &str = "";
+
 /// The latest removal of a data key from format level 9. The record's version is the removal's transaction.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct DataRemoval {
@@ -101,7 +104,20 @@ fn is_possible_input(tx: &mut Tx, contract: &str, secret: &str) -> Result<bool> 
     if !EffectiveTerms::read(tx, contract).is_ok_and(|in_force| in_force.terms.has_party(owner) == Some(false)) {
         return Ok(true);
     }
-    // The transaction has already removed the key.
+    Ok(DataRemoval::table(contract).get(tx, secret)?.is_some_and(|earlier| earlier.was_released)
+        || is_older_than_level(tx, contract, secret)?)
+}
+
+/// Records that a key which is about to be refreshed can have been released before the format level.
+pub(crate) fn record_refresh(tx: &mut Tx, contract: &str, secret: &str) -> Result {
+    if has_level(tx, LEVEL_9) && is_older_than_level(tx, contract, secret)? {
+        record_release(tx, contract, secret, UNKNOWN_ROOM)?;
+    }
+    Ok(())
+}
+
+fn is_older_than_level(tx: &mut Tx, contract: &str, secret: &str) -> Result<bool> {
+    // The transaction may already have removed the key.
     let mut before = Tx::new(tx.base().clone());
     let level = before.written(FORMAT, &kv::UNIT_KEY);
     let lineage = terms::lineage(tx, contract)?;

@@ -387,18 +387,32 @@ fn d213_releases_from_before_the_upgrade_count_but_earlier_removals_do_not() {
 }
 
 #[test]
-fn d213_outsider_closes_no_older_result_with_a_key_of_its_own() {
-    let mut world = World::with_analysis(|_| cheap());
-    world.submit_result(&container(), "old").unwrap();
-    world.switch_to_level(LEVEL_9);
-    let outsider = add_member(&mut world.tx, "cedar").id;
-    let mut request = input("contractId", "c", "", b"");
-    request.params.push(("secretName", "dummy".to_owned()));
-    secrets::store(&mut world.tx, &request, &format!("{outsider}_dummy"), &json!({"value": GRANT})).unwrap();
-    world.tx = commit(world.tx.clone());
-    delete_secret(&mut world.tx, &member(&outsider), &request).unwrap();
-    world.tx = commit(world.tx.clone());
-    assert_eq!(world.closures(""), json!([["old", null]]));
+fn d213_outsider_closes_older_results_only_with_a_key_from_before_the_upgrade() {
+    let [store, delete] = [true, false];
+    for (before, after, is_closed) in [
+        (&[][..], &[store, delete][..], false),
+        (&[store], &[store, delete], true),
+        (&[store], &[delete, store, delete], true),
+    ] {
+        let mut world = World::with_analysis(|_| cheap());
+        let outsider = add_member(&mut world.tx, "cedar").id;
+        let act = |world: &mut World, stores: &bool| {
+            let query = format!("if_unchanged_since={}", world.tx.base().tx_id());
+            let mut request = input("contractId", "c", &query, b"");
+            request.params.push(("secretName", "rows".to_owned()));
+            match stores {
+                true => secrets::store(&mut world.tx, &request, &format!("{outsider}_rows"), &json!({"value": GRANT})),
+                false => delete_secret(&mut world.tx, &member(&outsider), &request).map(drop),
+            }
+            .unwrap();
+            world.tx = commit(world.tx.clone());
+        };
+        before.iter().for_each(|step| act(&mut world, step));
+        world.submit_result(&container(), "old").unwrap();
+        world.switch_to_level(LEVEL_9);
+        after.iter().for_each(|step| act(&mut world, step));
+        assert_eq!(world.closures(""), json!([["old", is_closed.then_some(DELETED.1)]]), "{before:?} {after:?}");
+    }
 }
 
 #[test]
