@@ -46,7 +46,7 @@ def unpack(name: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     # Another process may have the recorded number by now.
     for file in root.rglob("*.pid"):
         file.unlink()
-    dates = ["openssl", "x509", "-noout", "-startdate", "-in", configuration.with_name("service_cert.pem")]
+    dates = ["openssl", "x509", "-noout", "-startdate", "-in", str(configuration.with_name("service_cert.pem"))]
     created = ssl.cert_time_to_seconds(subprocess.check_output(dates, text=True).strip().removeprefix("notBefore="))
     # libfaketime breaks `time.sleep` in Python workloads, so only a program in this directory finds the library.
     shutil.copy(os.environ["CGS_FAKETIME"], directory / "clock.so")

@@ -522,8 +522,8 @@ class AsyncMember:
     ) -> Job:
         """See `Member.propose_job`."""
         reads = {"code_inputs": code_inputs, "later_versions": later_versions, "parameters": parameters}
-        options = {"runs": runs, "name": name, "title": title, "limits": limits, "store": store}
-        options |= {"error_details": error_details, "askers": askers}
+        options = {"runs": runs, "name": name, "title": title, "limits": limits, "store": store, "askers": askers}
+        options["error_details"] = error_details
         project = {"main": main, "include": include, "environment": environment, "private_outputs": private_outputs}
         spark = {"engine": engine, "workers": workers}
         return await self._threads.run(
