@@ -4,16 +4,20 @@
 //! made a withdrawal that the restart has lost.
 
 use handler::{Caller, Output, Request, Result, Table};
-use kv::Tx;
+use kv::{Tx, UNIT_KEY};
 use protocol::{
-    JsonFields as _,
-    tables::{RESTARTS, RESUME_WITNESSES},
+    JsonFields as _, LEVEL_9,
+    tables::{FORMAT, RESTARTS, RESUME_WITNESSES},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{authorisation::require_active_member, records::WitnessRecord};
+use crate::{
+    authorisation::require_active_member,
+    format_level::has_level,
+    records::{MEMBERS, WitnessRecord},
+};
 
 /// Private table with the SHA-256 of each member's only profile ID, or `null` once the member has several profiles.
 const PROFILES: Table<Option<String>> = Table::plain("profiles");
@@ -55,8 +59,10 @@ pub fn register_profile(
     let known = PROFILES.get(tx, &caller.id)?;
     let witness = Table::<Value>::new(RESUME_WITNESSES).get(tx, &caller.id)?;
     let restart_nonce = restart_nonce(tx, witness.as_ref())?;
-    // A restored ledger from before the first registration says nothing about the member's other profiles.
-    if known.is_none() && !replaces_others && witness.is_some_and(|row| !WitnessRecord::new(&row).has_confirmed()) {
+    // A member from before the format level can have profiles that were never registered.
+    let is_older = !has_level(tx, LEVEL_9) || MEMBERS.written(tx, &caller.id) < tx.written(FORMAT, &UNIT_KEY);
+    let is_awaited = witness.is_some_and(|row| !WitnessRecord::new(&row).has_confirmed());
+    if known.is_none() && !replaces_others && is_older && is_awaited {
         return Output::from_body(&ProfileStanding { is_only: false, restart_nonce });
     }
     let is_only = replaces_others || known.as_ref().is_none_or(|known| *known == own);
@@ -108,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn d216_first_profile_is_not_the_only_one_while_a_restart_awaits_its_member() {
+    fn d216_older_members_first_profile_is_not_the_only_one_while_a_restart_awaits_it() {
         let mut tx = world();
         for (witness, is_only) in [(r#"{"counter":2}"#, false), (r#"{"counter":2,"request":"signed"}"#, true)] {
             tx.put(RESUME_WITNESSES, "active", witness);
