@@ -29,6 +29,7 @@ pub fn item_page(item: &InboxItem) -> String {
         | InboxKind::SpareKeyInProfile
         | InboxKind::Upgrade
         | InboxKind::Custody => "/ui/risks".into(),
+        InboxKind::Pause => format!("/ui/contracts/{contract}/data"),
         InboxKind::Blocked => format!("/ui/contracts/{contract}"),
         InboxKind::UserDocument | InboxKind::JobRejection => format!("/ui/user-documents/{id}"),
         InboxKind::Review | InboxKind::Result => format!("/ui/contracts/{contract}/results/{id}"),

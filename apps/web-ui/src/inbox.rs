@@ -420,6 +420,9 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         InboxKind::StrictProfile => "Make your profile strict, so that it refuses to send keys that others could read",
         InboxKind::Upgrade => "Approve {summary}",
         InboxKind::SpareKeyInProfile => "Move {summary}",
+        InboxKind::Pause => {
+            "Nobody can use {summary} in {contract}. Start its removal again, and then remove or keep it"
+        }
         InboxKind::RecoveryKey => "Confirm {summary}",
         InboxKind::Custody => "Review {summary}",
         InboxKind::Removal => "All other members have voted to remove a member ({summary})",

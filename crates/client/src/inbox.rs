@@ -166,6 +166,8 @@ pub enum InboxKind {
     Upgrade,
     /// A spare key is still in the profile directory, and must be moved off this machine.
     SpareKeyInProfile,
+    /// The caller has paused its data before a removal, and has neither removed nor kept it.
+    Pause,
 }
 
 impl InboxItem {
@@ -221,6 +223,7 @@ impl InboxItem {
             InboxKind::StaleKey | InboxKind::Custody | InboxKind::RecoveryKey => "service verify".into(),
             InboxKind::ExposedDeposit => format!("data grant {contract} {id} --key NEW_KEY --since NEW_FILE --replace"),
             InboxKind::WithheldDeposit => format!("policy show {contract}"),
+            InboxKind::Pause => format!("data remove {contract} {id}"),
             InboxKind::TokenKeys => format!("data setup {contract}"),
             InboxKind::StrictProfile => "profile strict".into(),
             InboxKind::Removal => format!("proposal show {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id)),

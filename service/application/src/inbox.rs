@@ -19,7 +19,7 @@ use crate::{
         self, JsonFields, MEMBER_KEYS, MEMBERS, MEMBERS_CERTS, MemberRecord, RESUME_WITNESSES, TERMS, TermsRecord,
         WaitRecord, WitnessRecord,
     },
-    rehearsals, results, software,
+    rehearsals, results, secrets, software,
     terms::{self, LowLimit},
     user_proposals,
 };
@@ -45,7 +45,7 @@ pub struct InboxItem {
     #[schemars(extend("enum" = [
         "membership", "resume", "removal", "ownRemoval", "spareKey", "recovery", "budget", "limit", "software",
         "proposal", "userDocument", "review", "result", "date", "rules", "tokenIssuer", "withdrawal", "rehearsal",
-        "rollback", "blocked", "jobRejection",
+        "rollback", "blocked", "jobRejection", "pause",
     ]))]
     pub kind: String,
     /// Identifies the item's subject. Depending on the kind, this is a member, proposal, document or result ID; the
@@ -107,6 +107,7 @@ pub struct InboxAction {
 /// - nearly exhausted key release limits;
 /// - software versions that clean rooms have recently started to run;
 /// - contracts whose clean rooms another party has blocked;
+/// - data that it has paused before a removal;
 /// - jobs that it proposed and that an owner has rejected;
 /// - open proposals that need its vote under the default constitution;
 /// - user documents for which it is an approver;
@@ -154,6 +155,7 @@ fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     let has_own_task =
         items.iter().any(|item| matches!(item.text("kind"), Some("recovery" | "rollback" | "resume" | "date")));
     items.extend(user_proposals::rejections::inbox_items(tx, me, clock)?);
+    items.extend(secrets::pause::inbox_items(tx, me)?);
     items.extend(blocked::member_items(tx, me, clock, has_own_task));
     items.extend(terms::low_budgets(tx, me, clock)?.into_iter().map(|(contract, budget)| {
         json!({ "kind": "budget", "id": budget.name, "contractId": contract, "share": budget.warn_at })

@@ -327,6 +327,7 @@ fn kind_label(item: &InboxItem) -> &'static str {
         InboxKind::SpareKey | InboxKind::SpareKeyInProfile => "your spare key",
         InboxKind::Recovery => "recovery",
         InboxKind::Rollback => "your consent after a rollback",
+        InboxKind::Pause => "paused data",
         InboxKind::Budget => "budget",
         InboxKind::Limit => "key release limit",
         InboxKind::Software => "new software version",

@@ -158,6 +158,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::StrictProfile => "recommended:",
         InboxKind::Custody => "verify:",
         InboxKind::SpareKeyInProfile => "move:",
+        InboxKind::Pause => "remove or keep:",
         _ => "notice:",
     };
     let subject = match item.kind {
@@ -175,6 +176,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
             | InboxKind::Software
             | InboxKind::Budget
             | InboxKind::Limit
+            | InboxKind::Pause
             | InboxKind::Withdrawal
             | InboxKind::Blocked,
         ) => format!(" in {contract}"),
@@ -198,6 +200,7 @@ fn hints(item: &InboxItem, context: &Context) -> Vec<String> {
         (None, Some(contract)) if item.kind == InboxKind::Result => {
             format!("result open {} {}", shell_word(contract), shell_word(&item.id))
         }
+        _ if item.kind == InboxKind::Pause => item.command(),
         _ if matches!(item.kind, InboxKind::Resume | InboxKind::Rollback | InboxKind::Recovery) => "review".into(),
         (None, _) => return commands(item, context),
     };
@@ -210,6 +213,7 @@ fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
     let other = |from: &str, to: &str| show.replacen(from, to, 1);
     let words = match item.kind {
         InboxKind::SpareKeyInProfile => Vec::new(),
+        InboxKind::Pause => vec![format!("{show} --keep"), format!("{show} --yes")],
         InboxKind::Membership => vec![show, "member activate".into()],
         InboxKind::Recovery | InboxKind::Date | InboxKind::RecoveryKey => vec![show, "service acknowledge".into()],
         InboxKind::Rollback => vec![show, "member confirm".into()],

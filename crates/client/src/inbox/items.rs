@@ -237,6 +237,7 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
         | InboxKind::Rules
         | InboxKind::Rehearsal
         | InboxKind::JobRejection
+        | InboxKind::Pause
         | InboxKind::Rollback
         | InboxKind::Certificate
         | InboxKind::ServiceCertificate
@@ -300,6 +301,7 @@ impl InboxEntry {
                 format!("withdrawal of {}{}", version.unwrap_or_default(), self.id)
             }
             InboxKind::Blocked => self.describe_block(),
+            InboxKind::Pause => format!("your paused data {}", self.id),
             InboxKind::TokenIssuer => {
                 let since = format_date(self.since.unwrap_or_default());
                 format!("token issuer {}, whose keys have been unavailable since {since}", self.id)

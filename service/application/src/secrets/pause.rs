@@ -37,6 +37,8 @@ pub fn pause_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     let contract = input.param("contractId");
     locate(tx, contract, &id)?.ok_or_else(|| not_found(&id))?;
     table.put(tx, &id, &json!({}));
+    let (index, key) = index_entry(tx, contract, &id)?;
+    tx.put(&index, key, "{}");
     // The list is read outside the transaction, so that concurrent queries cannot delay the pause.
     let value = dependents(&mut Tx::new(tx.base().clone()), contract, &id, input.now)?;
     Output::from_body(&List { value })
@@ -59,8 +61,31 @@ pub(crate) fn end(tx: &mut Tx, contract: &str, id: &str) -> Result {
     let table = table(tx, contract)?;
     if table.has(tx, id) {
         table.remove(tx, id);
+        let (index, key) = index_entry(tx, contract, id)?;
+        tx.remove(&index, key);
     }
     Ok(())
+}
+
+/// Returns an inbox item for each pause of `owner`, who may have left the question unanswered.
+pub(crate) fn inbox_items(tx: &mut Tx, owner: &str) -> Result<Vec<Value>> {
+    let mut items = Vec::new();
+    for key in tx.text_keys(&index(owner)) {
+        let (first, name): (String, String) = serde_json::from_str(&key).map_err(ApiError::internal)?;
+        items.push(json!({ "kind": "pause", "id": name, "contractId": terms::latest(tx, &first)? }));
+    }
+    Ok(items)
+}
+
+/// Returns the name of the private table that lists an owner's pauses in all contracts.
+fn index(owner: &str) -> String {
+    format!("owner-pauses-{owner}")
+}
+
+/// Returns the [`index`] of the secret `id`, and its key there.
+fn index_entry(tx: &mut Tx, contract: &str, id: &str) -> Result<(String, String)> {
+    let (owner, name) = SecretId::parse(id).map_or(("", id), |id| (id.owner, id.name));
+    Ok((index(owner), json!([terms::first_version(tx, contract)?, name]).to_string()))
 }
 
 /// Refuses the release of a paused secret with 403 `UserDocumentRuntimeOptionDisabled`.

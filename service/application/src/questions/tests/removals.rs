@@ -334,6 +334,26 @@ fn d211_pause_withholds_the_key_and_lists_what_a_removal_then_closes() {
 }
 
 #[test]
+fn d211_pause_stays_in_its_owners_inbox_until_it_is_decided() {
+    let pauses = |world: &mut World| {
+        let owner = member(&world.birch.id);
+        let inbox = body(&crate::inbox::get_inbox(&mut world.tx, &owner, &input("", "", "", b"")).unwrap());
+        inbox["value"].as_array().unwrap().iter().filter(|item| item["kind"] == "pause").cloned().collect::<Value>()
+    };
+    let mut world = World::at_level_9(cheap());
+    for keeps in [true, false] {
+        world.pause();
+        assert_eq!(pauses(&mut world), json!([{"kind": "pause", "id": "patients", "contractId": "c"}]));
+        if keeps {
+            world.resume("").unwrap();
+        } else {
+            world.set_key("c", None);
+        }
+        assert_eq!(pauses(&mut world), json!([]));
+    }
+}
+
+#[test]
 fn d211_lifting_a_pause_undoes_neither_a_withdrawal_nor_a_later_pause() {
     let mut world = World::at_level_9(cheap());
     let birch = world.birch.id.clone();
