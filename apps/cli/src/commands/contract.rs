@@ -193,8 +193,8 @@ impl From<ListedState> for ContractState {
 ///       --reviewer ada --recipient birch --limit "secret data-key: 20" --limit "tokens: 1 an hour" \
 ///       --budget "privacy of vitals-2025: 8; warning at 80%; only approved analyses"
 ///
-/// To change an accepted contract, see `cgs contract amend`. With --replaces, the draft copies every term
-/// that you do not specify.
+/// To change an accepted contract, see `cgs contract amend`. With --replaces, the draft copies every
+/// term that you do not specify.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct CreateArgs {

@@ -56,10 +56,10 @@ pub(crate) enum LedgerCommand {
 /// identities, and any snapshots in the ledger directory or in --snapshots. Errors include the file
 /// name and sequence number. Ledgers written by CCF 1 to 8 are also supported.
 ///
-/// The ledger must belong to the service in --service-cert, or else in your profile. If you have neither,
-/// or pass a member certificate or a service certificate from before a recovery, the command exits with
-/// code 2. To use a certificate from before a recovery, pass the ID of the current service certificate
-/// with --successor.
+/// The ledger must belong to the service in --service-cert, or else in your profile. If you have
+/// neither, or pass a member certificate or a service certificate from before a recovery, the command
+/// exits with code 2. To use a certificate from before a recovery, pass the ID of the current service
+/// certificate with --successor.
 ///
 /// If a node joined an existing service, its ledger starts from a snapshot. That snapshot is required
 /// for verification (see --snapshots).

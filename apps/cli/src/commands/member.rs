@@ -57,12 +57,12 @@ pub(crate) enum MemberCommand {
     /// Confirm that a restarted service still has every transaction that you have seen
     ///
     /// During a restart, the host could restore an older disk or start a second copy of the service. The
-    /// service therefore blocks key releases and application changes until enough members to recover it have
-    /// confirmed the restart. Your own data and contracts wait for you.
+    /// service therefore blocks key releases and application changes until enough members to recover it
+    /// have confirmed the restart. Your own data and contracts wait for you.
     ///
-    /// Any command, the web UI and a member agent confirm a restart automatically. You need this command only
-    /// if your profile was restored or is not your only one, or if a pending withdrawal was refused. First
-    /// check with `cgs member review` that your withdrawals are still in force.
+    /// Any command, the web UI and a member agent confirm a restart automatically. You need this command
+    /// only if your profile was restored or is not your only one, or if a pending withdrawal was refused.
+    /// First check with `cgs member review` that your withdrawals are still in force.
     ///
     /// This command signs only if the ledger contains the last transaction that your profile saw before the
     /// restart. Otherwise, it reports the missing transaction and exits with code 11. You can confirm a

@@ -59,8 +59,8 @@ pub(crate) enum ResultCommand {
     /// Review a pending result, and approve or reject it
     ///
     /// FILE is the encrypted file that the clean room stored. The command verifies that its content matches
-    /// what the clean room submitted. If you requested the result, or otherwise review last, you can open it
-    /// only when your approval is the only one still needed.
+    /// what the clean room submitted. If you requested the result, or otherwise review last, you can open
+    /// it only when your approval is the only one still needed.
     ///
     /// Answers to queries and inline results are stored by the service, so they do not need a FILE. They
     /// are printed unless you pass --to.

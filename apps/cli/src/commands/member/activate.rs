@@ -36,9 +36,9 @@ const KEEP_DATA_KEYS_NOTE: &str = "note: keep your own copy of every data key. T
 /// and requires a verification that passed. Other profiles print a warning.
 ///
 /// A spare key can replace your signing key if it is lost or stolen (see `cgs member spare-key`). A
-/// strict profile always creates one, with your signing key's passphrase. It asks for a folder, and in a
-/// script saves the key next to your signing key. With --spare, any profile creates one in the current
-/// directory, and asks for a passphrase unless your signing key is in an unencrypted file.
+/// strict profile always creates one, with your signing key's passphrase. It asks for a folder, and
+/// in a script saves the key next to your signing key. With --spare, any profile creates one in the
+/// current directory, and asks for a passphrase unless your signing key is in an unencrypted file.
 ///
 ///   cgs service verify
 ///   cgs member activate
