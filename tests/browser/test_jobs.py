@@ -186,6 +186,9 @@ def review(ada: Page, birch: Page) -> None:
     press(ada, "Sign: release the output")
     expect(ada.get_by_role("alert")).to_contain_text("You have not opened the output yet.")
     for reviewer in (ada, birch):
+        if reviewer is birch:
+            # The requester can open the output only now.
+            reload(birch)
         press(reviewer, "Open the output")
         expect(reviewer.get_by_text("This page shows every file and both logs in full.")).to_be_visible()
         expect(reviewer.get_by_role("cell")).to_have_text([MARKUP, "2"])

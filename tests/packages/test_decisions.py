@@ -205,6 +205,8 @@ def test_rejected_contract_is_revised_after_a_restart(tmp_path: Path) -> None:
         for command, field in (("stop", "stopped"), ("start", "started")):
             assert [helio.json(f"cgs service {command}")[field] for _ in range(2)] == [True, False]
 
+        # A majority must confirm the restart, which any command does.
+        ada.run("cgs status")
         (helio.home / "text.md").write_text("Only counts leave the clean room.\n")
         helio.run(contract("study", "jobs")[1])
         shown = ada.run("cgs review")

@@ -242,10 +242,10 @@ def test_folder_is_one_input_for_jobs_and_libraries(parties: Consortium, install
     ada("job propose trial stays.sql --input ada/stays")
     ada("job approve trial stays")
     run = ada("job run trial stays --wait").strip()
-    ada(f"result review trial {run} --to reviewed-stays")
+    parties.birch(f"result review trial {run} --to reviewed-stays")
     assert [file.read_text() for file in directory.glob("*-stays/**/result.csv")] == ["cost\n320\n"] * 2
-    ada(f"result reject trial {run} --reason unneeded")
-    ada("data remove trial stays")
+    parties.birch(f"result reject trial {run} --reason unneeded")
+    ada("data remove trial stays --yes")
 
 
 def test_invalid_jobs_are_refused_before_anyone_is_asked(parties: Consortium) -> None:

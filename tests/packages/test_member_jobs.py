@@ -124,7 +124,7 @@ options = {"main": "fit.py", "include": ["start.txt"], "private_outputs": [priva
 assert refusal(ada.propose_job, "trial", "study", list(samples), **options) == "InvalidJob"
 Path("study/weights.py").write_text("def read():\n    return open('start.txt').read()\n")
 assert ada.try_job("study", {}, environment="standard", **options).files == {"model": b"0.5"}
-project = ada.propose_job("trial", "study", list(samples), **options)
+project = ada.propose_job("trial", "study", list(samples), askers=["birch"], **options)
 assert sorted(project.files) == ["start.txt", "weights.py"] and "link.py, sample.csv" in str(project), project.notes
 assert "return open('start.txt')" in project.visible_script
 options["private_outputs"] = ["model=birch:1KiB"]

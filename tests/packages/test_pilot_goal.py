@@ -91,7 +91,7 @@ def check_requester_reads_last(pilot: Partners) -> None:
     run = birch.json("cgs job run study spend --wait")["id"]
     assert "lungs" not in birch.type("cgs review")
     assert "lungs,500" in ada.type("cgs review", lambda _: "reject")
-    assert "lungs" not in birch.type("cgs review") + birch.run(f"cgs result open study {run}", code=4)
+    assert "lungs" not in birch.type("cgs review") + birch.run(f"cgs result open study {run}", code=1)
 
 
 def check_kill_during_a_run(pilot: Partners) -> None:
@@ -129,6 +129,7 @@ def check_restore_after_a_withdrawal(pilot: Partners) -> None:
     host.run("cgs service stop")
     shutil.copytree(host.home, backup)
     host.run("cgs service start")
+    host.run("cgs status")
     ada.run("cgs consent withdraw study")
     host.run("cgs service stop")
     shutil.rmtree(host.home)
@@ -138,8 +139,8 @@ def check_restore_after_a_withdrawal(pilot: Partners) -> None:
     for member in (host, birch, ada):
         for command in ("cgs status", "cgs member confirm-restart"):
             member.spawn(command, subprocess.DEVNULL, subprocess.DEVNULL, subprocess.DEVNULL).wait(tools.LIMIT)
-    refusal = host.run(read, code=1)
-    assert "restart" in refusal and PARQUET.decode() not in refusal
+    refusal = host.run(read, code=6)
+    assert "has not confirmed the last service restart" in refusal and PARQUET.decode() not in refusal
 
 
 def test_pilot_trusts_only_the_hosts_account(pilot: Partners) -> None:

@@ -89,7 +89,7 @@ class Study:
         room = self._room("queries", Workload.QUERY_ENGINE)
         self._agree(room)
         self._admit(room, replaces=False)
-        self._provide(room)
+        self._provide(room, "--publish-values")
         # Unlike `cgs query propose`, these commands download no Python packages.
         self._ada.cgs("user-document create queries.wards --contract queries --file wards.json")
         self._ada.cgs("user-document propose queries.wards")
@@ -181,9 +181,9 @@ class Study:
         self._birch.cgs(*check, codes=codes)
         expect("the number of policies that wait for Birch", self._birch.approve(room.contract), 1)
 
-    def _provide(self, room: Room) -> None:
+    def _provide(self, room: Room, *options: str) -> None:
         for owner, table in ((self._ada, "patients.csv"), (self._birch, "claims.csv")):
-            owner.cgs("data provide", room.contract, table, "--to", room.data)
+            owner.cgs("data provide", room.contract, table, "--to", room.data, *options)
 
     def _approve_job(self, room: Room) -> None:
         self._ada.cgs("job propose", room.contract, "total.py", "--runs", "5", "--vote")

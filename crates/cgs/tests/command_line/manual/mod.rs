@@ -129,7 +129,8 @@ fn d157_guides_reach_a_jobs_result_in_25_commands() {
         let blocks = steps.split("```").filter(|block| block.starts_with("sh "));
         let lines = blocks.flat_map(|block| block.lines().skip(1)).map(str::trim);
         let commands: Vec<&str> = lines.filter(|line| !line.is_empty() && !line.ends_with('\\')).collect();
-        assert!(commands.last().unwrap().starts_with("cgs result open"), "{page}");
+        // The requester's review opens the result.
+        assert!(commands.last().unwrap().split_whitespace().eq(["cgs", "review", "#", "Birch"]), "{page}");
         assert!(commands.len() <= 25, "{page} has {} commands", commands.len());
     }
 }

@@ -83,7 +83,8 @@ impl TestUser {
         let mut command = Command::new(CGS);
         command.args(arguments).current_dir(&self.directory).stdin(Stdio::null());
         // Few tests concern results. Those of this option use `paste`, which runs a line exactly as it is written.
-        if arguments.windows(2).any(|words| matches!(words, ["contract", "create" | "update"])) {
+        let writes_draft = arguments.windows(2).any(|words| matches!(words, ["contract", "create" | "update"]));
+        if writes_draft && arguments.first() != Some(&"complete") {
             command.arg("--allow-unreviewed");
         }
         self.set_environment(&mut command);

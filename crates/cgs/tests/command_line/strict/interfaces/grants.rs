@@ -85,7 +85,11 @@ fn take(step: Step, site: &Site, browser: Option<&Client>) -> Option<String> {
 fn run_cases(interface: Option<Interface>) {
     let site = Site::new(&["first", "second"]);
     let server = interface.map(|interface| Server::start(interface, &site.owner, "me"));
-    let browser = server.as_ref().map(|server| server.client("kim"));
+    if let Some(portal) = server.as_ref().filter(|_| matches!(interface, Some(Interface::Portal))) {
+        let refusal = take(provide("first", "a"), &site, Some(&portal.client("kim"))).unwrap();
+        assert!(refusal.contains("You need signing permission to allow a trusted host"), "{refusal}");
+    }
+    let browser = server.as_ref().map(|server| server.client("sam"));
     for (step, refusal, read, objects) in CASES {
         match (take(step, &site, browser.as_ref()), refusal) {
             (Some(said), Some(phrase)) => assert!(said.contains(phrase), "{step:?}: {said}"),

@@ -44,7 +44,7 @@ pub(super) struct Client {
 
 impl Server {
     /// Starts an interface for the member's current profile. The portal's lawyers are `lea` and `lou`, who must approve
-    /// confirmations and consent together, and `kim` can only store keys.
+    /// confirmations and consent together. `kim` can only store keys, and `sam` has both roles.
     pub(super) fn start(interface: Interface, member: &TestUser, profile: &str) -> Self {
         let port = free_port();
         let address = format!("127.0.0.1:{port}");
@@ -56,7 +56,8 @@ impl Server {
             Interface::Portal => {
                 origin = format!("https://localhost:{port}");
                 let runtime = Runtime::new().unwrap();
-                let people: [(&str, &[&str]); 3] = [("lea", &["legal"]), ("lou", &["legal"]), ("kim", &["data"])];
+                let people: [(&str, &[&str]); 4] =
+                    [("lea", &["legal"]), ("lou", &["legal"]), ("kim", &["data"]), ("sam", &["legal", "data"])];
                 let company = runtime.block_on(MockProvider::start(&people));
                 write_certificate(member);
                 let configuration = json!({
