@@ -29,7 +29,7 @@ HOUR = 60 * 60
 RECORDINGS = ("answers.json", "stored.json")
 #: Fields that are not stored: the clock, a summary's wording, hints, whether the constitution is today's
 #: default, and the budgets that a job would bypass.
-COMPUTED = re.compile(r"/(termsStatus/time|facts/\d+/text|next/\d+|shipped|wards/budgets)$")
+COMPUTED = re.compile(r"/(termsStatus/time|facts/\d+/text|next/\d+|shipped)$|job show .*/budgets$")
 
 
 def unpack(name: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
@@ -151,7 +151,7 @@ def test_pilot_of_0_4_continues(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
             file.writelines(f"p{number},lungs\n" for number in range(3001, 3301))
         assert ada.type("cgs data provide study,stats patients.csv").count("delivered through") == 2
         birch.run("cgs job run study spend --wait")
-        birch.run("cgs query run stats wards --again --wait")
+        birch.type("cgs query run stats wards --again --review")
         for member in (ada, birch):
             member.type("cgs review")
         assert "lungs,800,119100" in host.run("cgs result open study spend")
