@@ -135,10 +135,10 @@ class Scenario:
                 self._consortium.wait_until_ready(node.number, node.machine)
         with step("confirm", "Confirm the restart, and write again"):
             members = self._consortium.members
-            expect("the number of members who must confirm the restart", self._awaited_members(), len(members))
+            expect("the number of members who must confirm the restart", self._awaited_members(resumed[0]), len(members))
             for member in members:
                 member.cgs("member confirm-restart")
-            expect("the number of members who must still confirm", self._awaited_members(), 0)
+            expect("the number of members who must still confirm", self._awaited_members(resumed[0]), 0)
             self._check_contracts()
             if self._study:
                 self._study.check_withdrawal()
@@ -171,8 +171,9 @@ class Scenario:
         machine.stop()
         return f"node {node.number} {failure}"
 
-    def _awaited_members(self) -> int:
-        return len(self._operator.cgs("status")["service"]["awaitedAfterRestart"])
+    def _awaited_members(self, node: Node) -> int:
+        """Asks the node directly, because any command would confirm the restart."""
+        return len(node_api.get(self._platform.address(node.number), "/node/service/resume")["awaited"])
 
     def _recover(self) -> None:
         consortium, step = self._consortium, self._report.step
