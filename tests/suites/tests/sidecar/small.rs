@@ -17,7 +17,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// A workload that calls the sidecar using only shell builtins.
 const PROGRAM: &str = r#"
 ask() {
-    exec 3<>"/dev/tcp/127.0.0.1/$PORT" && printf '%s %s HTTP/1.0\r\nContent-Length: %s\r\n\r\n%s' "$1" "$2" "${#3}" "$3" >&3
+    exec 3<>"/dev/tcp/127.0.0.1/$PORT" && printf '%s %s HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: %s\r\n\r\n%s' "$1" "$2" "${#3}" "$3" >&3
     while read -r line <&3 || [ -n "$line" ]; do echo "$line"; line=; done
 }
 ask PUT /secrets/note '{"value": "kept in the clean room"}'
