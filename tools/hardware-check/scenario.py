@@ -173,7 +173,7 @@ class Scenario:
 
     def _awaited_members(self, node: Node) -> int:
         """Asks the node directly, because any command would confirm the restart."""
-        return len(node_api.get(self._platform.address(node.number), "/node/service/resume")["awaited"])
+        return len(node_api.get(self._platform.address(node.number), "/node/service/resume")["resume"]["awaited"])
 
     def _recover(self) -> None:
         consortium, step = self._consortium, self._report.step
