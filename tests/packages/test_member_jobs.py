@@ -145,12 +145,12 @@ assert refusal(ada.job_statement, fitted, "model") == "StatementUnavailable"
 cell = {"cell_type": "code", "source": ["print(1)"], "outputs": [{"text": "x" * (2 << 20)}], "metadata": {}}
 Path("chart.ipynb").write_text(json.dumps({"nbformat": 4, "metadata": {}, "cells": [cell]}))
 Path("own.lock").write_text(f"six==1.17.0 --hash=sha256:{'0' * 64}\n")
-ada.approve_job(ada.propose_job("trial", "chart.ipynb", ["ada/patients"], environment="own.lock"))
-waiting = ada.job_run("trial", ada.run_job("trial", "chart").id)
+birch.approve_job(birch.propose_job("trial", "chart.ipynb", ["birch/claims"], environment="own.lock"))
+waiting = birch.job_run("trial", birch.run_job("trial", "chart").id)
 assert waiting.stage == "waiting" and waiting.blocked in {"RunnerMissing", "EnvironmentMismatch"}, waiting
-assert refusal(birch.cancel_run, waiting) == "CancellationNotAllowed"
-cancelled = ada.wait_for_run(ada.cancel_run(waiting))
-assert (cancelled.stage, cancelled.cancelled_by, cancelled.blocked) == ("cancelled", "ada", None)
+assert refusal(ada.cancel_run, waiting) == "CancellationNotAllowed"
+cancelled = birch.wait_for_run(birch.cancel_run(waiting))
+assert (cancelled.stage, cancelled.cancelled_by, cancelled.blocked) == ("cancelled", "birch", None)
 """
 
 
