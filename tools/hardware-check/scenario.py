@@ -135,7 +135,9 @@ class Scenario:
                 self._consortium.wait_until_ready(node.number, node.machine)
         with step("confirm", "Confirm the restart, and write again"):
             members = self._consortium.members
-            expect("the number of members who must confirm the restart", self._awaited_members(resumed[0]), len(members))
+            expect(
+                "the number of members who must confirm the restart", self._awaited_members(resumed[0]), len(members)
+            )
             for member in members:
                 member.cgs("member confirm-restart")
             expect("the number of members who must still confirm", self._awaited_members(resumed[0]), 0)
