@@ -2,8 +2,8 @@
 //! time, so the service must not store what such a node would misread or fail to enforce.
 
 use handler::{ApiError, Result};
-use kv::{Tx, UNIT_KEY};
-use protocol::{codes, tables::FORMAT};
+use kv::{Tx, TxId, UNIT_KEY};
+use protocol::{LEVEL_9, codes, tables::FORMAT};
 
 /// Returns whether every trusted node supports format level 2, which `replication::FORMAT_LEVEL` describes.
 pub(crate) fn has_level_2(tx: &mut Tx) -> bool {
@@ -17,6 +17,12 @@ pub(crate) fn has_level_5(tx: &mut Tx) -> bool {
 
 pub(crate) fn has_level(tx: &mut Tx, least: u64) -> bool {
     tx.text(FORMAT, &UNIT_KEY).and_then(|level| level.parse::<u64>().ok()) >= Some(least)
+}
+
+/// Returns whether a record was `written` below format level 9. The level's own record dates the change, because it is
+/// written only when the level rises. A later level must therefore store when level 9 began.
+pub(crate) fn precedes_level_9(tx: &mut Tx, written: Option<TxId>) -> bool {
+    !has_level(tx, LEVEL_9) || written < tx.written(FORMAT, &UNIT_KEY)
 }
 
 /// Rejects a request that uses `feature` while a node does not support format level 2.

@@ -4,10 +4,10 @@
 //! made a withdrawal that the restart has lost.
 
 use handler::{Caller, Output, Request, Result, Table};
-use kv::{Tx, UNIT_KEY};
+use kv::Tx;
 use protocol::{
-    JsonFields as _, LEVEL_9,
-    tables::{FORMAT, RESTARTS, RESUME_WITNESSES},
+    JsonFields as _,
+    tables::{RESTARTS, RESUME_WITNESSES},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -15,8 +15,8 @@ use serde_json::Value;
 
 use crate::{
     authorisation::require_active_member,
-    format_level::has_level,
-    records::{MEMBERS, WitnessRecord},
+    format_level::precedes_level_9,
+    records::{MEMBERS_CERTS, WitnessRecord},
 };
 
 /// Private table with the SHA-256 of each member's only profile ID, or `null` once the member has several profiles.
@@ -60,7 +60,8 @@ pub fn register_profile(
     let witness = Table::<Value>::new(RESUME_WITNESSES).get(tx, &caller.id)?;
     let restart_nonce = restart_nonce(tx, witness.as_ref())?;
     // A member from before the format level can have profiles that were never registered.
-    let is_older = !has_level(tx, LEVEL_9) || MEMBERS.written(tx, &caller.id) < tx.written(FORMAT, &UNIT_KEY);
+    let admitted = tx.written(MEMBERS_CERTS, &caller.id);
+    let is_older = precedes_level_9(tx, admitted);
     let is_awaited = witness.is_some_and(|row| !WitnessRecord::new(&row).has_confirmed());
     if known.is_none() && !replaces_others && is_older && is_awaited {
         return Output::from_body(&ProfileStanding { is_only: false, restart_nonce });
@@ -121,6 +122,22 @@ mod tests {
             for _ in 0..2 {
                 assert_eq!(register(&mut tx, "active", &json!({ "id": "a" })).unwrap()["isOnly"], is_only);
             }
+        }
+    }
+
+    #[test]
+    fn d216_only_its_admission_dates_a_member() {
+        let mut tx = world();
+        tx.put(MEMBERS_CERTS, "active", "older");
+        tx = commit(tx);
+        tx.put(protocol::tables::FORMAT, kv::UNIT_KEY.to_vec(), "9");
+        tx = commit(tx);
+        tx.put(MEMBERS_CERTS, "newer", "newer");
+        for (who, is_only) in [("active", false), ("newer", true)] {
+            tx.put(crate::records::MEMBERS_INFO, who, r#"{"status":"Active","member_data":{}}"#);
+            tx.put(RESUME_WITNESSES, who, r#"{"counter":2}"#);
+            tx = commit(tx);
+            assert_eq!(register(&mut tx, who, &json!({ "id": "a" })).unwrap()["isOnly"], is_only, "{who}");
         }
     }
 

@@ -48,8 +48,7 @@ use crate::{
 /// A proposal fails if the [policy that it requires](protocol::consent::has_policy_changed) has changed.
 /// A countersigner can move or leave, and each new countersigner extends the custody chain.
 ///
-/// At level 9, the requester of a result reads it last, and a contract with a budget refuses jobs. Terms count as older
-/// if they were accepted before the level was last written, so a later level must record when level 9 began.
+/// At level 9, the requester of a result reads it last, and a contract with a budget refuses jobs.
 /// Limits count the releases under replaced contracts. An owner can pause a secret, and the key of a table that is paused
 /// or not carried over is withheld. A removal ends the approval of jobs, and closes custom results.
 /// A grant's exclusions are stored apart from it, because an older node would release them with the grant.

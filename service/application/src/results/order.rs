@@ -2,11 +2,14 @@
 //! singles out another owner's row, and a rejection cannot undo what it has read.
 
 use handler::{ApiError, Result};
-use kv::{Tx, UNIT_KEY};
-use protocol::{LEVEL_9, Principal, ResultTerms, codes, tables::FORMAT};
+use kv::Tx;
+use protocol::{LEVEL_9, Principal, ResultTerms, codes};
 
 use crate::{
-    format_level::has_level, question_record::QuestionRecord, records::ACCEPTED_CONTRACTS, result_record::ResultRecord,
+    format_level::{has_level, precedes_level_9},
+    question_record::QuestionRecord,
+    records::ACCEPTED_CONTRACTS,
+    result_record::ResultRecord,
     terms::EffectiveTerms,
 };
 
@@ -16,12 +19,11 @@ use crate::{
 /// # Errors
 /// 403 `NotAsker`
 pub(super) fn check_requester(tx: &mut Tx, contract: &str, terms: &ResultTerms, requester: &str) -> Result {
-    if !has_level(tx, LEVEL_9) || terms.with_last_reader(Some(requester)).is_reviewable() {
+    if terms.with_last_reader(Some(requester)).is_reviewable() {
         return Ok(());
     }
-    // The level is written only when it rises, and a contract is accepted only once.
-    let [accepted, raised] = [tx.written(ACCEPTED_CONTRACTS, contract), tx.written(FORMAT, &UNIT_KEY)];
-    if accepted.map(|at| at.seqno) < raised.map(|at| at.seqno) {
+    let accepted = tx.written(ACCEPTED_CONTRACTS, contract);
+    if precedes_level_9(tx, accepted) {
         return Ok(());
     }
     let message = format!(

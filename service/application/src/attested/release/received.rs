@@ -3,11 +3,11 @@
 
 use handler::{ApiError, Result, Table};
 use kv::Tx;
-use protocol::{LEVEL_9, SecretId, codes, tables::FORMAT};
+use protocol::{LEVEL_9, SecretId, codes};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    format_level::has_level,
+    format_level::{has_level, precedes_level_9},
     question_record::is_asked,
     records::ACCEPTED_CONTRACTS,
     result_record, secrets,
@@ -119,17 +119,15 @@ pub(crate) fn record_refresh(tx: &mut Tx, contract: &str, secret: &str) -> Resul
 fn is_older_than_level(tx: &mut Tx, contract: &str, secret: &str) -> Result<bool> {
     // The transaction may already have removed the key.
     let mut before = Tx::new(tx.base().clone());
-    let level = before.written(FORMAT, &kv::UNIT_KEY);
     let lineage = terms::lineage(tx, contract)?;
-    Ok(lineage
-        .iter()
-        .filter_map(|version| secrets::table(version).written(&mut before, secret))
-        .any(|stored| Some(stored) < level))
+    let oldest = lineage.iter().filter_map(|version| secrets::table(version).written(&mut before, secret)).min();
+    Ok(oldest.is_some() && precedes_level_9(&mut before, oldest))
 }
 
 /// Returns whether the contract's first version is older than the format level, below which nothing was recorded.
 fn has_unrecorded_releases(tx: &mut Tx, first: &str) -> bool {
-    !has_level(tx, LEVEL_9) || tx.written(ACCEPTED_CONTRACTS, first) < tx.written(FORMAT, &kv::UNIT_KEY)
+    let accepted = tx.written(ACCEPTED_CONTRACTS, first);
+    precedes_level_9(tx, accepted)
 }
 
 /// Returns the private table of the clean rooms that have received each key, under any version of a contract.

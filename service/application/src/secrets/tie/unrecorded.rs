@@ -1,11 +1,10 @@
 //! Finds the policy changes from before format level 3, for which the service recorded no votes.
 
 use handler::Result;
-use kv::{Tx, UNIT_KEY};
+use kv::Tx;
 use protocol::{
     actions_in,
     consent::{PolicyEdit, RecordedVote},
-    tables::FORMAT,
 };
 
 use crate::records::{PROPOSAL_STATES, PROPOSALS, PROPOSALS_INFO, ProposalRecord};
@@ -18,13 +17,11 @@ pub(super) fn edits(tx: &mut Tx, contract: &str, recorded: &[RecordedVote]) -> R
     let Some(first) = recorded.first().filter(|first| !is_acceptance(first)) else {
         return Ok(Vec::new());
     };
-    let upgraded = tx.written(FORMAT, &UNIT_KEY).map_or(first.seqno, |raised| raised.seqno);
     let mut edits = Vec::new();
     // A closed proposal never changes, so the search does not have to be part of the read set.
     for (id, info) in tx.base().iter(PROPOSALS_INFO) {
         let passed = info.written.seqno;
-        if passed <= upgraded
-            && passed < first.seqno
+        if passed < first.seqno
             && ProposalRecord::new(&PROPOSAL_STATES.parse(&info.value)?).is_accepted()
             && let Some(proposal) = tx.base().get(PROPOSALS, id)
         {

@@ -240,6 +240,9 @@ fn image_updates_of_a_policy_from_0_1_stay_approved() {
         agree(&mut world, verb, &json!({ HOST_DATA: host_data }));
         assert_eq!(release(&world, "c"), Ok(()), "{verb} {host_data}");
     }
+    world.tx.put(protocol::tables::FORMAT, kv::UNIT_KEY.to_vec(), protocol::LEVEL_9.to_string());
+    world.commit();
+    assert_eq!(approval(&world), Ok(()), "a later upgrade changes nothing");
 }
 
 #[test]
