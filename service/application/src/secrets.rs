@@ -9,18 +9,17 @@ pub(crate) mod history;
 mod inputs;
 pub(crate) mod pause;
 pub(crate) mod tie;
+mod write;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::Zeroizing;
-use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Request, Result, Table, is_truthy, to_js_text};
+use handler::{ApiError, Caller, CallerPolicy, Input, List, Output, Request, Result, Table, is_truthy};
 use kv::{Tx, lossy};
 use protocol::{
     SecretId, codes,
-    consent::{ConsentAction, ConsentItem, DepositConditions},
-    custody::has_level,
-    results::REMOVAL_LEVEL,
+    consent::{ConsentAction, ConsentItem},
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -38,15 +37,14 @@ use crate::{
     format_level::{self, has_level_2},
     question_consent::{Removals, require_table_approval},
     records::{self, DELETED_SECRETS, SecretRecord, add_some},
-    signed_consent::{self, SignedConsent},
-    terms, trusted_host, unconfirmed_members,
-    withdrawals::{Grant, Precondition},
+    signed_consent, terms, trusted_host, unconfirmed_members,
+    withdrawals::Grant,
 };
-use history::Safeguard;
 pub use inputs::{get_file, granted_input, list_inputs};
 pub(crate) use inputs::{of_parties, require_party};
 pub use pause::{pause_secret, resume_secret};
-use tie::{Tie, TiedRelease};
+use tie::TiedRelease;
+use write::SecretWrite;
 
 /// Maximum length of a secret, in UTF-16 code units, matching Azure CGS.
 pub(crate) const MAX_UTF16_UNITS: usize = protocol::owner_access::MAX_SECRET_UTF16_UNITS;
@@ -72,6 +70,9 @@ pub struct SecretReference {
     /// Present if trusted hosts, which have no TEE, may also receive the secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     allow_trusted_host: Option<bool>,
+    /// Present in a list while the owner has paused the secret to decide whether to remove it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    paused: Option<bool>,
     /// After a countersigner's deposit or deletion, the link that its key must sign before the change holds in every copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     link: Option<protocol::countersigning::Position>,
@@ -83,7 +84,7 @@ impl SecretReference {
     }
 
     fn with_permission(secret_id: String, allows_trusted_host: bool) -> Self {
-        Self { secret_id, allow_trusted_host: allows_trusted_host.then_some(true), link: None }
+        Self { secret_id, allow_trusted_host: allows_trusted_host.then_some(true), paused: None, link: None }
     }
 }
 
@@ -232,94 +233,6 @@ fn requested_permission(tx: &mut Tx, body: &Value) -> Result<bool> {
 /// See [`SecretWrite::apply`].
 pub(crate) fn store(tx: &mut Tx, input: &Input, id: &str, record: &Value) -> Result {
     SecretWrite::default().apply(tx, input, id, record)
-}
-
-/// What accompanies a secret's record in a request.
-#[derive(Default)]
-struct SecretWrite {
-    conditions: DepositConditions,
-    signed: Option<SignedConsent>,
-    is_countersigned: bool,
-    /// The node's clock, in milliseconds since the Unix epoch.
-    clock: u64,
-}
-
-impl SecretWrite {
-    /// Returns whether the request must be applied even if it repeats the stored record, because storing a secret again
-    /// is how its owner approves the current policy, or allows a withheld secret's release.
-    fn renews(&self, tx: &mut Tx, contract: &str, id: &str) -> bool {
-        self.conditions.policy.is_some() || (has_level(tx) && is_withheld(tx, contract, id))
-    }
-
-    /// Writes a secret's record, unless the secret was replaced or deleted after the caller last read the service state
-    /// (D56). The request succeeds if the same value is already stored, so that a client can retry after a lost
-    /// response.
-    ///
-    /// # Errors
-    /// 400 `InvalidInput` for a malformed precondition; 409 `ConsentReplayed`; 412 `PreconditionFailed`,
-    /// `CustodyChanged` or `PolicyChanged`; 503 `RekeyPending`.
-    fn apply(&self, tx: &mut Tx, input: &Input, id: &str, record: &Value) -> Result {
-        let contract = input.param("contractId");
-        countersigning::require_no_departure(tx, contract, Some(grants::owner_of(id)))?;
-        countersigning::require_nomination(tx, contract, grants::owner_of(id))?;
-        let table = table(contract).name;
-        let text = to_js_text(record);
-        let is_repeated = |tx: &mut Tx| {
-            // Compare digests, so that timing reveals nothing about the stored value.
-            let stored = tx.get(&table, id).map(|stored| crypto::sha256(&stored));
-            stored == Some(crypto::sha256(text.as_bytes()))
-        };
-        let used = self.signed.as_ref().and_then(|signed| signed.used_in(tx));
-        if used.is_some() && used == tx.written(&table, id) && is_repeated(tx) {
-            return Ok(());
-        }
-        let stale = self.stale_precondition(tx, input, id)?;
-        if let Some(stale) = stale.clone().filter(|_| !is_repeated(tx)) {
-            return Err(stale);
-        }
-        if let Some(used) = used {
-            return Err(signed_consent::replayed(used));
-        }
-        check_custody(tx, &self.conditions)?;
-        if stale.is_some() && !self.renews(tx, contract, id) {
-            return Ok(());
-        }
-        let policy = self.conditions.policy.as_deref();
-        let tie = policy.map(|digest| Tie::new(tx, contract, id, digest, self.clock));
-        tie::set(tx, contract, id, tie.transpose()?.as_ref());
-        if is_data_record(id, record) {
-            release::received::record_refresh(tx, contract, id)?;
-        }
-        // Overwriting a data grant with anything else removes the data, like a deletion.
-        if !is_data_record(id, record) && format_level::has_level(tx, REMOVAL_LEVEL) && is_data(tx, contract, id)? {
-            Removals::record(tx, contract, id, true)?;
-        }
-        let is_tied = policy.is_some() && !Attributes::of(record).allows_trusted_host;
-        let safeguards =
-            [self.is_countersigned.then_some(Safeguard::Countersigned), is_tied.then_some(Safeguard::Tied)];
-        let safeguards = safeguards.into_iter().flatten().collect();
-        history::record_change(tx, contract, id, SecretRecord::new(record).value, &safeguards)?;
-        if let Some(signed) = &self.signed {
-            signed.record(tx);
-        }
-        tx.put(&table, id.to_owned(), text);
-        Ok(())
-    }
-
-    /// Returns the 412 error if the secret was stored or deleted after the caller read the service state.
-    fn stale_precondition(&self, tx: &mut Tx, input: &Input, id: &str) -> Result<Option<ApiError>> {
-        let precondition =
-            Precondition::from_query(input)?.and_signed(self.signed.as_ref().map(SignedConsent::read_at));
-        let mut last_change = None;
-        for contract in &terms::lineage(tx, input.param("contractId"))? {
-            last_change = last_change.max(Grant::Secret { contract, id }.last_withdrawal(tx));
-            if precondition.is_given() {
-                last_change = last_change.max(table(contract).written(tx, id));
-            }
-        }
-        let what = format!("The secret '{id}' was stored or deleted");
-        Ok(precondition.require_after(tx, last_change).and(precondition.check(last_change, &what)).err())
-    }
 }
 
 /// Returns whether the secret `id` exists and is a data grant.
@@ -483,6 +396,7 @@ pub(crate) fn owner_obstacle(tx: &mut Tx, id: &str) -> Result<Option<ApiError>> 
 pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<SecretReference>>> {
     authorise(tx, caller)?;
     let mut listed = BTreeMap::new();
+    let paused = pause::paused(tx, input.param("contractId"))?;
     for contract in terms::lineage(tx, input.param("contractId"))? {
         let table = table(&contract);
         for (id, record) in tx.entries(&table.name) {
@@ -490,7 +404,8 @@ pub fn list_secrets(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
             if let Entry::Vacant(entry) = listed.entry(id) {
                 let allows_trusted_host = Attributes::of(&table.parse(&record)?).allows_trusted_host;
                 let id = lossy(entry.key());
-                entry.insert(SecretReference::with_permission(id, allows_trusted_host));
+                let paused = paused.contains(&id).then_some(true);
+                entry.insert(SecretReference { paused, ..SecretReference::with_permission(id, allows_trusted_host) });
             }
         }
     }

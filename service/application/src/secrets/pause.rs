@@ -1,6 +1,8 @@
 //! The pause during which an owner decides whether to remove its data (D211). It is separate from consent, so lifting it
 //! never undoes a withdrawal.
 
+use std::collections::BTreeSet;
+
 use handler::{ApiError, Caller, Input, List, Output, Result, Table};
 use kv::{Tx, TxId};
 use protocol::{
@@ -33,11 +35,13 @@ use crate::{
 /// # Errors
 /// Any error from [`authorise_write`]; 400 `UpgradeIncomplete`; 404 `SecretNotFound`.
 pub fn pause_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<List<Dependent>>> {
-    let (table, id) = own_entry(tx, caller, input)?;
+    let id = own_secret(tx, caller, input)?;
     let contract = input.param("contractId");
     locate(tx, contract, &id)?.ok_or_else(|| not_found(&id))?;
-    table.put(tx, &id, &json!({}));
-    let (index, key) = index_entry(tx, contract, &id)?;
+    end(tx, contract, &id)?;
+    let first = terms::first_version(tx, contract)?;
+    table(&first).put(tx, &id, &json!({}));
+    let (index, key) = index_entry(&first, &id);
     tx.put(&index, key, "{}");
     // The list is read outside the transaction, so that concurrent queries cannot delay the pause.
     let value = dependents(&mut Tx::new(tx.base().clone()), contract, &id, input.now)?;
@@ -50,21 +54,29 @@ pub fn pause_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 /// # Errors
 /// Any error from [`authorise_write`]; 400 `UpgradeIncomplete`; 412 `PreconditionFailed` (D56).
 pub fn resume_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
-    let (table, id) = own_entry(tx, caller, input)?;
-    Precondition::from_query(input)?.check(table.written(tx, &id), &format!("The secret '{id}' was paused"))?;
-    end(tx, input.param("contractId"), &id)?;
+    let id = own_secret(tx, caller, input)?;
+    let contract = input.param("contractId");
+    let paused = terms::lineage(tx, contract)?.iter().filter_map(|version| table(version).written(tx, &id)).max();
+    Precondition::from_query(input)?.check(paused, &format!("The secret '{id}' was paused"))?;
+    end(tx, contract, &id)?;
     Ok(Output::empty())
 }
 
 /// Lifts the pause of the secret `id`, if it has one.
 pub(crate) fn end(tx: &mut Tx, contract: &str, id: &str) -> Result {
-    let table = table(tx, contract)?;
-    if table.has(tx, id) {
-        table.remove(tx, id);
-        let (index, key) = index_entry(tx, contract, id)?;
-        tx.remove(&index, key);
+    for version in terms::lineage(tx, contract)? {
+        if table(&version).has(tx, id) {
+            table(&version).remove(tx, id);
+            let (index, key) = index_entry(&version, id);
+            tx.remove(&index, key);
+        }
     }
     Ok(())
+}
+
+/// Returns the IDs of a contract's paused secrets.
+pub(super) fn paused(tx: &mut Tx, contract: &str) -> Result<BTreeSet<String>> {
+    Ok(terms::lineage(tx, contract)?.iter().flat_map(|version| tx.text_keys(&table(version).name)).collect())
 }
 
 /// Returns an inbox item for each pause of `owner`, who may have left the question unanswered.
@@ -83,20 +95,19 @@ fn index(owner: &str) -> String {
 }
 
 /// Returns the [`index`] of the secret `id`, and its key there.
-fn index_entry(tx: &mut Tx, contract: &str, id: &str) -> Result<(String, String)> {
+fn index_entry(contract: &str, id: &str) -> (String, String) {
     let (owner, name) = SecretId::parse(id).map_or(("", id), |id| (id.owner, id.name));
-    Ok((index(owner), json!([terms::first_version(tx, contract)?, name]).to_string()))
+    (index(owner), json!([contract, name]).to_string())
 }
 
 /// Refuses the release of a paused secret with 403 `UserDocumentRuntimeOptionDisabled`.
 pub(super) fn require_unpaused(tx: &mut Tx, contract: &str, id: &str) -> Result {
-    if table(tx, contract)?.has(tx, id) { Err(refusal(contract, id)) } else { Ok(()) }
+    if paused(tx, contract)?.contains(id) { Err(refusal(contract, id)) } else { Ok(()) }
 }
 
 /// Refuses every step of a question or result that the deletion of a paused secret would close.
 pub(crate) fn require_unaffected(tx: &mut Tx, contract: &str, id: &str) -> Result {
-    let table = table(tx, contract)?;
-    for secret in tx.text_keys(&table.name) {
+    for secret in paused(tx, contract)? {
         if Removals::new(contract).reach(&mut after_removal(tx, contract, &secret)?, id)? {
             return Err(refusal(contract, &secret));
         }
@@ -114,16 +125,16 @@ fn refusal(contract: &str, id: &str) -> ApiError {
     ApiError::forbidden(codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED, message)
 }
 
-fn own_entry(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<(Table<Value, String>, String)> {
+fn own_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<String> {
     authorise_write(tx, caller)?;
     require_level(tx, LEVEL_9, "pausing data")?;
-    let id = SecretId::new(owner(caller)?, input.param("secretName")).to_string();
-    Ok((table(tx, input.param("contractId"))?, id))
+    Ok(SecretId::new(owner(caller)?, input.param("secretName")).to_string())
 }
 
-/// Returns the private table of paused secrets, which all versions of a contract share.
-fn table(tx: &mut Tx, contract: &str) -> Result<Table<Value, String>> {
-    Ok(Table::new(format!("pauses-{}", terms::first_version(tx, contract)?)))
+/// Returns a private table of paused secrets. A pause is stored under the contract's first version, so that it covers
+/// every version. An amendment is its own first version until it is accepted, so readers search all versions.
+fn table(contract: &str) -> Table<Value, String> {
+    Table::new(format!("pauses-{contract}"))
 }
 
 /// Returns a copy of the state in which the secret's removal is recorded, so that the rules which enforce a removal

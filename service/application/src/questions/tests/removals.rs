@@ -354,6 +354,19 @@ fn d211_pause_stays_in_its_owners_inbox_until_it_is_decided() {
 }
 
 #[test]
+fn d211_list_of_secrets_marks_a_pause() {
+    let mut world = World::at_level_9(cheap());
+    let marks = |world: &mut World| {
+        let listed = secrets::list_secrets(&mut world.tx, &member(&world.ada.id), &input("contractId", "c", "", b""));
+        body(&listed.unwrap())["value"][0]["paused"].clone()
+    };
+    world.pause();
+    assert_eq!(marks(&mut world), true);
+    world.resume("").unwrap();
+    assert_eq!(marks(&mut world), Value::Null);
+}
+
+#[test]
 fn d211_lifting_a_pause_undoes_neither_a_withdrawal_nor_a_later_pause() {
     let mut world = World::at_level_9(cheap());
     let birch = world.birch.id.clone();
