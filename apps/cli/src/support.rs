@@ -18,6 +18,7 @@ pub(crate) mod operator_key;
 pub(crate) mod outage;
 pub(crate) mod personal_data;
 pub(crate) mod records;
+pub(crate) mod removal;
 pub(crate) mod restart;
 pub(crate) mod results;
 pub(crate) mod review;

@@ -11,7 +11,7 @@ use base64::{
     engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD},
 };
 use client::{AccessWithdrawal, ChangeKind, SecretOptions};
-use crypto::Zeroizing;
+use crypto::{Zeroizing, shell_word};
 use operations::data::{
     secret::store_with,
     trusted_hosts::{TrustedHosts, warn_if_replaced},
@@ -23,10 +23,17 @@ use toolkit::{
     files,
     output::one_line,
 };
+use workflows::versions::Versions;
 
 use crate::{
     context::{Context, Session},
-    support::{dates::ChangeDates, gate::AcceptArgs, guarantee, history::note_missing_contract},
+    support::{
+        dates::ChangeDates,
+        gate::AcceptArgs,
+        guarantee,
+        history::note_missing_contract,
+        removal::{RemovalDecision, RemovalOptions},
+    },
 };
 
 /// Length of the shortest commonly used key, in bytes.
@@ -52,11 +59,12 @@ pub(crate) enum SecretCommand {
     /// The service stops releasing the secret, even under a contract that replaces this one.
     /// The encrypted value remains in the ledger, and a hidden copy of the service could still release it.
     ///
-    /// Deleting a data key also closes the answers and job outputs that were computed from the data, like
-    /// `cgs data remove`. Once all nodes are upgraded, storing the key again does not reopen them.
+    /// Deleting a data key also closes the results that were computed from the data, and storing the key
+    /// again does not reopen them. Like `cgs data remove`, the command therefore pauses the secret, lists
+    /// what would close, and asks. If nothing would close, it deletes the secret at once.
     ///
-    /// If the service is unreachable or its restart is unconfirmed, the command fails, but your profile
-    /// keeps the deletion and sends it again. `cgs status` shows it as pending until it is final.
+    /// If the service is unreachable or its restart is unconfirmed, the command fails. With --yes, your
+    /// profile keeps the deletion and sends it again. `cgs status` shows it as pending until it is final.
     ///
     ///   cgs secret delete trial key
     #[command(verbatim_doc_comment)]
@@ -65,6 +73,8 @@ pub(crate) enum SecretCommand {
         contract: String,
         /// Secret name or ID
         name: String,
+        #[command(flatten)]
+        options: RemovalOptions,
     },
 }
 
@@ -110,7 +120,8 @@ pub(crate) struct PutArgs {
     /// Encode the value as base64 before storing it; required for binary values
     #[arg(long)]
     base64: bool,
-    /// Replace the existing value. Clean rooms will no longer be able to decrypt data that needs the old value
+    /// Replace the existing value. Clean rooms will no longer be able to decrypt data that needs the old value, and
+    /// replacing a data key with another kind of secret closes its results
     #[arg(long)]
     replace: bool,
     /// Also release the secret to the trusted hosts in the contract's policy, where no hardware protects it
@@ -151,13 +162,23 @@ pub(crate) async fn run(verb: &SecretCommand, context: &Context) -> Result {
         SecretCommand::List { contract } => {
             context.online(async |session| list(contract, session, context).await).await
         }
-        SecretCommand::Delete { contract, name } => {
+        SecretCommand::Delete { contract, name, options } => {
             let name = own_name(name, context)?;
+            let command = format!("secret delete {} {}", shell_word(contract), shell_word(name));
+            let decision = RemovalDecision::new(options, command, false, context);
+            let asking = async |session: &Session| {
+                let versions = Versions::read(session, contract).await?;
+                if decision.confirm(versions.latest(), name, name, session).await? {
+                    delete(contract, name, session, context).await?;
+                }
+                Ok(())
+            };
             let work = async |session: &Session| {
                 context.confirm_restart(session).await?;
                 delete(contract, name, session, context).await
             };
-            context.withdrawing(&[AccessWithdrawal::secret(contract, name)], work).await
+            let withdrawals = [AccessWithdrawal::secret(contract, name)];
+            decision.run(asking, Box::pin(context.withdrawing(&withdrawals, work))).await
         }
     }
 }
@@ -250,7 +271,7 @@ fn own_name<'a>(given: &'a str, context: &Context) -> Result<&'a str> {
 
 async fn delete(contract: &str, name: &str, session: &Session, context: &Context) -> Result {
     let id = session.delete_secret(contract, name).await?;
-    let contract = context.versions(session).await.map_or(contract, workflows::versions::Versions::latest);
+    let contract = context.versions(session).await.map_or(contract, Versions::latest);
     context.show(&json!({ "secretId": id, "deleted": true }), || {
         format!("deleted the secret {id} from {contract}; this service has stopped releasing it to clean rooms")
     })?;

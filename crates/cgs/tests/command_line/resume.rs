@@ -46,7 +46,7 @@ fn awaited(person: &TestUser) -> Vec<String> {
 /// Logs the founder in on a second machine.
 fn second_profile(me: &TestUser, node: &Node) -> TestUser {
     let laptop = TestUser::new(&me.directory, "laptop");
-    laptop.run_line(&login("me", node)).expect_exit(0);
+    assert!(laptop.run_line(&login("me", node)).expect_exit(0).contains("run `cgs status` there now"));
     laptop
 }
 
@@ -151,7 +151,8 @@ fn withdrawals_outlast_a_restart(node: &mut Node, me: &TestUser, ada: &TestUser,
         let response = browser.post(&page, "/ui/contracts/trial/consent", "to=off");
         assert!(response.contains("Your withdrawal is pending"), "{response}");
     });
-    me.run_line("secret delete trial other").expect_exit(3);
+    assert!(me.run_line("secret delete trial other").expect_exit(3).contains("nothing was removed"));
+    me.run_line("secret delete trial other --yes").expect_exit(3);
     let status = me.run_line("status").expect_exit(3);
     assert!(status.contains("secret other from trial is pending"), "{status}");
     node.start();
@@ -472,6 +473,13 @@ fn d216_restored_profile_does_not_confirm_automatically() {
     assert_eq!(awaited(&restored), ["member0"]);
     restored.run_line("member confirm-restart").expect_exit(0);
     assert!(awaited(&restored).is_empty());
+
+    let moved = TestUser::new(&me.directory, "moved");
+    copy(&restored.profiles, &moved.profiles);
+    moved.run_line("member confirm-restart --only-profile").expect_exit(0);
+    node.kill();
+    node.start();
+    assert!(moved.run_line("contract list").expect_exit(0).contains("confirmed the service's restart"));
 }
 
 #[test]

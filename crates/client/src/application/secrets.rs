@@ -20,6 +20,8 @@ struct SecretIdResponse {
     secret_id: String,
     #[serde(default)]
     allow_trusted_host: bool,
+    #[serde(default)]
+    paused: bool,
 }
 
 /// Options for [`Service::put_secret_with`]. All of them are off by default.
@@ -242,14 +244,17 @@ impl Service {
     }
 
     /// Withholds one of the caller's secrets until the caller deletes or [resumes](Self::resume_secret) it, and returns
-    /// what its deletion would close.
+    /// what its deletion would close. That is nothing if the secret does not exist.
     ///
     /// # Errors
-    /// 404 `SecretNotFound`; 400 `UpgradeIncomplete` or 404 `ResourceNotFound` below format level 9.
+    /// 400 `UpgradeIncomplete` or 404 `ResourceNotFound` below format level 9.
     pub async fn pause_secret(&self, contract: &str, name: &str) -> Result<Vec<Dependent>> {
         let path =
             format!("{}/secrets/{}/pause", path::stored_contract(contract)?, path::stored_segment("secret", name)?);
-        self.connection().post(&path, Body::Empty).await?.list("the list of what a removal would close")
+        match self.connection().post(&path, Body::Empty).await {
+            Err(why) if why.code() == Some(protocol::codes::SECRET_NOT_FOUND) => Ok(Vec::new()),
+            answer => answer?.list("the list of what a removal would close"),
+        }
     }
 
     /// Lifts the pause that [`Self::pause_secret`] has made. Withdrawals of consent stay in force.
@@ -271,6 +276,11 @@ impl Service {
     /// Returns the IDs of the secrets that their owners allow trusted hosts to receive, in sorted order.
     pub async fn trusted_host_secrets(&self, contract: &str) -> Result<Vec<String>> {
         self.secret_ids(contract, |secret| secret.allow_trusted_host).await
+    }
+
+    /// Returns each of a contract's secret IDs, and whether its owner has [paused](Self::pause_secret) the secret.
+    pub async fn secret_pauses(&self, contract: &str) -> Result<Vec<(String, bool)>> {
+        Ok(self.list_secrets(contract).await?.into_iter().map(|secret| (secret.secret_id, secret.paused)).collect())
     }
 
     /// Returns the data sets that the parties have granted to a contract, with the versions that jobs can read. They
@@ -302,9 +312,12 @@ impl Service {
         Ok(answer.json::<protocol::imported_tables::StoredExclusions>("the data set's exclusions")?.value)
     }
 
+    async fn list_secrets(&self, contract: &str) -> Result<Vec<SecretIdResponse>> {
+        self.connection().get(&(path::contract(contract)? + "/secrets")).await?.list("the list of secrets")
+    }
+
     async fn secret_ids(&self, contract: &str, is_wanted: fn(&SecretIdResponse) -> bool) -> Result<Vec<String>> {
-        let path = path::contract(contract)? + "/secrets";
-        let mut secrets: Vec<SecretIdResponse> = self.connection().get(&path).await?.list("the list of secrets")?;
+        let mut secrets = self.list_secrets(contract).await?;
         secrets.retain(is_wanted);
         let mut ids: Vec<String> = secrets.into_iter().map(|secret| secret.secret_id).collect();
         ids.sort();

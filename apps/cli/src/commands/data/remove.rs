@@ -1,21 +1,18 @@
 //! `cgs data remove`.
 
-use std::cell::Cell;
-
 use client::AccessWithdrawal;
 use crypto::shell_word;
 use operations::data::provide::{Deleted, Removal};
 use serde_json::json;
-use text_diff::one_line;
-use toolkit::{
-    error::{CliError, Result, bail},
-    output::confirmation,
-};
+use toolkit::error::Result;
 use workflows::tables;
 
 use crate::{
     context::{Context, Session},
-    support::known_names::NameCache,
+    support::{
+        known_names::NameCache,
+        removal::{RemovalDecision, RemovalOptions},
+    },
 };
 
 /// Arguments of `cgs data remove`.
@@ -27,81 +24,33 @@ pub(crate) struct RemoveArgs {
     /// Name of the data set or table
     name: String,
 
-    /// Remove the data without asking, even if that closes results or ends the approval of jobs
-    #[arg(long)]
-    yes: bool,
-
-    /// Keep the data, and lift the pause that an unfinished removal has left
-    #[arg(long, conflicts_with = "yes")]
-    keep: bool,
+    #[command(flatten)]
+    options: RemovalOptions,
 }
 
 pub(super) async fn run(args: &RemoveArgs, context: &Context) -> Result {
-    if !args.yes {
-        let is_paused = Cell::new(false);
-        match context.online(async |session| pause_and_ask(args, &is_paused, session, context).await).await {
-            // A host that blocks the pause, or an older node, must not prevent the removal.
-            Err(why @ CliError::Client(_)) if !is_paused.get() && !args.keep && !why.is_contract_not_found() => {
-                if !context.is_interactive() {
-                    context
-                        .note("note: nothing was removed. With --yes, the removal needs no response from the service");
-                    return Err(why);
-                }
-                context.note(format!(
-                    "warning: could not pause the data or list its results: {}",
-                    one_line(&why.to_string())
-                ));
-                if confirmation::ask("Remove the data anyway, and close its results for good?")? != Some(true) {
-                    bail!(
-                        "nothing was removed. If the pause did take effect, lift it with: {}",
-                        args.again("keep", context)
-                    );
-                }
-            }
-            outcome => return outcome,
+    let command = format!("data remove {} {}", shell_word(&args.contract), shell_word(&args.name));
+    let decision = RemovalDecision::new(&args.options, command, true, context);
+    let asking = async |session: &Session| {
+        let name = args.own_name(session).await?;
+        let owner = context.owner(session)?;
+        let (removal, effect) =
+            tokio::join!(Removal::plan(&args.contract, name, &owner), tables::removal_effect(session));
+        let removal = removal?;
+        if decision.confirm(&removal.contract, &removal.key, name, session).await? {
+            remove(&removal, name, effect, session, context).await?;
         }
-    }
-    remove_unasked(args, context).await
+        Ok(())
+    };
+    decision.run(asking, Box::pin(remove_unasked(args, context))).await
 }
 
 impl RemoveArgs {
-    /// Returns this command with another option.
-    fn again(&self, option: &str, context: &Context) -> String {
-        context.command(&format!("data remove {} {} --{option}", shell_word(&self.contract), shell_word(&self.name)))
-    }
-
     /// Returns the data's name without the owner's name in front.
     async fn own_name(&self, session: &Session) -> Result<&str> {
         let own = format!("{}/", session.people().await?.name(session.me().unwrap_or_default()));
         Ok(self.name.strip_prefix(&own).unwrap_or(&self.name))
     }
-}
-
-/// A script that has not confirmed the removal continues only if the removal closes nothing.
-async fn pause_and_ask(args: &RemoveArgs, is_paused: &Cell<bool>, session: &Session, context: &Context) -> Result {
-    let name = args.own_name(session).await?;
-    let owner = context.owner(session)?;
-    let (removal, effect) = tokio::join!(Removal::plan(&args.contract, name, &owner), tables::removal_effect(session));
-    let removal = removal?;
-    let contract = &removal.contract;
-    if !args.keep {
-        let closing = removal.pause().await?;
-        is_paused.set(true);
-        let listed = if closing.is_empty() { "closes no result and ends no job." } else { "closes these for good:" };
-        context.note(format!("{name} is paused. Removing it {listed}"));
-        context.note_each(closing.iter().map(|item| format!("  {}", one_line(&item.to_string()))));
-        if !context.is_interactive() && !closing.is_empty() {
-            let [confirm, keep] = ["yes", "keep"].map(|option| args.again(option, context));
-            bail!("{name} stays paused. To remove it, run: {confirm}\nTo lift the pause, run: {keep}");
-        }
-        if !context.is_interactive() || confirmation::ask(&format!("Remove {name} from {contract}?"))? == Some(true) {
-            return remove(&removal, name, effect, session, context).await;
-        }
-    }
-    removal.keep().await?;
-    context.show(&json!({ "contractId": contract, "name": name, "kept": true }), || {
-        format!("kept {name} in {contract}, and lifted the removal's pause")
-    })
 }
 
 /// Removes the data, or leaves the removal pending if the service does not respond.

@@ -3,7 +3,7 @@
 use client::{AccessWithdrawal, ClientError, Service};
 use futures_util::future::BoxFuture;
 use owner_services::EarlierVersions;
-use protocol::{codes, results::Dependent};
+use protocol::results::Dependent;
 use toolkit::error::{CliError, Result, usage};
 use workflows::{
     tables::{self, data_name, inherited_table},
@@ -49,7 +49,7 @@ pub struct Removal<'a> {
     pub withdrawals: Vec<AccessWithdrawal>,
     name: &'a str,
     /// The name of the secret that holds the data's key.
-    key: String,
+    pub key: String,
     lineage: Lineage,
     owner: &'a Owner<'a>,
 }
@@ -82,11 +82,7 @@ impl<'a> Removal<'a> {
     /// Withholds the data until the owner [removes](Self::run) or [keeps](Self::keep) it, and returns what the removal
     /// would close.
     pub async fn pause(&self) -> Result<Vec<Dependent>> {
-        match self.owner.service.pause_secret(&self.contract, &self.key).await {
-            // Only the files of an earlier removal are left.
-            Err(why) if why.code() == Some(codes::SECRET_NOT_FOUND) => Ok(Vec::new()),
-            paused => Ok(paused?),
-        }
+        Ok(self.owner.service.pause_secret(&self.contract, &self.key).await?)
     }
 
     /// Lifts the pause. The owner's withdrawals of consent stay in force.
