@@ -363,7 +363,8 @@ def test_replaced_input_releases_nothing(parties: Consortium) -> None:
     ada("data grant trial visits --key visits.key")
     assert "InputReplaced" in ada("job run trial visits", REFUSED)
     assert parties.listed("visits") == (0, ["not_started"])
-    ada("secret delete trial visits")
+    assert "the approval of trial.visits.job-1" in ada("secret delete trial visits", 1)
+    ada("secret delete trial visits --yes")
 
 
 def test_removed_input_closes_its_output_and_ends_the_approval(parties: Consortium) -> None:
@@ -389,6 +390,7 @@ def test_removed_input_closes_its_output_and_ends_the_approval(parties: Consorti
     assert json.loads(ada(f"{provide} --output json"))["resumedJobs"] == []
     assert "propose the job again" in parties.birch("job run trial beds", REFUSED)
     assert "no longer approved" in ada("job show trial beds")
+    assert "propose the job beds again" in ada("status trial")
     assert run not in ada("status")
     assert "closed for good" in ada(f"result review trial {run}", REFUSED)
     assert "closed for good" in ada(f"result show trial {run}")

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     decisions::{CarriedKind, Subject},
     deployments::GeneratedRoom,
-    jobs::{JobSummary, VersionState, is_run, list_members, next_reviewers},
+    jobs::{JobSummary, JobVersion, VersionState, is_run, list_members, next_reviewers},
     purpose::Purpose,
 };
 
@@ -373,9 +373,11 @@ fn task_of_job(job: &JobSummary, progress: &Progress, names: &Names) -> Option<T
         let document = job.newest.document.id.clone();
         return Some(Task::for_each(action(JobTask::Approve { name, document }), &job.newest.awaited, names));
     }
-    let version = job.approved.as_ref().filter(|version| version.has_runs_ahead() && version.paused_by.is_empty())?;
+    let is_wanted =
+        |version: &&JobVersion| version.runs_used < version.definition.job.runs && version.paused_by.is_empty();
+    let version = job.approved.as_ref().filter(is_wanted)?;
     let granted = progress.workload.granted.as_deref();
-    if granted.is_some_and(|granted| version.outdated_note(granted, names).is_some()) {
+    if version.has_ended || granted.is_some_and(|granted| version.outdated_note(granted, names).is_some()) {
         // A later version that was rejected shows that the parties have already considered the job again.
         let author = std::slice::from_ref(&version.document.proposer_id);
         // Nor does a new proposal help while an input is removed.

@@ -153,6 +153,9 @@ pub(super) fn what_follows(
             names(&version.paused_by, people),
             shell_word(&version.document.id)
         ),
+        VersionState::Approved if version.has_ended => {
+            format!("once the input is provided again, propose the job again: {}", propose())
+        }
         VersionState::Approved if version.runs_left() == 0 => {
             format!("no runs are left. To request more, propose the job again: {}", propose())
         }
