@@ -57,6 +57,20 @@ impl Source<'_> {
             _ => None,
         }
     }
+
+    /// Returns whether the source is a workbook with a value in any hidden sheet, row or column.
+    ///
+    /// # Errors
+    /// Fails if the source cannot be read.
+    pub fn has_hidden_values(self) -> Result<bool, FileError> {
+        match self.into_content()? {
+            #[cfg(feature = "formats")]
+            source::Content::Workbook(bytes) => workbook::has_hidden_values(bytes.into()),
+            #[cfg(not(feature = "formats"))]
+            source::Content::Workbook(_) => Err(crate::Omitted("Excel workbooks").into()),
+            _ => Ok(false),
+        }
+    }
 }
 
 /// A reader for a table's data rows, created once the header row has been detected.

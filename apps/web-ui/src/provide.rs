@@ -14,7 +14,7 @@ use axum::{
 use client::{AccessWithdrawal, Service};
 use http::StatusCode;
 use operations::data::{
-    column_check,
+    column_check::{self, HIDDEN_CELLS, has_hidden_cells},
     provide::{self, Content, CurrentData, Deleted, Delivery, Handling, ProvidedData, Removal, Request, Source, Wish},
     services::KeyChoices,
 };
@@ -126,8 +126,6 @@ struct NotProvidedPage<'a> {
     contract: &'a str,
     /// URL of the contract's page.
     address: String,
-    /// Whether the contract imports tables, unless the owner declines.
-    has_purpose: bool,
     name: &'a str,
     problem: String,
     /// Whether a secret that was stored in another way has the name.
@@ -159,12 +157,18 @@ async fn receive(
     match prepared.as_ref().map(|(_, handling)| *handling) {
         Ok(Handling::Table(Purpose::Jobs)) => return Ok(redirect_to(&import::url(&contract, &file.id))),
         Ok(Handling::Table(Purpose::Queries)) => prepared = Err(CliError::usage(FOR_QUERIES)),
+        Ok(Handling::Raw)
+            if !file.fields.is_raw && check(&file, |name, content| has_hidden_cells(name, content)).await? =>
+        {
+            let cure = "Delete them, or tick the box below to store the file as it is, and choose the file again";
+            prepared = Err(CliError::usage(format!("The workbook {HIDDEN_CELLS}. {cure}.")));
+        }
         _ => {}
     }
     files.remove(&file.id);
     let mut is_taken = file.fields.is_replacing;
     let column_warnings = match prepared {
-        Ok(_) => check_columns(Arc::clone(&file)).await?,
+        Ok(_) => check(&file, |name, content| column_check::warnings(name, content)).await?,
         Err(_) => Vec::new(),
     };
     let resumed = match &prepared {
@@ -196,7 +200,6 @@ async fn receive(
         frame: visit.frame(Section::Contracts),
         contract: &contract,
         address: TextKind::Contract.address(&contract),
-        has_purpose: Purpose::read(visit.service(), &contract).await?.is_some(),
         name: &file.fields.data_name,
         problem,
         is_taken,
@@ -215,8 +218,10 @@ async fn resumed_jobs(visit: &PageContext, file: &PendingUpload, current: &Curre
     Ok(affected.into_iter().filter(AffectedJob::is_resumed).collect())
 }
 
-async fn check_columns(file: Arc<PendingUpload>) -> Result<Vec<String>> {
-    let check = move || Ok(column_check::warnings(&file.name, file.open()?));
+/// Calls `inspect` with the file's name and content, on a thread that can block.
+async fn check<T: Send + 'static>(file: &Arc<PendingUpload>, inspect: fn(&str, &mut dyn io::Read) -> T) -> Result<T> {
+    let file = Arc::clone(file);
+    let check = move || Ok(inspect(&file.name, &mut file.open()?));
     let checked = tokio::task::spawn_blocking(check).await;
     checked.unwrap_or_else(|why| Err(io::Error::other(why))).map_err(|why| disk_refusal(&why))
 }

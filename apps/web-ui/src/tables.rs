@@ -105,7 +105,7 @@ impl TableRow {
             is_mine: visit.is_me(&one.owner),
             words: summary::describe_table(&one.table),
             time: one.time,
-            state: one.state(),
+            state: one.state,
         }
     }
 }
@@ -165,7 +165,7 @@ impl ApprovalPage for TablePage<'_> {
         let withdraw = action("take-back", &format!("withdraw the table {name}"));
         match self.row.state {
             _ if self.own.is_none() => Vec::new(),
-            TableState::Available | TableState::KeyMissing => {
+            TableState::Available | TableState::AwaitingRemoval | TableState::KeyMissing => {
                 vec![action("newer", "replace the file"), action("wider", "upload"), withdraw]
             }
             TableState::Paused => vec![restore, action("consent", &format!("allow queries on {name} again")), withdraw],

@@ -1,8 +1,12 @@
-//! Warns an owner about columns of numbers that contain text, before a script reads them (D128).
+//! Checks raw data for columns of numbers that contain text (D128), and for cells that its owner cannot see (D209).
 //!
 //! Data can have any format, so the check never fails. The step that reads the data reports a file that cannot be opened.
 
-use std::{fs::File, io::Read, path::Path};
+use std::{
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+};
 
 use crypto::dataset::format_of;
 use tabular::{ColumnSurvey, FileError, Source};
@@ -15,6 +19,9 @@ pub const ADVICE: &str = "One cell of text can make a script read a whole column
     message can then show every value to whoever reads the output first. Provide the file as a table (--table), or \
     write plain numbers such as 1200.50 and leave missing values empty.";
 
+/// What is wrong with a workbook that [`has_hidden_cells`], for use after its name.
+pub const HIDDEN_CELLS: &str = "has hidden sheets, rows or columns, which would be stored with it";
+
 const TABLE_FORMATS: [&str; 4] = ["csv", "tsv", "xlsx", "parquet"];
 /// Formats that are often something other than a table, so that a failure to read them is not reported.
 const POSSIBLE_TABLE_FORMATS: [&str; 6] = ["", "gz", "txt", "dat", "tab", "psv"];
@@ -25,12 +32,7 @@ const SLOW_BYTES: u64 = 256 << 20;
 /// Checks a file or a folder, reports the warnings, and returns whether there were any. A pipe is skipped, because it can
 /// be read only once.
 pub fn warn(path: &Path, reporter: &Reporter) -> bool {
-    let files = if path.is_dir() {
-        let names = Folder::new(path, true).and_then(|folder| folder.files());
-        names.into_iter().flatten().map(|name| path.join(name)).collect()
-    } else {
-        vec![path.to_owned()]
-    };
+    let files = files_in(path);
     let tables = files.iter().filter(|file| has_format(&file.to_string_lossy(), &TABLE_FORMATS));
     if tables.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() >= SLOW_BYTES {
         reporter.note(format!("checking the columns of {}", path.display()));
@@ -53,6 +55,25 @@ pub fn warn(path: &Path, reporter: &Reporter) -> bool {
 /// Returns the warnings about the content of the file `name`.
 pub fn warnings(name: &str, content: impl Read) -> Vec<String> {
     check([(name.to_owned(), content.into())])
+}
+
+/// Returns the first workbook at or below `path` that has hidden values.
+pub fn find_hidden_cells(path: &Path) -> Option<PathBuf> {
+    let mut files = files_in(path).into_iter().filter(|file| file.is_file());
+    files.find(|file| File::open(file).is_ok_and(|content| has_hidden_cells(&file.to_string_lossy(), content)))
+}
+
+/// Returns whether the file `name` is a workbook with hidden values.
+pub fn has_hidden_cells(name: &str, content: impl Read) -> bool {
+    has_format(name, &["xlsx", "xlsm"]) && Source::from(content).has_hidden_values().unwrap_or(false)
+}
+
+fn files_in(path: &Path) -> Vec<PathBuf> {
+    if !path.is_dir() {
+        return vec![path.to_owned()];
+    }
+    let names = Folder::new(path, true).and_then(|folder| folder.files());
+    names.into_iter().flatten().map(|name| path.join(name)).collect()
 }
 
 fn has_format(name: &str, formats: &[&str]) -> bool {

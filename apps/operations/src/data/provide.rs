@@ -142,6 +142,9 @@ pub fn provide<'a>(
         let Request { contract, name, .. } = request;
         let reading = Box::pin(KnownExclusions::read(contract, name, owner));
         let (lineage, known) = tokio::try_join!(Lineage::read_current(contract, owner.service), reading)?;
+        if let Content::Table(table) = &content {
+            Box::pin(known.check_new_table(table.description(), contract, name, owner)).await?;
+        }
         let exclusions = content.exclusions(&known.all);
         let update = known.update_to(&exclusions)?;
         Box::pin(current::confirm_grant(contract, name, &lineage, owner)).await?;

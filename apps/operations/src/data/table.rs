@@ -15,10 +15,10 @@ use super::{
     Original,
     copy::{IoLocation, Progress},
 };
-pub use publication::{Publication, check_description, earlier_table, own_table};
+pub use publication::{Publication, check_description, latest_description, own_table};
 pub use suggestion::{
-    ReadOptions, keep_out, own_budgets, own_key, owner_name, stays_out, suggest, suggest_wider, undescribed_columns,
-    unknown_person_error, widen_to,
+    ReadOptions, described_headers, keep_out, own_budgets, own_key, owner_name, stays_out, suggest, suggest_wider,
+    undescribed_columns, unknown_person_error, widen_to,
 };
 
 /// A file that fits a table's description.

@@ -102,6 +102,19 @@ pub(super) fn read(
     rows.add(record)
 }
 
+/// Returns whether any sheet has a value that a spreadsheet program does not show.
+pub(super) fn has_hidden_values(mut bytes: Vec<u8>) -> Result<bool, FileError> {
+    archive::align_times(&mut bytes).ok_or(DAMAGED)?;
+    archive::check(&bytes)?;
+    let mut workbook = Workbook::new(Cursor::new(&bytes)).map_err(|_| DAMAGED)?;
+    for sheet in survey(&mut workbook)?.iter().filter(|sheet| sheet.cells > 0) {
+        if sheet.is_hidden || hidden_values(&mut workbook, &bytes, &sheet.name)? != HiddenCells::default() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Returns the hidden rows and columns of a sheet that contain values.
 fn hidden_values(workbook: &mut Workbook<'_>, bytes: &[u8], sheet: &str) -> Result<HiddenCells, FileError> {
     let index = workbook.sheets_metadata().iter().position(|listed| listed.name == sheet);

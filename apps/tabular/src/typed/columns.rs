@@ -132,11 +132,28 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
     let is_given_up = |name: &String| {
         options.columns.iter().any(|(own, choice)| own.to_lowercase() == *name && choice.has(Flag::Removed))
     };
-    remembered.retain(|name, choice| choice.drops_rows() && !unmatched.contains_key(name) && !is_given_up(name));
-    if let Some((name, _)) = remembered.pop_first() {
-        return Err(ImportError::MissingColumn(name));
+    remembered.retain(|name, _| !unmatched.contains_key(name) && !is_given_up(name));
+    if let Some((name, _)) = remembered.iter().find(|(_, choice)| choice.drops_rows()) {
+        return Err(ImportError::MissingColumn(name.clone()));
     }
     let mut choices = all_choices(options);
+    if let Some(described) = &options.described {
+        let described: HashSet<String> = unique_names(described).iter().map(|name| name.to_lowercase()).collect();
+        for name in unmatched.keys().filter(|name| !described.contains(*name)) {
+            let choice = choices.entry(name.clone()).or_default();
+            if choice.kind.is_none() {
+                *choice = choice.clone().merged(&Flag::Removed.into());
+            }
+        }
+    } else if let Some((missing, _)) = remembered.pop_first() {
+        let is_known = |name: &String| agreed_names.contains(name) || choices.contains_key(name);
+        let named = part.names.iter().zip(&part.headers).filter(|(_, header)| !header.is_empty());
+        let new: Vec<String> =
+            named.map(|(name, _)| name).filter(|name| !is_known(&name.to_lowercase())).cloned().collect();
+        if !new.is_empty() {
+            return Err(ImportError::RenamedColumn { missing, new });
+        }
+    }
     let mut order = Vec::new();
     for column in agreed {
         let folded = column.name.to_lowercase();

@@ -25,6 +25,14 @@ pub enum ImportError {
         option = option(.0, "removed")
     )]
     MissingColumn(String),
+    /// A removed column is missing, so one of the new columns can be the same column under another name.
+    #[error(
+        "the file lacks the column {missing:?}, which you left out, and has the new columns {}. If it was renamed, leave \
+         it out with --column NAME=removed. Otherwise, pass {option}",
+        format_names(.new),
+        option = option(.missing, "removed")
+    )]
+    RenamedColumn { missing: String, new: Vec<String> },
     /// The options mention a column that the table lacks.
     #[error("--column: the table has no column {chosen:?}. Its columns are {}", format_names(.found))]
     UnknownColumn {

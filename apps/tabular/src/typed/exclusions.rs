@@ -34,6 +34,11 @@ impl Exclusions {
         self.columns.get(&header.to_lowercase()).is_some_and(|choice| choice.has(Flag::Removed))
     }
 
+    /// Returns a column by which rows are left out.
+    pub fn row_filter(&self) -> Option<&str> {
+        self.columns.iter().find(|(_, choice)| choice.drops_rows()).map(|(name, _)| name.as_str())
+    }
+
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

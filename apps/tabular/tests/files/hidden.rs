@@ -92,8 +92,41 @@ fn d208_exclusions_apply_without_a_schema_and_need_their_filter_column() {
 
     let renamed = "n,agreed\n1,yes\n2,no\n";
     assert!(matches!(refusal(renamed, &later("")), ImportError::MissingColumn(name) if name == "consent"));
-    let given_up = plan(&upload(renamed), &later("consent=removed")).unwrap();
+    let given_up = plan(&upload(renamed), &later("consent=removed ssn=removed")).unwrap();
     let kept = given_up.schema().exclusions();
     assert!(kept.removes("SSN") && kept.removes("consent"));
     assert_eq!(import(renamed, &after(&given_up, "")), content(&given_up));
+}
+
+#[test]
+fn d208_removed_column_does_not_return_under_another_name() {
+    let first = plan(&upload("n,ssn\n1,ZZ-1\n"), &choices("ssn=removed")).unwrap();
+    assert_eq!(import("n\n1\n", &after(&first, "")), "n integer / 1");
+    let renamed = "n,Social\n1,ZZ-1\n";
+    let elsewhere = Options { excluded: first.schema().exclusions(), ..Options::default() };
+    for (options, expected) in [(after(&first, ""), &["Social"][..]), (elsewhere, &["n", "Social"])] {
+        let refused = refusal(renamed, &options);
+        assert!(matches!(refused, ImportError::RenamedColumn { missing, new } if missing == "ssn" && new == expected));
+    }
+    let decided = plan(&upload(renamed), &after(&first, "social=removed")).unwrap();
+    assert_eq!(content(&decided), "n integer / 1");
+    assert_eq!(import(renamed, &after(&decided, "")), "n integer / 1");
+    assert!(import(renamed, &after(&first, "ssn=removed")).contains("ZZ-1"));
+}
+
+#[test]
+fn d208_columns_outside_an_earlier_description_become_exclusions() {
+    let file = "N,ssn,ward\n1,ZZ-1,heart\n";
+    let described = Options { described: Some(vec!["n".into()]), ..choices("ward=text ssn=keep-null") };
+    let planned = plan(&upload(file), &described).unwrap();
+    assert_eq!(content(&planned), "N integer, ward text / 1|heart");
+    assert!(planned.schema().exclusions().removes("ssn"));
+}
+
+#[test]
+fn d209_hidden_values_are_found_on_any_sheet() {
+    let has_hidden = |file: Vec<u8>| Source::from(file.as_slice()).has_hidden_values().unwrap();
+    assert!(has_hidden(filtered()));
+    assert!(has_hidden(workbook(&[("People", "visible", ROWS), ("Old", "hidden", ROWS)])));
+    assert!(!has_hidden(workbook(&[("People", "visible", ROWS), ("Old", "hidden", &[])])));
 }

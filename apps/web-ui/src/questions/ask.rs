@@ -230,7 +230,7 @@ fn describe_withdrawn_consent(visit: &PageContext, contract: &Consent, analysis:
 fn withdrawn_tables(analysis: &Analysis, tables: &[DescribedTable]) -> Safe<String> {
     let no_values = Map::new();
     let words = analysis.source().tables_of_question(&no_values);
-    let missing = tables.iter().filter(|table| !table.is_allowed && words.contains(table.name.as_str()));
+    let missing = tables.iter().filter(|table| !table.state.has_consent() && words.contains(table.name.as_str()));
     let names: Vec<String> = missing.map(|table| name(&table.name)).collect();
     Safe(list(&names))
 }

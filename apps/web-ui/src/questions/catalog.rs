@@ -61,9 +61,7 @@ pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<
     let (published, mut tables): (Vec<_>, Vec<_>) = published_tables(service, contract).await?.into_iter().unzip();
     let states: Vec<_> = published.iter().map(|table| TableState::read(service, contract, table)).collect();
     for (table, state) in tables.iter_mut().zip(join_all(states).await) {
-        let state = state?;
-        table.is_allowed = state.has_consent();
-        table.has_key = state.has_key();
+        table.state = state?;
     }
     Ok(tables)
 }

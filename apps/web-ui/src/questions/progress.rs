@@ -217,7 +217,7 @@ async fn is_consent_withdrawn(service: &Service, contract: &str, question: &Ques
     let analysis = analysis_of(question, &approved);
     let names = analysis.map(|analysis| analysis.source().tables_of_question(&question.parameters));
     let names = names.unwrap_or_default();
-    let is_taken_back = tables.iter().any(|table| !table.is_allowed && names.contains(table.name.as_str()));
+    let is_taken_back = tables.iter().any(|table| !table.state.has_consent() && names.contains(table.name.as_str()));
     Ok(is_taken_back || !to_contract.disabled_by.is_empty() || !to_analysis.disabled_by.is_empty())
 }
 

@@ -37,7 +37,7 @@ pub(super) struct AnalysisTemplate {
 
 /// Returns all templates, starting with those that the tables allow. `me` is the viewer's member ID.
 pub(super) fn templates(tables: &AvailableTables, me: Option<&str>) -> Vec<AnalysisTemplate> {
-    let mut usable: Vec<&DescribedTable> = tables.all.iter().filter(|table| table.is_allowed).collect();
+    let mut usable: Vec<&DescribedTable> = tables.all.iter().filter(|table| table.state.has_consent()).collect();
     usable.sort_by_key(|table| Some(table.owner.as_str()) != me);
     let mut all = vec![
         AnalysisTemplate {

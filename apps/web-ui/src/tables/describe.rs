@@ -7,7 +7,7 @@ use askama::Template;
 use axum::{
     Extension,
     extract::{Multipart, Path, State},
-    response::Html,
+    response::{Html, IntoResponse as _},
 };
 use operations::data::{
     provide::KnownExclusions,
@@ -210,6 +210,8 @@ struct DescriptionDraft<'a> {
     has_people_3: bool,
     budgets: Vec<Budget>,
     fields: TableFields,
+    /// Whether the typed name has left out columns that the submitted form included.
+    has_new_exclusions: bool,
     destination: Destination,
     host: HostPermission,
     /// Why the submitted permission for trusted hosts does not apply, if it does not.
@@ -235,7 +237,7 @@ impl<'a> DescriptionDraft<'a> {
         let budgets = own_budgets(visit, contract).await?;
         let mut fields = TableFields::new(&guess, &file.name, &budgets);
         fields.key.declared = declared;
-        Box::pin(fill_after_exclusions(&mut fields, form, contract, visit)).await?;
+        let has_new_exclusions = Box::pin(fill_after_exclusions(&mut fields, form, contract, visit)).await?;
         let mut host = HostPermission::read(visit.service(), contract).await?;
         let choice = value_of(form, host_permission::FIELD);
         let host_problem = host.choose_explicitly(choice.unwrap_or_default()).err();
@@ -247,6 +249,7 @@ impl<'a> DescriptionDraft<'a> {
             has_people_3,
             budgets,
             fields,
+            has_new_exclusions,
             destination: Destination::for_contract(visit, contract).await?,
             host,
             host_problem,
@@ -300,48 +303,52 @@ impl<'a> DescriptionDraft<'a> {
 
 /// Fills in the form, which starts without the columns that the owner has left out of an earlier table with the same
 /// name. If the name was typed after the form was rendered, the submitted fields cannot have chosen to restore them.
+/// Returns whether that has overridden a submitted field.
 async fn fill_after_exclusions(
     fields: &mut TableFields,
     form: &[(String, String)],
     contract: &str,
     visit: &PageContext,
-) -> Result<()> {
+) -> Result<bool> {
     if value_of(form, "rendered-for").is_some_and(|rendered| Some(rendered) != value_of(form, "name")) {
         fields.fill(form);
         return preset_exclusions(fields, form, contract, visit).await;
     }
     preset_exclusions(fields, form, contract, visit).await?;
     fields.fill(form);
-    Ok(())
+    Ok(false)
 }
 
+/// Returns whether it has left out a column.
 async fn preset_exclusions(
     fields: &mut TableFields,
     form: &[(String, String)],
     contract: &str,
     visit: &PageContext,
-) -> Result<()> {
+) -> Result<bool> {
     let name = value_of(form, "name").unwrap_or(&fields.name).trim().to_owned();
     if !tabular::is_name(&name) {
-        return Ok(());
+        return Ok(false);
     }
     let agent_owner = AgentOwner::new(&visit.site.agent);
     let owner = agent_owner.on(visit.service());
     let (earlier, known) = tokio::join!(
-        table::earlier_table(contract, &name, owner.service),
+        table::latest_description(contract, &name, owner.service),
         KnownExclusions::read(contract, &name, &owner)
     );
     let earlier = earlier?;
     let exclusions = known.map_err(failed)?.all;
+    let mut is_changed = false;
     for (number, column) in fields.columns.iter_mut().enumerate() {
         if fields.person != Some(number) && table::stays_out(&column.header, earlier.as_ref(), &exclusions) {
+            is_changed |= column.kind != ColumnFieldKind::LeftOut;
             column.kind = ColumnFieldKind::LeftOut;
             if fields.rows == number.to_string() {
                 fields.rows = "several".to_owned();
             }
         }
     }
-    Ok(())
+    Ok(is_changed)
 }
 
 fn owner_name(visit: &PageContext) -> String {
@@ -381,7 +388,10 @@ pub(super) async fn preview(
     Form(form): Form<Vec<(String, String)>>,
 ) -> Result {
     let described = DescriptionDraft::read(&visit, &files, &contract, &file, &form).await?;
-    described.page(None).await
+    let page = described.page(None).await?;
+    // A preview normally replaces only the text to sign, which the column list would then contradict.
+    let whole_form = [("hx-retarget", "form.describe"), ("hx-reselect", "form.describe")];
+    Ok((described.has_new_exclusions.then_some(whole_form), page).into_response())
 }
 
 /// Validates, encrypts and uploads the rows, then signs the table description.

@@ -101,10 +101,8 @@ async fn use_file(
     };
     let destination = Destination::for_contract(visit, contract).await?;
     let is_by_hand = matches!(destination, Destination::Unset);
-    table.keeps_key = is_by_hand
-        && !file.fields.rotates_key
-        && found.0.state() == TableState::Available
-        && !needs_new_key(visit, name);
+    table.keeps_key =
+        is_by_hand && !file.fields.rotates_key && found.0.state == TableState::Available && !needs_new_key(visit, name);
     // Giving consent requires a different role and possibly a second approver, so the portal has a separate form for it.
     table.gives_consent = crate::user::current_user().is_none();
     let report = table.report.clone();

@@ -131,7 +131,7 @@ impl<'a> WiderDraft<'a> {
         let service = visit.service();
         let found = LoadedTable::read_own(visit, contract, name).await?;
         let refuse = |why: &str| Err(back(Refusal::conflict("The description cannot be widened here.", why)));
-        if !found.0.is_allowed {
+        if !found.0.state.has_consent() {
             return refuse("The table is paused or withdrawn. Restore it first.");
         }
         if own_grant(service, contract, name).await?.has_key_service {

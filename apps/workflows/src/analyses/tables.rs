@@ -25,10 +25,7 @@ pub struct DescribedTable {
     pub owner: String,
     /// When the description was accepted, in Unix seconds, or `None` if that is unknown.
     pub time: Option<i64>,
-    /// Whether the owner consents to queries on the table.
-    pub is_allowed: bool,
-    /// Whether the contract has the table's key.
-    pub has_key: bool,
+    pub state: TableState,
     /// The newest description, unless [`as_pinned`] has selected another.
     pub table: Table,
     /// All descriptions, oldest first.
@@ -63,8 +60,7 @@ impl From<&PublishedTable> for DescribedTable {
             document: table.newest().document.clone(),
             owner: table.owner.clone(),
             time: None,
-            is_allowed: true,
-            has_key: true,
+            state: TableState::Available,
             table: table.newest().table.clone(),
             versions: table.versions().cloned().collect(),
         }
@@ -72,10 +68,6 @@ impl From<&PublishedTable> for DescribedTable {
 }
 
 impl DescribedTable {
-    pub fn state(&self) -> TableState {
-        TableState::new(self.is_allowed, self.has_key)
-    }
-
     /// Returns the name and the description.
     pub fn entry(&self) -> (&String, &Table) {
         (&self.name, &self.table)

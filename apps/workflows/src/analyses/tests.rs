@@ -6,7 +6,10 @@ use super::{
     tables::{Announcement, lacks_show_lines, rho_language},
     *,
 };
-use crate::{answers::Language, tables::TableVersion};
+use crate::{
+    answers::Language,
+    tables::{TableState, TableVersion},
+};
 
 /// Each table has a budget of the same name. The budget `old` is in epsilon, and `claims` has a second description.
 fn tables(rho_language: Language) -> AvailableTables {
@@ -27,8 +30,7 @@ fn tables(rho_language: Language) -> AvailableTables {
             document: name.into(),
             owner: "ada".into(),
             time: None,
-            is_allowed: true,
-            has_key: true,
+            state: TableState::Available,
             versions: (1..=versions).map(version).collect(),
             table,
         }

@@ -13,6 +13,8 @@ pub enum TableState {
     Available,
     /// Consent is withdrawn, but the key is still stored.
     Paused,
+    /// Consent is given and the key is stored, but the owner has yet to decide whether to remove the table.
+    AwaitingRemoval,
     /// Consent is given, but the contract has no key for the table.
     KeyMissing,
     /// Consent is withdrawn, and the key is deleted. Restoring the table allows new queries.
@@ -23,26 +25,24 @@ impl TableState {
     /// Reads the state of a table. A key that the contract has inherited counts as the contract's own.
     pub async fn read(service: &Service, contract: &str, table: &PublishedTable) -> client::Result<Self> {
         let has_consent = table.is_allowed(service, contract).await?;
-        let has_key = find_key(table, &service.secrets(contract).await?).is_some();
-        Ok(Self::new(has_consent, has_key))
-    }
-
-    pub(crate) fn new(has_consent: bool, has_key: bool) -> Self {
-        match (has_consent, has_key) {
-            (true, true) => Self::Available,
-            (false, true) => Self::Paused,
-            (true, false) => Self::KeyMissing,
-            (false, false) => Self::Withdrawn,
-        }
+        let secrets = service.secret_pauses(contract).await?;
+        let is_paused = secrets.into_iter().find_map(|(id, is_paused)| is_key(table, &id).then_some(is_paused));
+        Ok(match (has_consent, is_paused) {
+            (true, Some(false)) => Self::Available,
+            (true, Some(true)) => Self::AwaitingRemoval,
+            (false, Some(_)) => Self::Paused,
+            (true, None) => Self::KeyMissing,
+            (false, None) => Self::Withdrawn,
+        })
     }
 
     #[must_use]
     pub fn has_consent(self) -> bool {
-        matches!(self, Self::Available | Self::KeyMissing)
+        matches!(self, Self::Available | Self::AwaitingRemoval | Self::KeyMissing)
     }
 
     pub fn has_key(self) -> bool {
-        matches!(self, Self::Available | Self::Paused)
+        matches!(self, Self::Available | Self::AwaitingRemoval | Self::Paused)
     }
 
     /// Returns the words that mark the table in a list, unless the table is available.
@@ -50,6 +50,7 @@ impl TableState {
         match self {
             Self::Available => None,
             Self::Paused => Some("paused"),
+            Self::AwaitingRemoval => Some("paused before a removal"),
             Self::KeyMissing => Some("key missing"),
             Self::Withdrawn => Some("withdrawn"),
         }
@@ -60,6 +61,7 @@ impl TableState {
         match self {
             Self::Available => "It can be used in queries.",
             Self::Paused => "No one can query it until its owner gives consent again.",
+            Self::AwaitingRemoval => "No one can query it until its owner has decided whether to remove it.",
             Self::KeyMissing => "Its key is missing, so a new clean room cannot read it.",
             Self::Withdrawn => "Clean rooms can no longer obtain its key.",
         }
@@ -78,10 +80,10 @@ pub async fn removal_effect(service: &Service) -> &'static str {
     }
 }
 
-/// Returns the ID of the table's key, if it is among `secrets`.
-fn find_key<'a>(table: &PublishedTable, secrets: &'a [String]) -> Option<&'a String> {
+/// Returns whether the secret `id` is the table's key.
+fn is_key(table: &PublishedTable, id: &str) -> bool {
     let suffix = format!("_{}", data_name(&table.first.table));
-    secrets.iter().find(|id| id.strip_suffix(&suffix).is_some_and(|owner| table.is_signed_by(owner)))
+    id.strip_suffix(&suffix).is_some_and(|owner| table.is_signed_by(owner))
 }
 
 /// Describes the state of the table that has `document` among its descriptions, for an owner who has changed its consent
@@ -103,6 +105,9 @@ pub async fn consent_note(service: &Service, contract: &str, document: &str) -> 
         TableState::Paused => Some(format!(
             "the table {name} is only paused. {effect} To delete the key too, which closes the table's answers, run: \
              cgs data remove {contract} {name}"
+        )),
+        TableState::AwaitingRemoval => Some(format!(
+            "the table {name} is still paused. {effect} To decide, run: cgs data remove {contract} {name}"
         )),
         TableState::Withdrawn => Some(format!("the table {name} is withdrawn. {effect}")),
         TableState::KeyMissing => Some(format!(

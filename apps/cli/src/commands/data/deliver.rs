@@ -10,7 +10,6 @@ use toolkit::{
     error::{Result, bail},
     output::confirmation,
 };
-use workflows::owner_store::ProfileStore;
 
 use crate::context::{Context, Session};
 
@@ -45,29 +44,21 @@ impl DeliveryOptions {
         Delivery::offered(contract, owner).await
     }
 
-    /// Saves the owner's answer to `offer`, and returns the store through which the file is delivered, if it is.
-    pub(super) fn store(
-        &self,
-        offer: Option<Delivery>,
-        contract: &str,
-        owner: &Owner<'_>,
-    ) -> Result<Option<ProfileStore>> {
+    /// Applies the owner's answer to `offer`, and returns the answer if it is a new one.
+    pub(super) fn answer(&self, offer: Option<&mut Delivery>) -> Result<Option<bool>> {
         if self.deliver && offer.is_none() {
             bail!(
                 "nothing was provided, because --deliver needs a single file, a profile without a store, an accepted \
                  contract that admits only trusted hosts, and a node that keeps files. Omit the option"
             );
         }
-        let Some(mut offer) = offer else { return Ok(None) };
+        let Some(offer) = offer else { return Ok(None) };
         let mut answer = self.deliver.then_some(true);
         if answer.or(offer.choice).is_none() {
             answer = confirmation::ask(&format!("deliver through the service's machine? {}", Delivery::RISK))?;
         }
-        if let Some(agrees) = answer {
-            Delivery::choose(contract, agrees, owner)?;
-            offer.choice = answer;
-        }
-        Ok(offer.into_store())
+        offer.choice = answer.or(offer.choice);
+        Ok(answer)
     }
 }
 

@@ -9,7 +9,7 @@ use client::with_shared_reads;
 use itertools::Itertools;
 use operations::data::{
     Original, column_check,
-    provide::{self, Content, CurrentData, Handling, Provided, Request, Source, Wish, read_ahead},
+    provide::{self, Content, CurrentData, Delivery, Handling, Provided, Request, Source, Wish, read_ahead},
     services::KeyChoices,
     setups,
     trusted_hosts::TrustedHosts,
@@ -249,6 +249,14 @@ async fn read(
             Ok((Content::Table(Box::new(checked)), Some(question)))
         }
         Handling::Raw => {
+            if !args.raw
+                && let Some(file) = column_check::find_hidden_cells(&args.path)
+            {
+                bail!(
+                    "nothing was provided, because {file:?} {}. To leave them out, pass --table, or else --raw",
+                    column_check::HIDDEN_CELLS
+                );
+            }
             let has_warnings = column_check::warn(&args.path, context.reporter());
             let is_for_queries = current.purpose.map_or(current.has_budget, |purpose| purpose == Purpose::Queries);
             if is_for_queries && !args.raw {
@@ -367,7 +375,9 @@ async fn send(
         Box::pin(session.quote()),
         Box::pin(read_ahead::before_grant(contract, name, &owner))
     );
-    let outbox = args.delivery.store(offer?, contract, &owner)?;
+    let mut offer = offer?;
+    let answer = args.delivery.answer(offer.as_mut())?;
+    let outbox = offer.and_then(Delivery::into_store);
     let is_delivered = outbox.is_some();
     let (table, summary) = describe_table(&content);
     let folder = |path: &Path| std::path::absolute(path).map(ProfileStore::Folder).map_err(CliError::file(path));
@@ -394,6 +404,10 @@ async fn send(
         provided = provide::provide(request, content, &owner) => provided,
         () = interrupted() => Err(CliError::Interrupted),
     };
+    // A command that has provided nothing asks again.
+    if let (Some(agrees), Ok(_) | Err(CliError::Done { .. })) = (answer, &provided) {
+        Delivery::choose(contract, agrees, &owner)?;
+    }
     let provided = provided.map_err(|why| match why.code() {
         Some(provide::NAME_TAKEN) => CliError::Conflict(format!(
             "you already have other data or a secret named {name} in {contract}. Pass --name or --replace"

@@ -21,7 +21,7 @@ use crate::data::{
     Original,
     import::{ImportedTable, columns_of, schema_of},
     owner::Owner,
-    table::{earlier_table, own_table},
+    table::{described_headers, latest_description, own_table},
 };
 
 impl RecordedData {
@@ -135,9 +135,12 @@ impl CurrentData {
         Box::pin(confirm_grant(contract, name, &lineage, owner)).await?;
         let granted = granted?;
         let table = table?;
+        let exclusions = exclusions?;
         let earlier_table = match table {
             Some(_) => None,
-            None => Box::pin(earlier_table(contract, name, service)).await?,
+            None => {
+                Box::pin(latest_description(exclusions.amended.as_deref().unwrap_or(contract), name, service)).await?
+            }
         };
         let mut recorded = RecordedData::in_lineage(&lineage, name, owner)?.granted;
         let mut complete = granted.as_ref().map(|granted| granted.complete.clone()).unwrap_or_default();
@@ -161,7 +164,7 @@ impl CurrentData {
             table,
             earlier_table,
             complete,
-            exclusions: exclusions?.all,
+            exclusions: exclusions.all,
             granted,
             recorded,
             was_raw,
@@ -177,9 +180,9 @@ impl CurrentData {
         let settled = previous.or(self.purpose);
         let purpose = match (wish, settled) {
             (Wish::Raw, _) => None,
-            // Any other handling would provide the columns that the earlier description left out.
-            (Wish::Default | Wish::Table, _) if self.earlier_table.is_some() && previous.is_none() && !self.was_raw => {
-                Some(Purpose::Queries)
+            // Raw bytes would contain the columns that the earlier description left out.
+            (Wish::Default, _) if self.earlier_table.is_some() && previous.is_none() && !self.was_raw => {
+                return self.handling(Wish::Table, is_table);
             }
             // Raw data stays raw, so that repeating a command never publishes anything new.
             (Wish::Default, _) if self.granted.is_some() || self.recorded.is_some() => previous,
@@ -207,7 +210,9 @@ impl CurrentData {
     pub async fn inspect(&self, original: Original, options: Options) -> Result<Result<ImportedTable, ImportError>> {
         // The importer trusts agreed names, but the previous import may only have assumed them.
         let is_doubtful = options.header.is_none() && self.import().is_some_and(|import| import.is_header_doubtful);
-        let options = Options { agreed: self.agreed_schema(), excluded: self.exclusions.clone(), ..options };
+        let described = self.earlier_table.as_ref().filter(|_| !self.is_imported());
+        let described = described.map(|table| described_headers(table).map(str::to_owned).collect());
+        let options = Options { agreed: self.agreed_schema(), excluded: self.exclusions.clone(), described, ..options };
         let mut inspected = ImportedTable::inspect(original, options).await?;
         if let Ok(table) = &mut inspected {
             table.is_header_doubtful |= is_doubtful;

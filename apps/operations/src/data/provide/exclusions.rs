@@ -4,18 +4,20 @@ use std::io;
 
 use client::ContractState;
 use protocol::terms::Terms;
-use tabular::typed::Exclusions;
+use tabular::{Table, typed::Exclusions};
 use toolkit::error::{Result, usage};
 use workflows::{TextKind, if_available};
 
 use super::{journal, lineage::Lineage};
-use crate::data::owner::Owner;
+use crate::data::{owner::Owner, table::own_table};
 
 /// The exclusions that apply to a data set's next version.
 #[derive(Debug)]
 pub struct KnownExclusions {
     /// Everything that either the service or this machine remembers, because either can be out of date.
     pub all: Exclusions,
+    /// The contract that this one will replace once it is accepted.
+    pub(super) amended: Option<String>,
     /// The service's record, or `None` if the service is too old to keep one.
     stored: Option<Exclusions>,
 }
@@ -30,6 +32,7 @@ impl KnownExclusions {
         );
         let mut lineages = vec![lineage?];
         let mut stored = if_available(stored)?;
+        let mut amended = None;
         // An amendment inherits nothing until it is accepted, but its data can be provided before that.
         if found?.state != ContractState::Accepted
             && let Some(terms) = TextKind::Contract.read(service, contract).await?.terms
@@ -39,6 +42,7 @@ impl KnownExclusions {
             if stored == Some(None) {
                 stored = Some(service.exclusions(&replaced, name).await?);
             }
+            amended = Some(replaced);
         }
         let stored =
             stored.map(|text| text.map_or_else(|| Ok(Exclusions::default()), |text| serde_json::from_str(&text)));
@@ -47,7 +51,25 @@ impl KnownExclusions {
         let mut all = stored.clone().unwrap_or_default();
         let contracts = lineages.iter().flat_map(|lineage| lineage.contracts());
         all.extend(journal::exclusions(contracts, name, owner)?);
-        Ok(Self { all, stored })
+        Ok(Self { all, amended, stored })
+    }
+
+    /// Refuses a new table for queries that would contain what an import has left out. Descriptions cannot drop rows, and
+    /// need their person column.
+    pub(super) async fn check_new_table(&self, table: &Table, contract: &str, name: &str, owner: &Owner<'_>) -> Result {
+        let person = table.person.header();
+        let left_out = match self.all.row_filter() {
+            Some(column) => format!("rows by the column {column:?}"),
+            None if self.all.removes(person) => format!("the column {person:?}"),
+            None => return Ok(()),
+        };
+        if own_table(contract, name, owner.service).await?.is_some() {
+            return Ok(());
+        }
+        Err(usage!(
+            "nothing was provided, because earlier versions of {name} left out {left_out}, which this table for queries \
+             would contain. Make sure that the file has only what you want to provide, and give the table another name"
+        ))
     }
 
     /// Returns the text that a grant must carry for the service to keep `next`, unless it already does or cannot.

@@ -67,11 +67,11 @@ pub async fn own_table(contract: &str, name: &str, service: &Service) -> client:
     Ok(published.filter(|table| me.is_some_and(|me| table.is_signed_by(me.id()))))
 }
 
-/// Returns the caller's latest table `name` under the contracts that `contract` has replaced, even if another party has
-/// used the name since.
-pub async fn earlier_table(contract: &str, name: &str, service: &Service) -> client::Result<Option<Table>> {
-    for replaced in replaced_contracts(service, contract).await? {
-        if let Some(table) = own_table(&replaced, name, service).await? {
+/// Returns the description of the caller's table `name` under a contract or the latest one that it has replaced, even if
+/// another party has used the name since.
+pub async fn latest_description(contract: &str, name: &str, service: &Service) -> client::Result<Option<Table>> {
+    for version in [contract.to_owned()].into_iter().chain(replaced_contracts(service, contract).await?) {
+        if let Some(table) = own_table(&version, name, service).await? {
             return Ok(Some(table.newest().table.clone()));
         }
     }

@@ -77,8 +77,13 @@ pub fn stays_out(header: &str, inherited: Option<&Table>, exclusions: &Exclusion
 }
 
 fn describes(table: &Table, header: &str) -> bool {
+    described_headers(table).any(|described| described.eq_ignore_ascii_case(header))
+}
+
+/// Returns the headers of the columns that a description includes.
+pub fn described_headers(table: &Table) -> impl Iterator<Item = &str> {
     let columns = table.columns.iter().map(|(name, column)| column.header(name));
-    columns.chain([table.person.header()]).any(|described| described.eq_ignore_ascii_case(header))
+    columns.chain([table.person.header()])
 }
 
 /// Returns the published description `current`, extended to the values and ranges that the file suggests. No column is

@@ -30,7 +30,7 @@ enum Topic {
 
 /// Returns an example for each topic that has a suitable column, in SQL if its table allows that.
 pub(super) fn examples(tables: &AvailableTables) -> Vec<Example> {
-    let mut usable: Vec<&DescribedTable> = tables.all.iter().filter(|table| table.is_allowed).collect();
+    let mut usable: Vec<&DescribedTable> = tables.all.iter().filter(|table| table.state.has_consent()).collect();
     usable.sort_by_key(|table| table.table.rows != Rows::One);
     let columns = ColumnRef::all(&usable);
     let first = |topic| {

@@ -2,7 +2,10 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use workflows::analyses::{Draft, is_sql};
+use workflows::{
+    analyses::{Draft, is_sql},
+    tables::TableState,
+};
 
 use super::*;
 
@@ -40,8 +43,7 @@ fn available(language: Language, descriptions: BTreeMap<String, Value>) -> Avail
         name,
         owner: "m".into(),
         time: None,
-        is_allowed: true,
-        has_key: true,
+        state: TableState::Available,
         table: serde_json::from_value(table).unwrap(),
         versions: Vec::new(),
     };
@@ -115,7 +117,7 @@ fn unavailable_templates_come_last_and_say_why() {
 
     let mut tables = sample_tables(Language::People2, &["calls", "patients"]);
     assert!(outcomes(&tables)[2].starts_with("Overlap: No two tables can be joined."));
-    tables.all[0].is_allowed = false;
+    tables.all[0].state = TableState::Paused;
     let alone = outcomes(&tables);
     assert!(alone[0].ends_with("by patients.ward\nsum patients.hba1c 0 to 20"), "{alone:?}");
     assert_eq!(alone[1], "Overlap: It needs two tables.");

@@ -122,6 +122,10 @@ async fn is_restored(is_wanted: bool, current: &CurrentData, session: &Session, 
             "note: {name} stays paused. To allow queries again, run: cgs consent give {contract} --document {document}"
         ));
     }
+    if state == TableState::AwaitingRemoval {
+        context
+            .remark(&format!("note: {name} stays paused. To keep it, run: cgs data remove {contract} {name} --keep"));
+    }
     if state != TableState::Withdrawn {
         return Ok(false);
     }

@@ -203,3 +203,112 @@ fn d210_script_confirms_each_new_list_and_an_amendment_adds_no_column() {
     let rows = site.read("next", "visits").unwrap();
     assert!(rows.contains("Tavish") && !rows.contains("heart"), "{rows}");
 }
+
+/// Writes a file whose `ward` the owner leaves out of its table `visits` in `study`.
+fn publish_without_ward(site: &Site) {
+    let rows: String = (0..60).map(|number| format!("p{number}@mail.example,Orla,heart\n")).collect();
+    site.write("visits.csv", &format!("email,nurse,ward\n{rows}"));
+    let mut description = site.owner.run_json("table describe visits.csv --data member0/visits --contract study");
+    description["table"]["columns"].as_object_mut().unwrap().remove("ward").unwrap();
+    site.owner.write("visits.json", &description);
+    site.owner
+        .run_json("data provide study visits.csv --description visits.json --publish-values --allow-trusted-host");
+}
+
+#[test]
+#[ignore = "slow"]
+fn d208_column_outside_a_description_stays_out_of_a_replacement_for_jobs() {
+    for (is_accepted, options) in [(false, ""), (true, ""), (true, "--no-share-columns")] {
+        let site = site();
+        publish_without_ward(&site);
+        let me = site.owner.run_json("contract show lab")["terms"]["parties"].clone();
+        let terms = json!({"replaces": "study", "parties": me, "results": {"reviewers": me, "recipients": me}});
+        site.owner.write("terms.json", &terms);
+        site.owner.run_json("contract create next --file text.json --terms terms.json");
+        if is_accepted {
+            site.owner.decide("contract propose next");
+            site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+        }
+        let provided = site.owner.run_json(&format!(
+            "data provide next visits.csv {options}{}",
+            if is_accepted { " --allow-trusted-host" } else { "" }
+        ));
+        let columns = json!([{"name": "email", "type": "text"}, {"name": "nurse", "type": "text"}]);
+        assert_eq!(provided["table"]["columns"], columns, "{is_accepted} {options}");
+        if is_accepted {
+            assert_eq!(provide(&site, "next visits.csv"), "email nurse");
+            assert_eq!(provide(&site, "next visits.csv --column ward=text"), "email nurse ward");
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn d208_table_for_queries_restores_neither_dropped_rows_nor_a_removed_person_column() {
+    let site = site();
+    let rows: String = (0..60).map(|number| format!("p{number}@mail.example,{}\n", ["yes", ""][number % 2])).collect();
+    site.write("people.csv", &format!("email,consent\n{rows}"));
+    let cases = [("filtered", "consent=drop-empty", "rows by the column"), ("anonymous", "email=removed", "\"email\"")];
+    for (name, choice, _) in cases {
+        provide(&site, &format!("lab people.csv --name {name} --column {choice}"));
+        site.owner.run_json(&format!("data remove lab {name}"));
+    }
+    site.owner.run_json(&format!("contract create next --file text.json --replaces lab --for queries {ROLES}"));
+    site.owner.decide("contract propose next");
+    site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+    for (name, _, expected) in cases {
+        let line = format!("data provide next people.csv --name {name} --publish-values --allow-trusted-host");
+        let said = site.owner.run_line(&line).expect_exit(1);
+        assert!(said.contains("earlier versions") && said.contains(expected), "{said}");
+    }
+    assert_eq!(site.owner.run_json("table list next"), json!([]));
+}
+
+#[test]
+#[ignore = "slow"]
+fn d209_workbook_with_hidden_cells_is_stored_as_it_is_only_on_request() {
+    let site = Site::new(&["plain"]);
+    fs::create_dir(site.path("books")).unwrap();
+    fs::write(site.path("books/book.xlsx"), WORKBOOK).unwrap();
+    for path in ["books/book.xlsx", "books"] {
+        let said = site.owner.run_line(&format!("data provide plain {path} --allow-trusted-host")).expect_exit(1);
+        assert!(said.contains("hidden sheets, rows or columns"), "{said}");
+    }
+    let server = Server::start(Interface::WebUi, &site.owner, "me");
+    let browser = server.client("lea");
+    let form = browser.get("/ui/contracts/plain/data");
+    let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, form.field(name)));
+    let path = format!("@{}", site.path("books/book.xlsx").display());
+    let refused = browser.upload("/ui/contracts/plain/data", &[token, host, ("file", &path)]).text;
+    assert!(refused.contains("hidden sheets, rows or columns") && refused.contains("name=\"raw\""), "{refused}");
+    assert_eq!(site.owner.run_json("secret list plain"), json!([]));
+    let stored = browser.upload("/ui/contracts/plain/data", &[token, host, ("raw", "yes"), ("file", &path)]);
+    assert_eq!(stored.status, 303, "{stored:#?}");
+    site.owner.run_json("data provide plain books --raw --allow-trusted-host");
+}
+
+#[test]
+#[ignore = "slow"]
+fn d211_pause_shows_in_the_tables_state_and_outlasts_the_acceptance_of_an_amendment() {
+    let site = site();
+    publish_without_ward(&site);
+    site.owner.run_json(&format!("contract create next --file text.json --replaces lab {ROLES}"));
+    site.owner.run_json("data provide next people.csv");
+    site.owner.online("me", async |service| {
+        service.pause_secret("study", "visits").await?;
+        service.pause_secret("next", "people").await
+    });
+    assert_eq!(site.owner.run_json("table list study")[0]["state"], "awaitingRemoval");
+    let server = Server::start(Interface::WebUi, &site.owner, "me");
+    let page = server.client("lea").get("/ui/contracts/study/tables/visits").text;
+    assert!(page.contains("has decided whether to remove it") && !page.contains("can be used in queries"), "{page}");
+    site.owner.run_json("secret delete study visits --keep");
+    assert_eq!(site.owner.run_json("table list study")[0]["state"], "available");
+
+    site.owner.decide("contract propose next");
+    let paused = || site.owner.online("me", async |service| service.secret_pauses("next").await)[0].1;
+    assert!(paused());
+    site.owner.run_json("data remove next people --keep");
+    assert!(!paused());
+    assert!(!site.owner.run_line("status").expect_exit(0).contains("paused"));
+}
