@@ -221,10 +221,10 @@ fn d208_column_outside_a_description_stays_out_of_a_replacement_for_jobs() {
     for (is_accepted, options) in [(false, ""), (true, ""), (true, "--no-share-columns")] {
         let site = site();
         publish_without_ward(&site);
-        let me = site.owner.run_json("contract show lab")["terms"]["parties"].clone();
-        let terms = json!({"replaces": "study", "parties": me, "results": {"reviewers": me, "recipients": me}});
+        let mut terms = site.owner.run_json("contract show lab")["terms"].clone();
+        terms["replaces"] = "study".into();
         site.owner.write("terms.json", &terms);
-        site.owner.run_json("contract create next --file text.json --terms terms.json");
+        site.owner.run_json("contract create next --file text.json --terms terms.json --for jobs");
         if is_accepted {
             site.owner.decide("contract propose next");
             site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
