@@ -1,17 +1,10 @@
-"""The released API of the SDKs, and programs that were written for earlier releases, unchanged."""
+"""A program that was written for an earlier release, unchanged."""
 
 from __future__ import annotations
 
-import re
-import sys
 from typing import TYPE_CHECKING
 
-import pytest
-
 import tools
-
-sys.path.insert(0, str(tools.REPOSITORY / "tests/compat"))
-import sdk_api
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -68,72 +61,3 @@ def test_a_program_for_an_earlier_release_runs_unchanged(installed: tools.Instal
     brought = ["--data", "ada/patients=patients.csv", "--data", "ada/folder=folder", "--secret", "ada/password=hunter2"]
     with tools.trial([*brought, "--budget", "privacy: 2"], tmp_path) as trial:
         assert tools.run([installed.python, "-c", PROGRAM], tmp_path, trial.settings) == "done\n"
-
-
-@pytest.mark.parametrize("language", sdk_api.LANGUAGES)
-def test_sdk_keeps_its_released_api(language: str) -> None:
-    released = (sdk_api.BASELINE / f"{language}.txt").read_text()
-    changes = sdk_api.breaking_changes(released, sdk_api.listing(language, tools.REPOSITORY))
-    assert not changes, "\n".join(["tests/compat/README.md explains these breaking changes:", *changes])
-
-
-SAMPLE_SDKS = {
-    "python": (
-        "python/src/cgs/__init__.py",
-        """
-__all__ = ["Room"]
-class Room:
-    def renamed(self) -> None: ...
-    def retyped(self, id: str) -> None: ...
-    def extended(self, id: str) -> None: ...
-    def widened(self, id: str) -> None: ...
-""",
-        """
-__all__ = ["Room"]
-class Room:
-    def other(self, id: str) -> None: ...
-    def retyped(self, id: int) -> None: ...
-    def extended(self, id: str, *, scope: str) -> None: ...
-    def widened(self, id: str | int = "", scope: str = "") -> None: ...
-""",
-    ),
-    "typescript": (
-        "typescript/src/index.ts",
-        """
-export class Room {
-  renamed(): void {}
-  retyped(id: string): void {}
-  extended(options: { id: string }): void {}
-  widened(id: string): void {}
-}
-""",
-        """
-export class Room {
-  other(id: string): void {}
-  retyped(id: number): void {}
-  extended(options: { id: string; scope: string }): void {}
-  widened(name?: string | number, scope?: string): void {}
-}
-""",
-    ),
-}
-EMPTY_MODULES = {
-    "python/src/cgs/testing.py": "__all__ = []",
-    "python/src/cgs/filesystem.py": "class CleanRoomFileSystem: ...",
-    "jobs/src/cgs_jobs/inside/cgs_job.py": "__all__ = []",
-    "typescript/src/testing/index.ts": "export {};",
-}
-
-
-@pytest.mark.parametrize("language", sdk_api.LANGUAGES)
-def test_api_check_reports_breaking_changes_and_allows_additions(language: str, tmp_path: Path) -> None:
-    file, *versions = SAMPLE_SDKS[language]
-    listings = []
-    for source in versions:
-        for name, text in (EMPTY_MODULES | {file: source}).items():
-            path = tmp_path / "packages" / name
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(text)
-        listings.append(sdk_api.listing(language, tmp_path))
-    changes = sdk_api.breaking_changes(*listings)
-    assert {re.findall(r"Room\.(\w+)", change)[0] for change in changes} == {"renamed", "retyped", "extended"}

@@ -22,7 +22,6 @@ const SCRIPT_FOLDERS: [&str; 11] = [
     "tests/browser",
     "tests/clouds",
     "tests/cluster",
-    "tests/compat",
     "tests/guest",
     "tests/hardware-check",
     "tests/kubernetes",

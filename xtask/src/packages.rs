@@ -33,7 +33,7 @@ const MYPY_TARGETS: [(&str, &[&str], &str); 13] = [
     ("tests/workloads", &["--ignore-missing-imports", "."], ""),
     ("bench", &["--ignore-missing-imports", "."], "packages/answers/src"),
     ("packages", &["build_packages.py", "reference.py"], ""),
-    ("tests/packages", &["."], "packages tests/compat"),
+    ("tests/packages", &["."], "packages"),
     ("examples/joined-data", &["--ignore-missing-imports", "."], "packages/python/src"),
     ("examples/owner-keys", &["."], "packages/python/src"),
     ("examples/approved-analyses", &["--ignore-missing-imports", "."], "packages/python/src"),

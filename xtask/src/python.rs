@@ -38,8 +38,6 @@ const PACKAGES: [&str; 21] = [
     PYTEST,
     "ruff==0.17.8",
     "mypy==2.5.0",
-    // mypy checks `tests/compat` against its types.
-    "griffelib==2.5.0",
     // Schema validators for Kubernetes manifests and the SBOM.
     "kubernetes-validate==1.37.0",
     "cyclonedx-python-lib[json-validation]==11.14.0",

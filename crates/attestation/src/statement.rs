@@ -96,9 +96,6 @@ pub struct VerifiedStatement {
     pub registrations: Vec<Registration>,
 }
 
-/// Backwards-compatible alias for [`VerifiedStatement`].
-pub type Verified = VerifiedStatement;
-
 /// A record that a ledger registered a statement.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]

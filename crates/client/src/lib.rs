@@ -170,19 +170,6 @@ pub use withdrawals::AccessWithdrawal;
 pub use witnesses::{SignedWitnesses, Witness, Witnesses};
 pub use writes::with_writes;
 
-/// Deprecated alias for [`Update`].
-#[deprecated(note = "renamed to `Update`")]
-pub type Told<T> = Update<T>;
-
-/// Deprecated alias for [`trust_on_first_use`].
-///
-/// # Errors
-/// See [`trust_on_first_use`].
-#[deprecated(note = "renamed to `trust_on_first_use`")]
-pub async fn first_seen(url: &str, service: &crypto::Certificate) -> Result<Option<NodePolicy>> {
-    trust_on_first_use(url, service).await
-}
-
 /// Returns the current Unix time in seconds.
 pub fn now() -> i64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);

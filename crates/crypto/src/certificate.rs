@@ -123,12 +123,6 @@ impl Certificate {
         self.not_after - MAX_WARNING_SECONDS.min(self.not_after.saturating_sub(self.not_before) / 3)
     }
 
-    /// Renamed to [`Self::expiry_warning_from`].
-    #[deprecated(note = "renamed to expiry_warning_from")]
-    pub fn ends_soon_from(&self) -> i64 {
-        self.expiry_warning_from()
-    }
-
     /// Returns whether both certificates have the same key, subject and subject alternative names.
     ///
     /// # Errors
@@ -253,15 +247,6 @@ impl Certificate {
         PeerPublicKey::from_spki_der(&self.spki)
     }
 
-    /// Renamed to [`Self::peer_public_key`].
-    ///
-    /// # Errors
-    /// See [`Self::peer_public_key`].
-    #[deprecated(note = "renamed to peer_public_key")]
-    pub fn foreign_key(&self) -> Result<PeerPublicKey> {
-        self.peer_public_key()
-    }
-
     /// Checks that `issuer`'s key (RSA, ECDSA or Ed25519) signed this certificate. Validity dates and extensions are
     /// not checked.
     ///
@@ -279,15 +264,6 @@ impl Certificate {
         }
         let scheme = peer_key::scheme_of(&parsed.signature_algorithm)?;
         issuer.peer_public_key()?.verify(scheme, parsed.tbs_certificate.as_ref(), &parsed.signature_value.data)
-    }
-
-    /// Renamed to [`Self::verify_peer`].
-    ///
-    /// # Errors
-    /// See [`Self::verify_peer`].
-    #[deprecated(note = "renamed to verify_peer")]
-    pub fn verify_foreign(&self, issuer: &Self) -> Result<()> {
-        self.verify_peer(issuer)
     }
 }
 

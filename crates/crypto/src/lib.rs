@@ -83,10 +83,6 @@ pub use peer_key::{PeerPublicKey, Scheme, sign_rs256};
 pub use public_key::{KeyParts, OkpCurve, PublicKey, key_kind};
 pub use rsa::{RsaKey, rsa_numbers};
 
-/// Renamed to [`PeerPublicKey`].
-#[deprecated(note = "renamed to PeerPublicKey")]
-pub type ForeignKey = PeerPublicKey;
-
 /// The result type for this crate's fallible operations.
 pub type Result<T, E = CryptoError> = std::result::Result<T, E>;
 

@@ -22,12 +22,6 @@ pub fn root_from_proof(leaf: Digest, proof: &[Step]) -> Digest {
     })
 }
 
-/// Renamed to [`root_from_proof`].
-#[deprecated(note = "renamed to root_from_proof")]
-pub fn fold(leaf: Digest, proof: &[Step]) -> Digest {
-    root_from_proof(leaf, proof)
-}
-
 /// An append-only Merkle tree that can produce proofs and roots for any leaf and any previous size.
 ///
 /// The tree stores the hashes of all complete subtrees, which takes 64 bytes per leaf. A tree parsed from a signature

@@ -171,15 +171,6 @@ impl LedgerSecrets {
         self.push(version, next.clone())
     }
 
-    /// Renamed to [`LedgerSecrets::apply_record`].
-    ///
-    /// # Errors
-    /// See [`LedgerSecrets::apply_record`].
-    #[deprecated(note = "renamed to apply_record")]
-    pub fn follow(&mut self, seqno: u64, record: &HistoricalSecret, candidates: &[AesKey]) -> Result {
-        self.apply_record(seqno, record, candidates)
-    }
-
     /// Like [`LedgerSecrets::for_seqno`], but treats a missing secret as an error.
     ///
     /// # Errors

@@ -67,7 +67,3 @@ pub use requests::{Announced, Consent, NewResult, TokenAlgorithm, TokenOptions, 
 pub use secret::Secret;
 pub use server::{serve, serve_data_from};
 pub use token_file::{TokenFile, keep_fresh};
-
-/// Deprecated name of [`Committed`].
-#[deprecated(note = "renamed to `Committed`")]
-pub type Told<T> = Committed<T>;

@@ -151,15 +151,6 @@ impl Sign1 {
         }
         self.inner.verify_signature(b"", |signature, data| key.verify(scheme, data, signature))
     }
-
-    /// Renamed to [`Self::verify_peer`].
-    ///
-    /// # Errors
-    /// See [`Self::verify_peer`].
-    #[deprecated(note = "renamed to verify_peer")]
-    pub fn verify_foreign(&self, key: &PeerPublicKey) -> Result<()> {
-        self.verify_peer(key)
-    }
 }
 
 fn certificates(chain: &Value) -> Option<Vec<&[u8]>> {

@@ -136,15 +136,6 @@ pub fn decrypt_chain(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Res
     LedgerSecrets::from_keys(keys)
 }
 
-/// Renamed to [`decrypt_chain`].
-///
-/// # Errors
-/// See [`decrypt_chain`].
-#[deprecated(note = "renamed to decrypt_chain")]
-pub fn unwind(latest: AesKey, records: &[(u64, HistoricalSecret)]) -> Result<LedgerSecrets> {
-    decrypt_chain(latest, records)
-}
-
 /// Checks that the records form an unbroken secret chain, without decrypting them.
 ///
 /// Each record must either refer to the secret that its predecessor introduced, or repeat its predecessor, as happens
