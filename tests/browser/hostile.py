@@ -53,7 +53,7 @@ def write(consortium: Consortium) -> None:
     helio("user-document", "propose", "a-set")
     certificate = consortium.directory / "keys/helio_cert.pem"
     helio("user", "add", certificate, "--data", file("user.json", {"identifier": TEXT}))
-    helio("invitation", "create", "analyst", "--user-name", TEXT)
+    helio("user", "invitation", "create", "analyst", "--user-name", TEXT)
 
     consortium.cgs("ada-hospital", "consent", "give", CONTRACT)
     with clean_room(consortium, CONTRACT) as room:

@@ -113,11 +113,9 @@ def test_links_to_sections_reach_their_tabs(page: Page) -> None:
         ("#secrets", "/data#secrets"),
         ("#questions", "/analyses#questions"),
         ("#results", "/results#results"),
-        ("/rooms#log", "/results#log"),
         ("#terms", "/agreement#terms"),
         ("#policy", "/agreement#policy"),
         ("#proof", "/agreement#proof"),
-        ("/rooms#consent", "#consent"),
         ("#progress", "#progress"),
     ]:
         page.goto("/ui")

@@ -3,9 +3,9 @@ use clap::{Parser, Subcommand};
 use crate::{
     commands::{
         analysis, attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data,
-        demo, deployment, document, event, inbox, invitation, job, join, jwt_issuer, key_release, ledger, log, login,
-        member, node, oidc, option, policy, profile, proposal, query, question, receipt, reference, result, review,
-        room, secret, service, signing, software, statement, status, user, user_document,
+        demo, deployment, document, event, inbox, job, join, jwt_issuer, key_release, ledger, log, login, member, node,
+        oidc, option, policy, profile, proposal, query, question, receipt, reference, result, review, room, secret,
+        service, signing, software, statement, status, user, user_document,
     },
     context::Global,
     subcommands::Noun,
@@ -81,7 +81,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Event(Noun<event::EventCommand>),
     /// List and follow key releases to clean rooms
-    #[command(subcommand, alias = "release")]
+    #[command(subcommand)]
     KeyRelease(Noun<key_release::ReleaseCommand>),
     /// Propose and run private queries, whose answers have noise and a budget
     #[command(subcommand)]
@@ -120,9 +120,6 @@ pub(crate) enum Command {
     /// Manage users and their invitations
     #[command(subcommand)]
     User(Noun<user::UserCommand>),
-    /// The previous name of `cgs user invitation`
-    #[command(subcommand, hide = true)]
-    Invitation(Noun<invitation::InvitationCommand>),
     /// Manage trusted token issuers
     #[command(subcommand)]
     JwtIssuer(Noun<jwt_issuer::JwtIssuerCommand>),

@@ -1,5 +1,4 @@
-//! Command-line parsing. It accepts common synonyms from other tools, documents the global options only once, and
-//! redacts secrets from error messages.
+//! Command-line parsing. It documents the global options only once, and redacts secrets from error messages.
 
 mod help;
 
@@ -18,26 +17,6 @@ use crate::{
     support::contract_name::ContractName,
 };
 
-/// Synonyms that errors do not suggest, except where they are the name of a real command.
-const UNLISTED_SYNONYMS: [&str; 9] = ["ls", "get", "describe", "view", "rm", "new", "select", "switch", "status"];
-/// Commands that people commonly try first, each with the command that it is rewritten to.
-const COMMAND_REWRITES: [(&[&str], &[&str]); 5] = [
-    (&["whoami"], &["status"]),
-    (&["version"], &["--version"]),
-    (&["backup"], &["service", "backup"]),
-    (&["recover"], &["service", "recover"]),
-    (&["node", "start"], &["node"]),
-];
-/// Verbs that other tools put before the noun, as in `get contracts`, each with the equivalent subcommand.
-const VERBS_IN_FRONT: [(&str, &str); 7] = [
-    ("get", "show"),
-    ("describe", "show"),
-    ("show", "show"),
-    ("ls", "list"),
-    ("list", "list"),
-    ("rm", "remove"),
-    ("delete", "remove"),
-];
 /// Tips for subcommands that people expect but that do not exist. Each entry holds the parent command (empty at the top
 /// level), the expected subcommands, and the tip.
 const TIPS: [(&str, &[&str], &str); 13] = [
@@ -74,26 +53,24 @@ const OPTIONS_WITH_VALUE: [&str; 4] = ["--profile", "--profile-dir", "--output",
 /// Parses this process's arguments. For help and errors, prints a message and exits.
 pub(crate) fn parse() -> (Cli, Option<ContractName>) {
     let typed: Vec<OsString> = std::env::args_os().collect();
-    let root = command();
-    let words = translate(typed.clone(), &root);
-    print_further_help(&words);
-    parse_words(root, &words).unwrap_or_else(|error| exit(with_tip(error, &words), &typed))
+    print_further_help(&typed);
+    parse_words(&typed).unwrap_or_else(|error| exit(with_tip(error, &typed), &typed))
 }
 
 /// Parses this process's arguments again, with `successor` in the place of `contract`.
 pub(crate) fn parse_for_successor(contract: &str, successor: &str) -> Option<Cli> {
-    let typed = translate(std::env::args_os().collect(), &command());
+    let typed: Vec<OsString> = std::env::args_os().collect();
     // A profile, a file or a job can have the contract's name.
     typed.iter().enumerate().filter(|(_, word)| *word == contract).find_map(|(at, _)| {
         let mut words = typed.clone();
         *words.get_mut(at)? = successor.into();
-        let (cli, name) = parse_words(command(), &words).ok()?;
+        let (cli, name) = parse_words(&words).ok()?;
         (name?.id == successor).then_some(cli)
     })
 }
 
-fn parse_words(root: Command, words: &[OsString]) -> Result<(Cli, Option<ContractName>), clap::Error> {
-    let matches = root.try_get_matches_from(words)?;
+fn parse_words(words: &[OsString]) -> Result<(Cli, Option<ContractName>), clap::Error> {
+    let matches = command().try_get_matches_from(words)?;
     let cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command()))?;
     Ok((cli, ContractName::new(&matches)))
 }
@@ -117,7 +94,7 @@ fn print_further_help(words: &[OsString]) {
     }
 }
 
-/// Returns the command-line definition used for parsing: [`Cli`] plus hidden synonyms and shortened help.
+/// Returns the command-line definition used for parsing: [`Cli`] with shortened help.
 pub(crate) fn command() -> Command {
     let root = Cli::command().mut_arg("output", |output| output.short('o'));
     let global = global_arguments(&root);
@@ -134,50 +111,6 @@ fn command_position(typed: &[OsString]) -> usize {
         at += if OPTIONS_WITH_VALUE.contains(&option) { 2 } else { 1 };
     }
     at
-}
-
-/// Rewrites commands borrowed from other tools into their `cgs` equivalents. `root` is the command-line definition.
-fn translate(mut typed: Vec<OsString>, root: &Command) -> Vec<OsString> {
-    let at = command_position(&typed);
-    // In `audit report`, `-o` takes a file. No report can be named like an output format, so that means `--output`.
-    let is_format =
-        |pair: &[OsString]| matches!(pair, [flag, value] if flag == "-o" && (value == "json" || value == "table"));
-    if typed.get(at).is_some_and(|noun| noun == "audit")
-        && let Some(flag) = typed.windows(2).rposition(is_format)
-    {
-        typed.splice(flag..=flag, [OsString::from("--output")]);
-    }
-    let words: Vec<&str> = typed.iter().skip(at).map_while(|word| word.to_str()).collect();
-    let is_alone = |count: usize| words.get(count).is_none_or(|next| next.starts_with('-'));
-    if let Some((from, to)) = COMMAND_REWRITES.iter().find(|(from, _)| words.starts_with(from)) {
-        let mut to: Vec<OsString> = to.iter().map(OsString::from).collect();
-        let names_file = |word: &&str| word.starts_with("--config") || word.starts_with("-c") || *word == "--help";
-        if *from == ["node", "start"] && !words.iter().any(names_file) {
-            to.extend(["--config", "node.json"].map(OsString::from));
-        }
-        typed.splice(at..at + from.len(), to);
-        return typed;
-    }
-    let noun = |word: &str| {
-        let known = root.find_subcommand(word).or_else(|| root.find_subcommand(word.strip_suffix('s')?));
-        // Subcommands are defined lazily, so most top-level commands (nouns) have none yet. Also recognise a noun by
-        // the fact that it requires a subcommand.
-        let has_subcommands = |noun: &&Command| noun.has_subcommands() || noun.is_subcommand_required_set();
-        Some(known.filter(has_subcommands)?.get_name().to_owned())
-    };
-    let Some(first) = words.first() else { return typed };
-    if let Some(name) = noun(first) {
-        // Replace a plural such as `contracts` with the command's real name.
-        typed.splice(at..=at, [OsString::from(name)]);
-        return typed;
-    }
-    let verb = VERBS_IN_FRONT.iter().find(|(typed, _)| typed == first).map(|(_, verb)| *verb);
-    let noun = words.get(1).and_then(|word| noun(word));
-    if let Some((verb, noun)) = verb.zip(noun) {
-        let verb = if verb == "show" && is_alone(2) { "list" } else { verb };
-        typed.splice(at..at + 2, [OsString::from(noun), OsString::from(verb)]);
-    }
-    typed
 }
 
 /// Returns this process's arguments that are neither subcommands nor options, such as names, files and values.
@@ -229,7 +162,7 @@ fn exit(mut error: clap::Error, typed: &[OsString]) -> ! {
     process::report::exit_with(&error, typed)
 }
 
-/// Removes synonyms and hidden internal commands from an error's suggestions.
+/// Removes hidden internal commands from an error's suggestions.
 fn remove_hidden_suggestions(error: &mut clap::Error, typed: &[OsString]) {
     let Some(ContextValue::Strings(suggested)) = error.remove(ContextKind::SuggestedSubcommand) else {
         return;
@@ -241,9 +174,7 @@ fn remove_hidden_suggestions(error: &mut clap::Error, typed: &[OsString]) {
         let Some(inner) = parent.find_subcommand(word) else { break };
         parent = inner;
     }
-    let is_hidden = |name: &String| {
-        parent.find_subcommand(name).map_or(UNLISTED_SYNONYMS.contains(&name.as_str()), Command::is_hide_set)
-    };
+    let is_hidden = |name: &String| parent.find_subcommand(name).is_some_and(Command::is_hide_set);
     let shown: Vec<String> = suggested.into_iter().filter(|name| !is_hidden(name)).collect();
     if !shown.is_empty() {
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(shown));
@@ -256,10 +187,8 @@ mod tests {
     use crate::subcommands::GLOBAL_OPTIONS;
 
     fn parsed(line: &str) -> Result<String, String> {
-        let words = std::iter::once("cgs").chain(line.split_whitespace()).map(OsString::from).collect();
-        let root = command();
-        let words = translate(words, &root);
-        let matches = root.try_get_matches_from(words).map_err(|error| error.to_string())?;
+        let words = std::iter::once("cgs").chain(line.split_whitespace());
+        let matches = command().try_get_matches_from(words).map_err(|error| error.to_string())?;
         let mut path = Vec::new();
         let mut inner = matches.subcommand();
         while let Some((name, matches)) = inner {
@@ -299,63 +228,27 @@ mod tests {
     }
 
     #[test]
-    fn previous_command_names_are_accepted_but_not_listed() {
-        for (previous, arguments) in [
-            ("member witness", ""),
-            ("member stay", ""),
-            ("member spare", ""),
-            ("node backup", "copy"),
-            ("release", "list trial"),
-            ("statement keygen", "helio"),
-            ("statement sign", "app --subject app --svn 1 --key k --cert c --file f"),
-            ("statement register", "f"),
-            ("data describe", "claims.csv"),
-            ("data sign", "study claims.json"),
-            ("policy keep", "trial"),
-            ("invitation", "list"),
-            ("contract check", "text.json"),
-            ("agent verify", "log"),
-        ] {
-            let parsed_as = parsed(&format!("{previous} {arguments}"));
-            assert!(parsed_as.is_ok(), "{previous}: {parsed_as:?}");
-            let (noun, name) = previous.split_once(' ').unwrap_or(("", previous));
-            let help = parsed(&format!("{noun} --help")).unwrap_err();
-            assert!(!help.contains(&format!("\n  {name} ")), "{previous}: {help}");
+    fn commands_have_no_aliases() {
+        fn check(command: &Command) {
+            let options = command.get_arguments().filter_map(clap::Arg::get_all_aliases).flatten();
+            assert_eq!(Vec::from_iter(command.get_all_aliases().chain(options)), [""; 0], "{}", command.get_name());
+            command.get_subcommands().for_each(check);
         }
+        let mut root = command();
+        root.build();
+        check(&root);
     }
 
     #[test]
-    fn synonyms_from_other_tools_are_accepted() {
+    fn output_has_a_short_option_unless_the_command_uses_it() {
         for (typed, meant) in [
-            ("contract ls", "contract list"),
-            ("contracts ls", "contract list"),
-            ("contract get trial", "contract show"),
-            ("contract describe trial", "contract show"),
-            ("contract rm trial", "contract delete"),
-            ("member rm ada", "member remove"),
-            ("profile delete ada", "profile remove"),
-            ("secret set trial key", "secret put"),
-            ("whoami", "status"),
-            ("--profile ada whoami", "status"),
-            ("backup copy", "service backup"),
-            ("recover x", "service recover"),
-            ("node start", "node"),
-            ("node start --config x.json", "node"),
-            ("log --limit 3", "log"),
-            ("get contracts", "contract list"),
-            ("get contract trial", "contract show"),
-            ("describe proposal 4f2a", "proposal show"),
-            ("ls members", "member list"),
             ("status -o json", "status"),
             ("-o json status", "status"),
             ("contract list -o json --profile ada", "contract list"),
             ("audit report l --service-cert c -o r.html", "audit report"),
-            ("option show --help-me", ""),
         ] {
-            assert_eq!(parsed(typed).unwrap_or_default(), meant, "{typed}: {:?}", parsed(typed));
+            assert_eq!(parsed(typed).as_deref(), Ok(meant));
         }
-        let version = parsed("version").unwrap_err();
-        assert!(version.starts_with("cgs "), "{version}");
     }
 
     #[test]
@@ -373,13 +266,13 @@ mod tests {
     }
 
     #[test]
-    fn typos_suggest_real_commands_but_not_synonyms_of_the_same_name() {
+    fn typos_suggest_listed_commands() {
         for (line, name, is_suggested) in [
             ("cgs stauts", "'status'", true),
             ("cgs --profile ada statsu log", "'status'", true),
             ("cgs service stauts", "'status'", false),
             ("cgs user invitaton", "'invitation'", true),
-            ("cgs invitaton", "'invitation'", false),
+            ("cgs referenc", "'reference'", false),
         ] {
             let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
             let mut error = command().try_get_matches_from(&words).unwrap_err();

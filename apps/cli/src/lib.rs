@@ -168,7 +168,6 @@ async fn run_online(command: Command, context: &Context) -> Result {
         Command::Document(verb) => commands::document::run(&verb, context).await,
         Command::UserDocument(verb) => commands::user_document::run(&verb, context).await,
         Command::User(verb) => commands::user::run(&verb, context).await,
-        Command::Invitation(verb) => commands::invitation::run(&verb, context).await,
         Command::JwtIssuer(verb) => commands::jwt_issuer::run(&verb, context).await,
         Command::CaBundle(verb) => commands::ca_bundle::run(&verb, context).await,
         Command::Constitution(verb) => commands::constitution::run(&verb, context).await,

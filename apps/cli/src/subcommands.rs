@@ -1,4 +1,4 @@
-//! Defines subcommands lazily, adds their hidden synonyms and global options, and shortens their help.
+//! Defines subcommands lazily, adds their global options, and shortens their help.
 
 use std::ops::Deref;
 
@@ -14,20 +14,6 @@ Run `cgs --help` for details, and `cgs help exit-codes` for the exit codes.";
 
 /// Precedes the footer of a help that leaves something out.
 const MORE: &str = "For the specialist options and subcommands, pass --help-all.";
-
-/// Hidden aliases that match the subcommand names of other tools. An alias is not added where a real subcommand already
-/// has that name.
-const SYNONYMS: [(&str, &[&str]); 9] = [
-    ("list", &["ls"]),
-    ("show", &["get", "describe", "view"]),
-    ("info", &["show", "get", "describe", "status"]),
-    ("remove", &["rm", "delete"]),
-    ("delete", &["rm", "remove"]),
-    ("put", &["set", "create", "add"]),
-    ("create", &["new", "add"]),
-    ("add", &["create", "new"]),
-    ("use", &["select", "switch", "set"]),
-];
 
 /// Lazily defined subcommands of a top-level command (a noun). They are defined only when the noun is typed or by
 /// [`Command::build`], because defining them all takes longer than running most commands.
@@ -78,7 +64,7 @@ fn define<V: Subcommand>(noun: Command) -> Command {
     // it.
     let noun = V::augment_subcommands(noun).about(about).long_about(long_about);
     // If `refine` was applied to this command, apply it to the newly defined subcommands too. The help footer shows
-    // this, because `refine` sets it. The manual uses the unrefined definition, with all options and no synonyms.
+    // this, because `refine` sets it. The manual uses the unrefined definition, with all options.
     let is_refined = noun.get_after_help().is_some();
     let path = noun.get_name().to_owned();
     if is_refined { refine_subcommands(noun, &path) } else { noun }
@@ -96,7 +82,6 @@ pub(crate) fn refine(command: Command, parent: &str, global: &[Arg]) -> Command 
     let is_specialist = |name: &str| tree::shown_options(path).is_some_and(|shown| !shown.contains(&name));
     let has_own = command.get_arguments().any(|argument| argument.get_short() == Some('o'));
     let command = command.mut_args(|argument| match argument.get_long() {
-        Some("count") => argument.alias("limit"),
         Some(name) if is_specialist(name) => argument.hide(true),
         _ => argument,
     });
@@ -117,14 +102,8 @@ pub(crate) fn refine(command: Command, parent: &str, global: &[Arg]) -> Command 
 
 fn refine_subcommands(command: Command, path: &str) -> Command {
     let global = global_arguments(&command);
-    let mut taken: Vec<String> = command.get_subcommands().map(|inner| inner.get_name().to_owned()).collect();
     command.mut_subcommands(|inner| {
-        let known =
-            SYNONYMS.iter().find(|(name, _)| *name == inner.get_name()).map_or(&[][..], |(_, synonyms)| synonyms);
-        let is_free = |word: &&str| !taken.iter().any(|name| name == word);
-        let free: Vec<&'static str> = known.iter().copied().filter(is_free).collect();
-        taken.extend(free.iter().map(|word| (*word).to_owned()));
         let is_hidden = inner.is_hide_set() || !tree::lists_verb(path, inner.get_name());
-        refine(inner.aliases(free).hide(is_hidden), path, &global)
+        refine(inner.hide(is_hidden), path, &global)
     })
 }

@@ -58,7 +58,6 @@ pub(crate) fn routes() -> Routes {
         .page("/ui/contracts/{id}/analyses", tabs::analyses)
         .page("/ui/contracts/{id}/results", tabs::results)
         .page("/ui/contracts/{id}/agreement", tabs::agreement)
-        .page("/ui/contracts/{id}/rooms", tabs::rooms)
         .page("/ui/contracts/{id}/secrets", secrets::show)
         .form("/ui/contracts/{id}/secrets", FormPermission::Keys, keys::store)
         .page("/ui/contracts/{id}/deployment", deployment::show)

@@ -19,7 +19,7 @@ use super::EvidenceArgs;
 #[derive(Debug, clap::Args)]
 pub(super) struct Settings {
     /// Service URL, as https://HOST:PORT. For multiple nodes, repeat the option or separate the URLs with commas
-    #[arg(long, alias = "url", env = "ccrgovEndpoint", value_name = "URL", value_delimiter = ',')]
+    #[arg(long, env = "ccrgovEndpoint", value_name = "URL", value_delimiter = ',')]
     endpoint: Vec<String>,
     /// Contract that this clean room runs under
     #[arg(long, value_name = "ID", conflicts_with = "api_path_prefix")]

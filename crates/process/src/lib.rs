@@ -1,7 +1,4 @@
 //! Process-wide setup that `cgs`, `cgs-node` and `cgs-sidecar` share. Linking this crate selects the global allocator.
-//!
-//! Module paths are `CGS_LOG` targets. When a module that logs moves, add it to `crates/process/src/logging/moved.txt`
-//! so that existing filters keep working.
 
 pub mod environment;
 pub mod exit;

@@ -276,17 +276,6 @@ impl<W: Write> LogOutput<W> {
     }
 }
 
-// The `CGS_LOG` filter. Directives that use a module's path from an older cgs version are translated to its current
-// path.
-
-/// Maps module paths from older cgs versions to their current paths, so that existing `CGS_LOG` filters still work. If
-/// several old paths contain a filter's target, the longest applies.
-const MOVED_MODULES: &str = include_str!("logging/moved.txt");
-
-fn moved() -> impl Iterator<Item = (&'static str, &'static str)> {
-    MOVED_MODULES.lines().filter_map(|line| line.split_once(' '))
-}
-
 /// Returns the filter specified by `CGS_LOG`, for example `debug` or `node=debug,warn`. Falls back to the default
 /// filter if the variable is unset or invalid.
 pub fn from_environment() -> EnvFilter {
@@ -295,40 +284,13 @@ pub fn from_environment() -> EnvFilter {
 
 /// Like [`from_environment`], but falls back to the `default` filter.
 pub fn from_environment_or(default: &str) -> EnvFilter {
-    let chosen = std::env::var(VARIABLE).ok().and_then(|directives| EnvFilter::try_new(translate(&directives)).ok());
+    let chosen = std::env::var(VARIABLE).ok().and_then(|directives| EnvFilter::try_new(directives).ok());
     chosen.unwrap_or_else(|| EnvFilter::new(default))
 }
 
 /// Whether `CGS_LOG` enables the debug level or higher verbosity.
 pub fn is_detailed() -> bool {
     from_environment().max_level_hint().is_some_and(|level| level >= LevelFilter::DEBUG)
-}
-
-/// Rewrites filter directives to use the current module paths. Anything that cannot be parsed is left unchanged.
-fn translate(directives: &str) -> String {
-    let mut inner = Vec::new();
-    let mut translated = Vec::new();
-    for directive in directives.split(',') {
-        let (target, filter) = directive.split_at(directive.find(['[', '=']).unwrap_or(directive.len()));
-        let present = current_path(target);
-        // A filter directive also applies to modules that used to be inside its target but have moved elsewhere. Add
-        // directives for those modules at the front, because the last directive for a module takes precedence.
-        let left = moved().filter(|(earlier, now)| contains(target, earlier) && !contains(&present, now));
-        inner.extend(left.map(|(_, now)| format!("{now}{filter}")));
-        translated.push(present + filter);
-    }
-    inner.append(&mut translated);
-    inner.join(",")
-}
-
-fn current_path(target: &str) -> String {
-    let moved = moved().filter(|(earlier, _)| contains(earlier, target)).max_by_key(|(earlier, _)| earlier.len());
-    moved.map_or_else(|| target.to_owned(), |(earlier, now)| target.replacen(earlier, now, 1))
-}
-
-/// Whether `other` is `module` or one of its descendants.
-fn contains(module: &str, other: &str) -> bool {
-    other.strip_prefix(module).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
 #[cfg(test)]
@@ -419,50 +381,5 @@ mod tests {
         output.write(b"one\n");
         output.write(b"two\n");
         assert_eq!(output.lost, 2);
-    }
-
-    #[test]
-    fn directives_apply_to_renamed_modules() {
-        for (earlier, present) in [
-            ("consortium=debug,warn", "governance=debug,warn"),
-            ("node::http[span]=trace", "node::server::http[span]=trace"),
-            ("node::http::listener=debug", "node::server::http=debug"),
-            ("node::certificates::keeper=info", "node::run::certificate_renewal=info"),
-            ("constitution", "sandbox"),
-            ("[span{field=1}]=debug", "[span{field=1}]=debug"),
-        ] {
-            assert_eq!(translate(earlier), present);
-        }
-    }
-
-    #[test]
-    fn unrelated_directives_are_unchanged() {
-        for directives in [
-            "",
-            "debug",
-            "info,openraft=warn",
-            "node=debug,warn",
-            "governance=info",
-            "constitutional=debug",
-            "node::httpd",
-        ] {
-            assert_eq!(translate(directives), directives);
-        }
-    }
-
-    #[test]
-    fn directive_applies_to_modules_moved_out_of_target() {
-        let translated = translate("node::certificates::keeper=off,node::certificates=debug");
-        assert_eq!(
-            translated,
-            "node::run::certificate_renewal=debug,node::run::certificate_renewal=off,node::keys::certificates=debug"
-        );
-    }
-
-    #[test]
-    fn invalid_directives_are_still_refused() {
-        for directives in ["consortium=loud", "node::http[span=debug", "consortium=debug=info"] {
-            assert!(EnvFilter::try_new(directives).is_err() && EnvFilter::try_new(translate(directives)).is_err());
-        }
     }
 }

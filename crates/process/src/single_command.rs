@@ -10,21 +10,12 @@ use crate::{
     report::{exit_with, print_error, with_advice},
 };
 
-// The global options of `cgs`. Only `--output` affects a node or sidecar. The others are accepted and ignored, as they
-// are by `cgs`, so that an existing command line keeps working with the dedicated binaries.
+// The only global option of `cgs` that affects a node or a sidecar.
 #[derive(Debug, clap::Args)]
 pub struct GlobalArgs {
     /// Output format: table or json
     #[arg(long, short, global = true, value_enum, default_value_t = Format::Table, hide_possible_values = true)]
     output: Format,
-    #[arg(long, global = true, hide = true)]
-    profile: Option<OsString>,
-    #[arg(long, global = true, hide = true)]
-    profile_dir: Option<OsString>,
-    #[arg(long, global = true, hide = true)]
-    verbose: bool,
-    #[arg(long, global = true, hide = true)]
-    accept_rollback: bool,
 }
 
 impl GlobalArgs {

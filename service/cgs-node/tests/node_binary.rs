@@ -30,14 +30,6 @@ fn unknown_option_is_reported_by_name() {
 }
 
 #[test]
-fn global_options_of_the_full_binary_are_accepted() {
-    let output = run("--verbose --profile ada node check absent.json --profile-dir profiles --accept-rollback");
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{stderr}");
-    assert!(stderr.contains("absent.json does not exist"), "{stderr}");
-}
-
-#[test]
 fn version_matches_the_full_binary() {
     let expected = format!("cgs {}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(String::from_utf8_lossy(&run("--version").stdout), expected);

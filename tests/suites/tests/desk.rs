@@ -247,7 +247,7 @@ async fn two_users_sign_for_their_company_by_dual_approval() -> Result<()> {
     let record = lou.get("/desk/record?find=lou+signed")?.text;
     assert!(record.contains("requested by <bdi>lea of ada</bdi>, transaction <a href=\"/ui/receipts/"), "{record}");
     let file = directory.join("desk/record.jsonl").display().to_string();
-    let verified = cgs(&profiles, &["agent", "verify", &file])?.expect_success("cgs agent verify-log")?;
+    let verified = cgs(&profiles, &["agent", "verify-log", &file])?.expect_success("cgs agent verify-log")?;
     assert!(verified.contains(&me.id), "{verified}");
 
     confirm_rollback_with_dual_approval(&node, me, &lea, &lou).await?;

@@ -192,7 +192,7 @@ async fn backup_does_not_rely_on_removed_node() -> Result<()> {
         removed.log_in(profiles, "service", group.consortium.first(), &[])?.expect_success("cgs login")?;
     }
     let copy = directory.join("copy").display().to_string();
-    let backup = |profiles: &Path| cgs(profiles, &["node", "backup", &copy]);
+    let backup = |profiles: &Path| cgs(profiles, &["service", "backup", &copy]);
     let before = backup(&known)?.expect_success("cgs ledger backup")?;
     let last = |said: &str| said.split_whitespace().last().map(str::to_owned);
 

@@ -218,7 +218,7 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
     let mut years = start_consortium(library, "years")?;
     let ids = years.ids()?;
     years.agree("first")?;
-    years.run_ok("--profile birch member spare --dir safe")?;
+    years.run_ok("--profile birch member spare-key --dir safe")?;
     assert_eq!(years.clear_inboxes()?, [""; 0]);
 
     // Each year, the inboxes list whatever expires within a month, with the command that renews it.
@@ -242,7 +242,7 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
     years.run_ok(&format!("{thief} member renew --dir stolen"))?;
     let refused = years.try_run("--profile birch contract create mine --file contract.json --allow-unreviewed")?;
     assert!(refused.code == 4 && refused.stderr.contains("member renew --spare-key"), "{}", refused.stderr);
-    let refused = years.try_run(&format!("{thief} member spare"))?;
+    let refused = years.try_run(&format!("{thief} member spare-key"))?;
     assert!(refused.code == 1 && refused.stderr.contains("you already have a spare key"), "{}", refused.stderr);
     years.run_ok("--profile birch member renew --spare-key safe/birch_spare_privk.pem")?;
     let create = "contract create theirs --file contract.json --allow-unreviewed";
@@ -254,7 +254,7 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
 
     // Birch loses its spare key. It registers a new spare key with its signing key, and the new key becomes usable
     // after 30 days.
-    years.run_ok("--profile birch member spare --lost --dir next")?;
+    years.run_ok("--profile birch member spare-key --lost --dir next")?;
     let renewal = "--profile birch member renew --spare-key next/birch_spare_privk.pem";
     let early = years.try_run(renewal)?;
     assert_eq!(early.code, 1, "{}", early.stderr);

@@ -27,7 +27,6 @@ pub(crate) enum AgentCommand {
     Serve(Box<AgentArgs>),
     Init(desk::InitArgs),
     Check(desk::CheckArgs),
-    #[command(alias = "verify")]
     VerifyLog(desk::VerifyArgs),
 }
 

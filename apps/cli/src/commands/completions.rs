@@ -444,7 +444,7 @@ mod tests {
             ("contract vote tr", NameKind::Contracts),
             ("policy propose ", NameKind::Contracts),
             ("secret put ", NameKind::Contracts),
-            ("--output json release list ", NameKind::Contracts),
+            ("--output json key-release list ", NameKind::Contracts),
             ("contract create x --replaces ", NameKind::Contracts),
             ("contract create x --party ", NameKind::Members),
             ("member show ", NameKind::Members),

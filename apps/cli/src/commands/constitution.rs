@@ -47,9 +47,6 @@ pub(crate) struct ShowArgs {
     /// Overwrite the file even if it has different content
     #[arg(long, requires = "to")]
     force: bool,
-    /// The previous name of `--to FILE --force`
-    #[arg(long, short, value_name = "FILE", hide = true, conflicts_with = "to")]
-    file: Option<PathBuf>,
 }
 
 /// Compare the current constitution with another constitution
@@ -107,11 +104,11 @@ async fn show(args: &ShowArgs, session: &Session, context: &Context) -> Result {
     let text = if args.shipped { sandbox::DEFAULT_CONSTITUTION.to_owned() } else { session.constitution().await? };
     let shipped = text == sandbox::DEFAULT_CONSTITUTION;
     let digest = crypto::sha256_hex(&text);
-    let Some(file) = args.to.as_ref().or(args.file.as_ref()) else {
+    let Some(file) = &args.to else {
         let value = json!({ "digest": digest, "shipped": shipped, "constitution": text });
         return context.show(&value, || text.clone());
     };
-    if args.to.is_some() && !args.force && has_other_content(file, &text) {
+    if !args.force && has_other_content(file, &text) {
         files::refuse_key(file)?;
         bail!(
             "refusing to overwrite {}, because it has different content and may contain your edits. Use --force to \

@@ -109,7 +109,7 @@ pub(crate) enum ContractCommand {
     /// Verify a file saved by `cgs contract text` offline, and show its text
     ///
     ///   cgs contract verify-text text.json
-    #[command(verbatim_doc_comment, alias = "check")]
+    #[command(verbatim_doc_comment)]
     VerifyText {
         /// File that contains the text and its proof
         file: PathBuf,

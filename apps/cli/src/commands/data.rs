@@ -128,9 +128,6 @@ pub(crate) enum DataCommand {
     ///   cgs data encrypt claims.csv --table claims.json --key data.key --contract study
     #[command(verbatim_doc_comment)]
     Encrypt(encrypt::EncryptArgs),
-    /// Alias for `cgs table describe`
-    #[command(hide = true)]
-    Describe(table::DescribeArgs),
     /// Decrypt a file or directory with your key
     ///
     ///   cgs data decrypt patients.tar.age --key data.key --to patients
@@ -197,12 +194,9 @@ pub(crate) enum DataCommand {
     ///   cgs data grant trial patients --key data.key
     ///   cgs data grant trial patients --key data.key --only patients.tar.age
     ///   cgs data grant trial patients --vault https://vault.example:8200 --transit-key trial
-    #[command(verbatim_doc_comment, visible_alias = "share")]
+    #[command(verbatim_doc_comment)]
     #[allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
     Grant(Box<grant::GrantArgs>),
-    /// Alias for `cgs table publish`
-    #[command(hide = true)]
-    Sign(Box<publish::SignArgs>),
     /// Decrypt data inside a clean room, using a key from the sidecar
     ///
     /// Specify the data as OWNER/NAME, where OWNER is the member that granted access and NAME is the name
@@ -306,13 +300,11 @@ pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
         }
         DataCommand::Keygen(args) => generate(&args, context),
         DataCommand::Encrypt(args) => encrypt::run(args, context).await,
-        DataCommand::Describe(args) => table::describe(args, context).await,
         DataCommand::Decrypt(args) => decrypt::decrypt(args, context).await,
         DataCommand::Store(args) => store::run(&args, context),
         DataCommand::Upload(args) => store::upload(&args, context).await,
         DataCommand::Setup(args) => setup::run(&args, context).await,
         DataCommand::Grant(args) => context.online(async |session| grant::run(&args, session, context).await).await,
-        DataCommand::Sign(args) => run_table(TableCommand::Publish(args), context).await,
         DataCommand::Open(args) => decrypt::open(args, context).await,
     }
 }

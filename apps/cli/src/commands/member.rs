@@ -44,13 +44,12 @@ pub(crate) enum MemberCommand {
     /// `cgs status`.
     ///
     ///   cgs member contest-removal
-    #[command(verbatim_doc_comment, alias = "stay")]
+    #[command(verbatim_doc_comment)]
     ContestRemoval,
     SetData(change::SetDataArgs),
     Invite(invite::InviteArgs),
     Activate(activate::MemberActivateArgs),
     Renew(renew::MemberRenewArgs),
-    #[command(alias = "spare")]
     SpareKey(spare::MemberSpareArgs),
     Recover(recover::MemberRecoverArgs),
     Rehearse(rehearse::MemberRehearseArgs),
@@ -73,7 +72,7 @@ pub(crate) enum MemberCommand {
     /// `cgs member review` and `cgs member confirm`.
     ///
     ///   cgs member confirm-restart
-    #[command(verbatim_doc_comment, alias = "witness")]
+    #[command(verbatim_doc_comment)]
     ConfirmRestart {
         /// Declare that you no longer use any other profile, so that this one confirms later restarts automatically
         #[arg(long)]

@@ -8,7 +8,7 @@ mod replace;
 
 use toolkit::error::{CliError, Result};
 
-use crate::{commands::ledger::backup, context::Context};
+use crate::context::Context;
 
 /// Run, configure and manage nodes
 ///
@@ -45,9 +45,6 @@ enum NodeCommand {
     Remove(admin::RemoveArgs),
     Replace(replace::NodeReplaceArgs),
     SetData(admin::SetDataArgs),
-    // The previous name of `cgs ledger backup`.
-    #[command(hide = true)]
-    Backup(backup::BackupArgs),
 }
 
 pub(crate) fn run(args: &NodeArgs, context: &Context) -> Result {
@@ -63,7 +60,6 @@ pub(crate) fn run(args: &NodeArgs, context: &Context) -> Result {
         NodeCommand::Remove(args) => block_on(admin::remove(args, context)),
         NodeCommand::Replace(args) => block_on(replace::run(args, context)),
         NodeCommand::SetData(args) => block_on(admin::set_data(args, context)),
-        NodeCommand::Backup(args) => block_on(backup::run(args, context)),
     }
 }
 

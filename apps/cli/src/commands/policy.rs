@@ -43,7 +43,7 @@ pub(crate) enum PolicyCommand {
     /// and it takes effect immediately. If the contract lists no parties, any voting member can do it.
     ///
     ///   cgs policy cancel-replacement trial
-    #[command(verbatim_doc_comment, alias = "keep")]
+    #[command(verbatim_doc_comment)]
     CancelReplacement {
         /// Contract ID
         contract: String,

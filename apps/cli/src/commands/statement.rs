@@ -41,13 +41,6 @@ const SECONDS_PER_DAY: i64 = 86_400;
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum StatementCommand {
-    // The previous names of `cgs software keygen`, `sign` and `register`.
-    #[command(hide = true)]
-    Keygen(KeygenArgs),
-    #[command(hide = true)]
-    Sign(SignArgs),
-    #[command(hide = true)]
-    Register(RegisterArgs),
     List(ListArgs),
     Get(GetArgs),
 }
@@ -165,11 +158,6 @@ pub(crate) struct GetArgs {
 
 pub(crate) async fn run(verb: &StatementCommand, context: &Context) -> Result {
     match verb {
-        StatementCommand::Keygen(args) => keygen(args, context),
-        StatementCommand::Sign(args) => sign(args, context),
-        StatementCommand::Register(args) => {
-            context.online(async |session| register(args, session, context).await).await
-        }
         StatementCommand::List(args) => context.online(async |session| list(args, session, context).await).await,
         StatementCommand::Get(args) => {
             context

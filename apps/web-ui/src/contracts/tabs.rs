@@ -76,11 +76,6 @@ pub(super) async fn agreement(
     with_contract(visit, &id, |now| async move { agreement::page(visit, &annexes, &now, &note).await }).await
 }
 
-/// Serves the released URL of a page whose sections are now on the tabs.
-pub(super) async fn rooms(Path(id): Path<String>) -> Response {
-    redirect_to_first(&id)
-}
-
 fn redirect_to_first(contract: &str) -> Response {
     redirect_to(&Tab::Overview.url(contract))
 }

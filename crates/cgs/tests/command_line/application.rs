@@ -103,9 +103,9 @@ fn events_and_releases_are_listed_and_followed_across_restart() {
         person.run_line("event list trial --scope run").expect_exit(0).contains("2025-10-09T08:53:20.000Z  run/trial")
     );
     room.may_run("trial");
-    let released = person.run_line("release follow trial --from 1 --count 1").expect_exit(0);
+    let released = person.run_line("key-release follow trial --from 1 --count 1").expect_exit(0);
     assert!(released.contains("contract  consent execution"), "{released}");
-    for follow in ["event follow trail", "release follow trail"] {
+    for follow in ["event follow trail", "key-release follow trail"] {
         assert!(person.run_line(follow).expect_exit(4).contains("cgs contract list"), "nothing would ever come");
     }
     assert!(person.run_line("event list trial --scope a&b").expect_exit(2).contains("scope"));

@@ -172,10 +172,10 @@ fn describe_requires_person_column_and_omits_rare_values() {
     };
     let rows: String = (0..1800).map(row).collect();
     fs::write(file("visits.csv"), format!("visit_id,mrn,drug,amount\n{rows}")).unwrap();
-    let said = person.run_line("data describe visits.csv --data ada/visits").expect_exit(1);
+    let said = person.run_line("table describe visits.csv --data ada/visits").expect_exit(1);
     assert!(said.contains(r#""visit_id", "mrn""#) && said.contains("--person"), "{said}");
 
-    let description = person.run_json("data describe visits.csv --data ada/visits --person mrn");
+    let description = person.run_json("table describe visits.csv --data ada/visits --person mrn");
     let columns = &description["table"]["columns"];
     assert_eq!(columns["drug"]["choices"], serde_json::json!(["aspirin", "other"]));
     assert_eq!(columns["amount"]["most"], 500);
@@ -195,7 +195,7 @@ fn describe_requires_person_column_and_omits_rare_values() {
     let report = person.run_json("data encrypt visits.csv --table visits.json --to again.age");
     assert_eq!((&report["people"], &report["columns"][0]["folded"]), (&60.into(), &30.into()));
     fs::write(file("drugs.txt"), "aspirin\ninsulin\n").unwrap();
-    let listed = person.run_json("data describe visits.csv --person mrn --choices drug=drugs.txt");
+    let listed = person.run_json("table describe visits.csv --person mrn --choices drug=drugs.txt");
     assert_eq!(listed["table"]["columns"]["drug"]["choices"][1], "insulin");
 
     // Encrypting a later file requires `--leave-out` if a drug that the table description does not list has replaced

@@ -140,7 +140,7 @@ fn versions_are_compared_and_listed_with_authors() {
     assert!(list[0]["changedAt"].as_str().is_some_and(|time| time.ends_with('Z')), "{list}");
 
     assert_eq!(founder.run_json(&format!("contract show trial --version {first}"))["data"], json!({"rows": 10}));
-    founder.run_line(&format!("contract show trial --version {second} --file old.json")).expect_exit(0);
+    founder.run_line(&format!("contract show trial --version {second} --to old.json")).expect_exit(0);
     assert_eq!(fs::read_to_string(founder.directory.join("old.json")).unwrap(), "{\n  \"rows\": 20\n}\n");
     let diff = |options: &str| founder.run_line(&format!("contract diff trial {options}")).expect_exit(0);
     for (options, lines) in [
@@ -241,9 +241,9 @@ fn a_sealed_text_is_edited_in_private_files() {
     assert!(said.contains("all members can read this document"), "{said}");
     founder.run_line("document delete prices").expect_exit(0);
 
-    founder.run_line("contract show trial --file mine.json").expect_exit(0);
+    founder.run_line("contract show trial --to mine.json").expect_exit(0);
     let current = version(&founder, "trial");
-    founder.run_line(&format!("contract show trial --version {current} --file same.json")).expect_exit(0);
+    founder.run_line(&format!("contract show trial --version {current} --to same.json")).expect_exit(0);
     let saved = founder.run_line("contract text trial --file proof.json").expect_exit(0);
     assert!(saved.contains("not been accepted yet") && !saved.contains("proves what was agreed"), "{saved}");
     for file in ["mine.json", "same.json", "proof.json"] {
@@ -330,9 +330,9 @@ fn show_overwrites_a_file_only_if_it_has_no_local_edits() {
         write("update", 3, &second);
         // The file can be overwritten whenever the service has its content. Here it holds a previous version, then the
         // current version, and then a version with different formatting.
-        show("--file mine.json").expect_exit(0);
+        show("--to mine.json").expect_exit(0);
         assert_eq!(content(), json!({"rows": 3}), "{noun}");
-        show(&format!("-f mine.json{first}")).expect_exit(0);
+        show(&format!("--to mine.json{first}")).expect_exit(0);
         assert_eq!(content(), json!({"rows": 1}), "{noun}");
         fs::write(&file, r#"{"rows":2}"#).unwrap();
         show("--to mine.json").expect_exit(0);
@@ -346,17 +346,6 @@ fn show_overwrites_a_file_only_if_it_has_no_local_edits() {
         show("--to mine.json --force").expect_exit(0);
         assert_eq!(content(), json!({"rows": 3}), "{noun}");
         show("--force").expect_exit(2);
-
-        // The legacy `--file` option overwrites the file, as existing scripts expect.
-        fs::write(&file, r#"{"rows": 99}"#).unwrap();
-        let replaced = show("--file mine.json");
-        let mut words = replaced.err.split_whitespace();
-        let backup = words.find(|word| word.starts_with("mine.json.")).unwrap();
-        let saved = fs::read_to_string(file.with_file_name(backup)).unwrap();
-        assert_eq!(saved, r#"{"rows": 99}"#, "{noun}");
-        replaced.expect_exit(0);
-        assert_eq!(content(), json!({"rows": 3}), "{noun}");
-        assert!(!show("--file mine.json").err.contains(".bak"), "{noun}");
     }
 }
 

@@ -214,7 +214,7 @@ fn conflicting_open_proposals_are_reported() {
 fn personal_data_is_shown_to_voters_and_not_signed() {
     let (_scratch, _node, founder) = open_service();
     let id = |proposed: Value| proposed["proposal"]["proposalId"].as_str().unwrap().to_owned();
-    let proposed = id(founder.run_json("invitation create analyst --user-name ana@example.com"));
+    let proposed = id(founder.run_json("user invitation create analyst --user-name ana@example.com"));
     let shown = founder.run_json(&format!("proposal show {proposed}"));
     assert!(!shown["actions"].to_string().contains("ana@example.com"), "{shown:#}");
     let value = &shown["personalData"][0];
@@ -225,8 +225,8 @@ fn personal_data_is_shown_to_voters_and_not_signed() {
         let said = founder.run_line(&format!("proposal {verb} {proposed} {rest}")).expect_exit(0);
         assert!(said.contains(line), "{said}");
     }
-    assert!(founder.run_line("invitation list").expect_exit(0).contains("ana@example.com"));
-    founder.decide("invitation remove analyst");
+    assert!(founder.run_line("user invitation list").expect_exit(0).contains("ana@example.com"));
+    founder.decide("user invitation remove analyst");
     let shown = founder.run_line(&format!("proposal show {proposed}")).expect_exit(0);
     assert!(!shown.contains("ana@example.com") && shown.contains("the value has been deleted"), "{shown}");
 
@@ -258,7 +258,7 @@ fn invalid_proposals_are_refused_locally() {
     founder.write("unknown.json", &json!({"actions": [{"name": "no_such_action"}]}));
     let unknown = founder.run_line("proposal create unknown.json").expect_exit(4);
     assert!(unknown.contains("no such action") && unknown.contains("constitution show --shipped"), "{unknown}");
-    founder.run_line("constitution show --shipped --file shipped.js").expect_exit(0);
+    founder.run_line("constitution show --shipped --to shipped.js").expect_exit(0);
     assert!(founder.run_line("constitution diff shipped.js").expect_exit(0).contains("no difference"));
     accepted_contract(&founder);
     let mut command = founder.command(&["proposal", "create", "-", "--vote", "--output", "json"]);

@@ -166,9 +166,9 @@ fn d43_member_activates_with_spare_key_and_replaces_it_when_lost() {
     founder.run_line("service verify").expect_exit(12);
     assert_eq!(founder.run_json("member activate --spare").get("spareKey"), None, "one is enough");
 
-    let refused = founder.run_line("member spare").expect_exit(1);
+    let refused = founder.run_line("member spare-key").expect_exit(1);
     assert!(refused.contains("you already have a spare key") && refused.contains("--lost"), "{refused}");
-    let replaced = founder.run_line("member spare --lost").expect_exit(0);
+    let replaced = founder.run_line("member spare-key --lost").expect_exit(0);
     assert!(replaced.contains("will replace the lost one on "), "{replaced}");
     let inbox = founder.run_json("inbox");
     assert_eq!((&inbox[0]["kind"], inbox[0]["next"][0].as_str()), (&"spareKey".into(), Some("cgs member show")));

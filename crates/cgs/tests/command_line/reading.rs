@@ -36,7 +36,7 @@ fn prepare(founder: &TestUser) -> TestUser {
         "host_data": hex::encode(crypto::sha256(b"package policy")), "security_policy": "package policy",
     });
     founder.write("host.json", &json!({"actions": [{"name": "add_snp_host_data", "args": admitted}]}));
-    founder.run_line("constitution show --file rules.js").expect_exit(0);
+    founder.run_line("constitution show --to rules.js").expect_exit(0);
     let rules = founder.directory.join("rules.js");
     fs::write(&rules, fs::read_to_string(&rules).unwrap() + "// Agreed in May.\n").unwrap();
     ada

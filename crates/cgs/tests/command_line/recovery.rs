@@ -80,7 +80,7 @@ fn service_is_recovered_from_backup_with_two_commands() {
     let (scratch, mut node, me) = open_service();
     me.write("trial.json", &json!({"text": "§ 1"}));
     me.run_line("contract create trial --file trial.json").expect_exit(0);
-    let last = me.run_json("node backup copy")["verified"].as_str().unwrap().to_owned();
+    let last = me.run_json("service backup copy")["verified"].as_str().unwrap().to_owned();
     lose_machine(&mut node);
     let later = me.run_line("contract list").expect_exit(3);
     assert!(later.contains("is unreachable"), "{later}");
@@ -103,7 +103,7 @@ fn service_is_recovered_from_backup_with_two_commands() {
     assert!(again.contains("the service is open"), "{again}");
     let verified = me.run_line("ledger verify new/ledger --service-cert new/service_cert.pem").expect_exit(0);
     assert!(verified.contains("recovered as:"), "{verified}");
-    let grown = me.run_json("node backup copy");
+    let grown = me.run_json("service backup copy");
     assert!(grown["files"].as_array().unwrap().len() > 1, "the copy goes on: {grown:#}");
     me.run_line("ledger verify copy --service-cert new/service_cert.pem").expect_exit(0);
 }
@@ -124,7 +124,7 @@ pub(crate) fn expect_startup_failure(directory: &Path) -> String {
 #[ignore = "slow"]
 fn profile_that_accepted_rollback_early_follows_service() {
     let (scratch, mut node, me) = open_service();
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     me.write("trial.json", &json!({"text": "§ 1"}));
     me.run_line("contract create late --file trial.json").expect_exit(0);
     lose_machine(&mut node);
@@ -146,7 +146,7 @@ fn profile_that_accepted_rollback_early_follows_service() {
 #[test]
 fn recover_rejects_mismatched_service_certificate() {
     let (scratch, _node, me) = open_service();
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     let refused = me.run_line("service recover new --from copy --service-cert node/nodecert.pem").expect_exit(2);
     assert!(refused.contains("belongs to a node"), "{refused}");
     assert!(!scratch.path().join("new").exists());
@@ -155,7 +155,7 @@ fn recover_rejects_mismatched_service_certificate() {
 #[test]
 fn recovery_refuses_to_start_while_service_is_running() {
     let (scratch, mut node, me) = open_service();
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     prepare(scratch.path(), &me, "copy");
     let new = scratch.path().join("new");
     let why = expect_startup_failure(&new);
@@ -174,7 +174,7 @@ fn recovery_refuses_to_start_while_service_is_running() {
 #[ignore = "slow"]
 fn member_refuses_to_open_duplicate_service() {
     let (scratch, mut node, me) = open_service();
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     node.kill();
     let copy = recover(scratch.path(), &me, "copy");
     node.start();
@@ -258,7 +258,7 @@ fn recovery_of_sealed_keys_without_device_needs_new_directory() {
 #[ignore = "slow"]
 fn reboot_does_not_repeat_recovery() {
     let (scratch, mut node, me) = open_service();
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
     me.run_line(&format!("member recover --url {}", successor.url)).expect_exit(0);
@@ -317,7 +317,7 @@ fn service_is_recovered_from_surviving_node() {
 #[ignore = "slow"]
 fn member_refuses_recovery_from_outdated_backup() {
     let (scratch, mut node, me) = open_service();
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     me.write("trial.json", &json!({"text": "§ 1"}));
     let missing = me.run_json("contract create trial --file trial.json")["version"].as_str().unwrap().to_owned();
     lose_machine(&mut node);
@@ -337,7 +337,7 @@ fn member_refuses_recovery_from_outdated_backup() {
     assert!(pinned.contains("accept-rollback"), "the loss is accepted once more before the share is given: {pinned}");
     me.run_line("member recover --accept-rollback").expect_exit(0);
     me.run_line("contract list").expect_exit(0);
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
 }
 
 /// Three members have seen a consent withdrawal that a recovery from an older backup loses. One member proposes opening
@@ -353,7 +353,7 @@ fn d57_members_confirm_consents_separately_after_rollback() {
     me.decide_with(&ada, "trial");
     let bob = crate::resume::add_third_member("bob", &me, &ada);
     ada.run_line("secret put trial key --value very-secret").expect_exit(0);
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     ada.run_line("consent withdraw trial").expect_exit(0);
     for member in [&me, &bob] {
         member.run_line("consent show trial").expect_exit(0);
@@ -404,7 +404,7 @@ fn d124_recovery_withholds_data_until_a_pending_withdrawal_arrives() {
     me.write("trial.json", &json!({"text": "§ 1"}));
     me.run_line("contract create trial --file trial.json").expect_exit(0);
     me.run_line("contract propose trial --vote").expect_exit(0);
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     lose_machine(&mut node);
     me.run_line("consent withdraw trial").expect_exit(3);
     let successor = recover(scratch.path(), &me, "copy");
@@ -427,7 +427,7 @@ fn assert_new_profile_needs_review(login: &str) {
     let ada = me.with_member("ada");
     crate::resume::add_third_member("bob", &me, &ada);
     me.run_line("profile strict").expect_exit(0);
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
     let url = &successor.url;
@@ -464,7 +464,7 @@ fn d57_host_cannot_erase_accepted_rollback() {
     let ada = me.with_member("ada");
     let bob = crate::resume::add_third_member("bob", &me, &ada);
     store_under_foreign_ids(&bob, "bob", &node.url);
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     bob.write("lost.json", &json!({"text": "§ 1"}));
     bob.run_line("contract create lost --file lost.json").expect_exit(0);
     lose_machine(&mut node);
@@ -479,7 +479,7 @@ fn d57_host_cannot_erase_accepted_rollback() {
         (format!("member recover --url {url}"), successor)
     };
     let (follow, first) = reopen("copy");
-    me.run_line("node backup before").expect_exit(0);
+    me.run_line("service backup before").expect_exit(0);
     let accepted = bob.run_line(&format!("{follow} --accept-rollback")).expect_exit(0);
     assert!(accepted.contains("none of your data will be released"), "{accepted}");
     drop(first);
@@ -534,7 +534,7 @@ fn recovery_mistakes_suggest_correct_step() {
     assert!(open.contains("the service is open"), "{open}");
     let open = me.run_line("member recover").expect_exit(0);
     assert!(open.contains("the service is open"), "{open}");
-    me.run_line("node backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     me.run_line("member keygen other").expect_exit(0);
     let other = me.run_line("service recover new --from copy --service-cert other_cert.pem").expect_exit(14);
     assert!(other.contains("identity at the last signature"), "{other}");

@@ -106,7 +106,7 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
     let stored = me.run_json("secret put trial key --value very-secret");
     let secret = format!("/app/contracts/trial/secrets/{}", stored["secretId"].as_str().unwrap());
     assert_eq!(CleanRoom::connect(&node).request_status(&secret), 200);
-    let nothing = me.run_line("member witness").expect_exit(0);
+    let nothing = me.run_line("member confirm-restart").expect_exit(0);
     assert!(nothing.contains("no restart for you to confirm"), "{nothing}");
 
     // A second profile keeps the founder's commands from confirming the restart.
@@ -137,7 +137,7 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
     assert_eq!(CleanRoom::connect(&node).request_status(&secret), 200);
     me.run_line("secret put trial other --value x").expect_exit(0);
     assert_eq!(me.run_json("inbox"), json!([]));
-    let again = me.run_json("member witness");
+    let again = me.run_json("member confirm-restart");
     assert_eq!((&again["hasSigned"], &again["awaited"]), (&json!(false), &json!([])), "{again:#}");
     drop(agent);
     withdrawals_outlast_a_restart(&mut node, &me, &ada, &secret);
@@ -222,7 +222,7 @@ fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
     node.kill();
     node.start();
     for member in [&me, &ada] {
-        member.run_line("member witness").expect_exit(0);
+        member.run_line("member confirm-restart").expect_exit(0);
     }
     assert_eq!((released(&node), awaited(&me)), ([200, 503], Vec::new()));
     me.run_line("member remove birch --vote").expect_exit(0);
@@ -235,7 +235,7 @@ fn d43_lost_key_does_not_block_other_members_contracts_after_restart() {
 
     // The member whose key was thought to be lost still has it, and confirms the restart. That signature also cancels
     // the member's pending removal.
-    lost.run_line("member witness").expect_exit(0);
+    lost.run_line("member confirm-restart").expect_exit(0);
     assert_eq!(released(&node), [200, 200]);
     let members = me.run_json("member list");
     assert!(members.as_array().unwrap().iter().all(|member| member.get("removal").is_none()), "{members:#}");
@@ -254,20 +254,20 @@ fn d31_member_refuses_to_confirm_restart_from_older_disk() {
     me.run_line("contract list").expect_exit(0);
     restore(&mut node, &yesterday);
 
-    let refused = me.run_line("member witness").expect_exit(11);
+    let refused = me.run_line("member confirm-restart").expect_exit(11);
     assert!(refused.contains("rolled back or forked"), "{refused}");
     let agent = Agent::start(&me, "me");
     agent.wait_for_log("rolled back or forked");
-    ada.run_line("member witness").expect_exit(0);
+    ada.run_line("member confirm-restart").expect_exit(0);
     assert_eq!(awaited(&ada), ["member0"]);
     assert_eq!(agent.log().matches("confirmed the service restart").count(), 0, "{}", agent.log());
 
     // A new profile has no pinned receipt, so confirming the restart needs the user's explicit consent.
     let fresh = TestUser::new(scratch.path(), "profiles-fresh");
     fresh.run_line(&login("me", &node)).expect_exit(0);
-    let nothing_seen = fresh.run_line("member witness").expect_exit(1);
+    let nothing_seen = fresh.run_line("member confirm-restart").expect_exit(1);
     assert!(nothing_seen.contains("no record of the service before the restart"), "{nothing_seen}");
-    fresh.run_line("member witness --accept-rollback").expect_exit(0);
+    fresh.run_line("member confirm-restart --accept-rollback").expect_exit(0);
     assert!(awaited(&ada).is_empty());
 }
 
@@ -286,12 +286,12 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
     let yesterday = scratch.path().join("yesterday");
     copy(&node.directory, &yesterday);
     node.start();
-    me.run_line("member witness").expect_exit(0);
+    me.run_line("member confirm-restart").expect_exit(0);
     me.run_line("consent withdraw trial").expect_exit(0);
     restore(&mut node, &yesterday);
 
-    me.run_line("member witness").expect_exit(11);
-    me.run_line("member witness --accept-rollback").expect_exit(0);
+    me.run_line("member confirm-restart").expect_exit(11);
+    me.run_line("member confirm-restart --accept-rollback").expect_exit(0);
     assert!(awaited(&me).is_empty());
     Agent::start(&me, "me").wait_for_log("signed the service state");
     assert_eq!(CleanRoom::connect(&node).request_status(&secret), 503);
@@ -321,11 +321,11 @@ fn d88_strict_profile_holds_data_although_another_profile_confirmed() {
     let yesterday = scratch.path().join("yesterday");
     copy(&node.directory, &yesterday);
     node.start();
-    me.run_line("member witness").expect_exit(0);
+    me.run_line("member confirm-restart").expect_exit(0);
     let strict = duplicate("strict");
     strict.run_line("profile strict").expect_exit(0);
     restore(&mut node, &yesterday);
-    outdated.run_line("member witness").expect_exit(0);
+    outdated.run_line("member confirm-restart").expect_exit(0);
 
     let is_held = || outdated.online("me", async |service| service.awaits_consent_review().await);
     for (person, holds) in [(&me, false), (&strict, true)] {

@@ -12,7 +12,7 @@ use serde_json::json;
 #[ignore = "slow"]
 fn constitutions_are_compared_and_replaced() {
     let (scratch, _node, founder) = open_service();
-    let said = founder.run_line("constitution show --file rules.js").expect_exit(0);
+    let said = founder.run_line("constitution show --to rules.js").expect_exit(0);
     assert!(said.contains("matches the"), "{said}");
     assert!(founder.run_line("constitution diff rules.js").expect_exit(0).contains("no difference"));
     let same = founder.run_line("constitution propose rules.js").expect_exit(1);

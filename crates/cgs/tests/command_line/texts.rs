@@ -166,7 +166,7 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
     let hint = person.run_line("contract create trial --file c.txt").expect_exit(1);
     assert!(hint.contains("pass --text"), "{hint}");
     let version = person.run_json("contract create trial --text --file c.txt")["version"].as_str().unwrap().to_owned();
-    let shown = person.run_line("contract show trial --file back.txt").expect_exit(0);
+    let shown = person.run_line("contract show trial --to back.txt").expect_exit(0);
     assert!(shown.contains("plain text"), "{shown}");
     assert_eq!(fs::read_to_string(scratch.path().join("back.txt")).unwrap(), text);
     assert!(person.run_line("contract show trial").expect_exit(0).contains(&text));

@@ -87,9 +87,8 @@ fn guessed_commands_suggest_correct_command() {
         ("init", "`cgs service create`"),
         ("--profile ada vote --accept", "`cgs review`"),
         ("consent revoke trial", "`cgs consent withdraw`"),
-        ("contracts approve trial", "`cgs review`"),
+        ("contract approve trial", "`cgs review`"),
         ("secret get trial key", "secrets are write-only"),
-        ("get secret trial key", "secrets are write-only"),
     ] {
         let said = person.run_line(typed).expect_exit(2);
         assert!(said.contains(tip) && !said.contains("similar"), "{typed}: {said}");
@@ -204,7 +203,7 @@ fn expired_token_is_explained() {
     let [x, y] = [64, 32].map(|from| URL_SAFE_NO_PAD.encode(&spki[spki.len() - from..][..32]));
     founder.write("keys.json", &json!({"keys": [{"kid": "k", "kty": "EC", "crv": "P-256", "x": x, "y": y}]}));
     founder.decide(&format!("jwt-issuer add {issuer} --jwks keys.json --any-audience"));
-    founder.decide("invitation create analyst --user-name ana@example.com");
+    founder.decide("user invitation create analyst --user-name ana@example.com");
     let write_token = |until: i64| {
         let part = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let claims =
@@ -231,11 +230,11 @@ fn expired_token_is_explained() {
         &["cgs user invitation accept analyst"],
     );
     assert_contains_all(
-        &ana.run_line("invitation accept analyst").expect_exit(0),
+        &ana.run_line("user invitation accept analyst").expect_exit(0),
         &["Accepted", "cgs user identity add --invitation analyst"],
     );
     founder.decide("user identity add --invitation analyst --name ana");
-    assert_eq!(founder.run_json("invitation show analyst")["status"], "Finalized");
+    assert_eq!(founder.run_json("user invitation show analyst")["status"], "Finalized");
     assert_contains_all(&founder.run_line("user identity list").expect_exit(0), &["ana", "TENANT"]);
     assert_contains_all(&ana.run_line("contract list").expect_exit(0), &["no contracts found"]);
     founder.decide("user identity remove ana");
@@ -262,7 +261,7 @@ fn full_disk_is_explained() {
     let (_scratch, node, founder) = open_service();
     founder.write("trial.json", &json!({"purpose": "trial"}));
     founder.run_json("contract create trial --file trial.json");
-    let said = founder.run_line("contract show trial --file /dev/full").expect_exit(1);
+    let said = founder.run_line("contract show trial --to /dev/full").expect_exit(1);
     assert_contains_all(&said, &["/dev/full", "No space left on device", "next: free some disk space"]);
     drop(node);
 }

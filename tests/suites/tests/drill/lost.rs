@@ -85,7 +85,7 @@ impl LostService {
         }
         let backup = directory.join("backup").display().to_string();
         let keeper = directory.join("profiles").join(&world.consortium.first().name);
-        cgs(&keeper, &["node", "backup", &backup])?.expect_success("cgs ledger backup")?;
+        cgs(&keeper, &["service", "backup", &backup])?.expect_success("cgs ledger backup")?;
         let identity = world.node.identity()?;
         world.node.kill()?;
         std::fs::remove_dir_all(world.node.directory())?;

@@ -66,7 +66,7 @@ async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()>
     today.start().await?;
     let anybody = today.api(None)?;
     assert_eq!(request_secret(&anybody, &room, &secret).await?, "ServiceResuming");
-    cgs(&profiles, &["member", "witness"])?.expect_success("cgs member confirm-restart")?;
+    cgs(&profiles, &["member", "confirm-restart"])?.expect_success("cgs member confirm-restart")?;
     for member in &consortium.members[1..] {
         assert!(confirm(&anybody, member, &yesterday_seen).await?, "{}", member.name);
     }
@@ -88,7 +88,7 @@ async fn d31_rolled_back_service_releases_nothing_to_clean_rooms() -> Result<()>
     let mut yesterday = Node::prepare(&directory.join("yesterday"), keys.path(), today.settings().clone())?;
     yesterday.start().await?;
     let anybody = yesterday.api(None)?;
-    let refused = cgs(&profiles, &["member", "witness"])?;
+    let refused = cgs(&profiles, &["member", "confirm-restart"])?;
     assert_eq!(refused.code, ROLLED_BACK, "{refused:?}");
     for member in &consortium.members[1..] {
         assert!(confirm(&anybody, member, &yesterday_seen).await?, "{}", member.name);

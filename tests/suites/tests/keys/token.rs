@@ -68,7 +68,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     std::fs::write(stage.directory.join("contract.json"), "{}")?;
     stage.run(&["member", "renew"])?;
     stage.run(&["contract", "create", "of-ada", "--file", "contract.json", "--allow-unreviewed"])?;
-    stage.run(&["member", "spare", "--key", &at("spare")])?;
+    stage.run(&["member", "spare-key", "--key", &at("spare")])?;
     stage.run(&["member", "renew", "--spare-key", &at("spare"), "--key", &at("later")])?;
     stage.run(&["contract", "create", "of-ada-too", "--file", "contract.json", "--allow-unreviewed"])?;
 

@@ -36,7 +36,7 @@ async fn key_vault_signs_proposals_and_votes() -> Result<()> {
     stage.run(&["member", "renew"])?;
     assert!(std::fs::read_to_string(stage.path("ada-2_enc_privk.pem"))?.contains("ENCRYPTED"));
     // A spare key in the vault can replace the signing key with another key in the vault.
-    stage.run(&["member", "spare", "--key", &vault.url("keys/spare")])?;
+    stage.run(&["member", "spare-key", "--key", &vault.url("keys/spare")])?;
     stage.run(&["member", "renew", "--spare-key", &vault.url("keys/spare"), "--key", &vault.url("keys/later")])?;
     stage.create_contract("of-ada")?;
     let lines: Vec<String> = vault.requests().into_iter().map(|request| request.line).collect();

@@ -243,17 +243,17 @@ async fn node_joins_with_registered_host_data_statement() -> Result<()> {
     logged_in.expect_success("cgs login")?;
 
     let keys = service.directory.join("publisher").display().to_string();
-    cgs(&profiles, &["statement", "keygen", "helio", "--dir", &keys])?.expect_success("cgs software keygen")?;
+    cgs(&profiles, &["software", "keygen", "helio", "--dir", &keys])?.expect_success("cgs software keygen")?;
     let release = |version: &str| -> Result<PathBuf> {
         let file = service.directory.join(format!("{version}.cose"));
         let path = file.display().to_string();
         let key = format!("{keys}/helio_privk.pem");
         let certificate = format!("{keys}/helio_cert.pem");
         let digest = hex::encode(HOST_DATA);
-        let about = ["statement", "sign", "--digest", &digest, "--subject", "helio/node", "--svn", version];
+        let about = ["software", "sign", "--digest", &digest, "--subject", "helio/node", "--svn", version];
         let signer = ["--key", &key, "--cert", &certificate, "--file", &path];
         cgs(&profiles, &[&about[..], &signer[..]].concat())?.expect_success("cgs software sign")?;
-        let register = ["--profile", "first", "statement", "register", &path];
+        let register = ["--profile", "first", "software", "register", &path];
         cgs(&profiles, &register)?.expect_success("cgs software register")?;
         Ok(file)
     };

@@ -229,7 +229,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
     // If the owner signs the table description before encrypting any file on this machine, the contract cannot read the
     // table yet. It is granted only the next file that is encrypted on this machine.
     encrypt("elsewhere", &table, &copy, &[])?;
-    let signed = cgs(&profiles, &["data", "sign", "study", &table, "--key", &key, "--publish-values"])?;
+    let signed = cgs(&profiles, &["table", "publish", "study", &table, "--key", &key, "--publish-values"])?;
     let is_told =
         signed.stderr.contains("cannot read patients yet") && signed.stderr.contains("can never be changed or removed");
     assert!(signed.code == 0 && is_told, "{signed:?}");
@@ -243,7 +243,7 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
 
     // If the newest encrypted file is granted to another contract, `cgs data grant` grants it to this contract only
     // when the owner specifies the file explicitly.
-    run_json(&profiles, &["data", "sign", "other", &table, "--key", &key, "--publish-values"])?;
+    run_json(&profiles, &["table", "publish", "other", &table, "--key", &key, "--publish-values"])?;
     let grant = ["data", "grant", "study", "patients", "--key", &key];
     let refused = cgs(&profiles, &grant)?;
     assert!(refused.code == 1 && refused.stderr.contains("granted to the contract other"), "{refused:?}");

@@ -1,16 +1,11 @@
 //! Saves a contract or document to a file, without overwriting local edits.
 
-use std::{
-    fs::File,
-    io,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use toolkit::{
-    error::{CliError, Exit, Result, bail},
+    error::{Exit, Result, bail},
     files,
-    new_file::write_new,
 };
 use workflows::CurrentText;
 
@@ -28,14 +23,11 @@ pub(crate) struct OutputFile {
     /// Overwrite the file even if it has local edits
     #[arg(long, requires = "to")]
     force: bool,
-    /// The previous name of `--to`, which overwrites local edits after backing them up
-    #[arg(long, short, value_name = "FILE", hide = true, conflicts_with = "to")]
-    file: Option<PathBuf>,
 }
 
 impl OutputFile {
     pub(crate) fn path(&self) -> Option<&Path> {
-        self.to.as_deref().or(self.file.as_deref())
+        self.to.as_deref()
     }
 }
 
@@ -46,23 +38,13 @@ impl TextTarget<'_> {
         let Some(file) = output.path() else { return Ok(()) };
         // --force does not replace a private key, so it must not be suggested for one.
         files::refuse_key(file)?;
-        if output.to.is_some() && !output.force && self.has_local_edits(file, content).await? {
+        if !output.force && self.has_local_edits(file, content).await? {
             bail!(
                 "refusing to overwrite {}, because it does not match any available version of {} and may contain your \
                  edits. Use --force to overwrite it, or choose another file name",
                 file.display(),
                 self.id
             );
-        }
-        // Back up local edits instead of refusing, because existing scripts rely on `--file` to overwrite, for example
-        // when they fetch a draft again after a conflict.
-        if output.file.is_some() && self.has_local_edits(file, content).await.unwrap_or(true) {
-            self.context.note(format!(
-                "warning: {} may contain your edits, so it was copied to {} before being overwritten. Use --to instead of \
-                 --file to refuse to overwrite edits",
-                file.display(),
-                back_up(file)?.display()
-            ));
         }
         if is_sealed { files::write_private(file, content) } else { files::write(file, content) }
     }
@@ -99,17 +81,4 @@ impl TextTarget<'_> {
         }
         Ok(true)
     }
-}
-
-/// Copies a file to `FILE.bak`, or to `FILE.N.bak` if that name is taken. Returns the copy's path.
-fn back_up(file: &Path) -> Result<PathBuf> {
-    let mut backup = file.with_added_extension("bak");
-    let mut number = 1_u64;
-    while backup.symlink_metadata().is_ok() {
-        number += 1;
-        backup = file.with_added_extension(format!("{number}.bak"));
-    }
-    let mut original = File::open(file).map_err(CliError::file(file))?;
-    write_new(&backup, |copy| io::copy(&mut original, copy).map_err(CliError::file(&backup)))?;
-    Ok(backup)
 }

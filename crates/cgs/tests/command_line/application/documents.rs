@@ -20,7 +20,7 @@ fn documents_follow_contract_workflow() {
     person.run_json("document propose terms");
     let voted = person.run_json("document vote terms --accept");
     assert_eq!(voted["proposal"]["proposalState"], "Accepted");
-    let shown = person.run_line("document show terms --file out.json").expect_exit(0);
+    let shown = person.run_line("document show terms --to out.json").expect_exit(0);
     assert!(shown.contains("Accepted") && shown.contains("member0:"), "{shown}");
     assert_eq!(fs::read_to_string(person.directory.join("out.json")).unwrap(), "{\n  \"price\": 2\n}\n");
     assert_eq!(person.run_json("document list")[0]["id"], "terms");

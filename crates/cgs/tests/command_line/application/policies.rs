@@ -42,7 +42,7 @@ fn policy_is_tested_proposed_and_explained() {
 fn scheduled_policy_replacement_can_be_cancelled() {
     let (_scratch, node, person) = with_policy();
     let room = CleanRoom::connect(&node);
-    let none = person.run_line("policy keep trial").expect_exit(1);
+    let none = person.run_line("policy cancel-replacement trial").expect_exit(1);
     assert!(none.contains("nothing to cancel") && none.contains("cgs policy show trial"), "{none}");
     let next = "ab".repeat(32);
     let replace = format!("policy replace trial --host-data {next}");
@@ -61,7 +61,7 @@ fn scheduled_policy_replacement_can_be_cancelled() {
     let second = person.run_line(&format!("{replace} --from 2100-07-30 --vote")).expect_exit(4);
     assert!(second.contains("cancel that first"), "{second}");
 
-    assert!(person.run_line("policy keep trial").expect_exit(0).contains("is Accepted"));
+    assert!(person.run_line("policy cancel-replacement trial").expect_exit(0).contains("is Accepted"));
     assert_eq!(person.run_json("policy show trial")["next"], Value::Null);
     person.decide(&replace);
     assert!(person.run_line("policy show trial").expect_exit(0).contains(&next), "at once without a date");

@@ -76,7 +76,7 @@ fn secrets_are_read_from_file_or_stdin_and_never_shown() {
 
     let room = CleanRoom::connect(&node);
     assert_eq!(room.request_status(&format!("/app/contracts/trial/secrets/{id}")), 200);
-    let released = person.run_json("release list trial");
+    let released = person.run_json("key-release list trial");
     assert_eq!((&released[0]["kind"], &released[0]["item"]), (&json!("secret"), &json!(id)));
     let transaction = released[0]["transactionId"].as_str().unwrap();
     person.run_line(&format!("receipt get {transaction} --file receipt.json")).expect_exit(0);

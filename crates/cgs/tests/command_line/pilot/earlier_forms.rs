@@ -117,7 +117,7 @@ fn pilot_takes_20_commands_6_files_and_4_waits() {
     pilot.homes[PROVIDER].expect(run, 13, "✗ consent");
     pilot.homes[PROVIDER].expect("result open pilot count.txt", 4, "ContractDisabled");
     assert!(!pilot.homes[PROVIDER].run_json("result show pilot count.txt").to_string().contains("patients"));
-    assert_eq!(pilot.homes["ada"].run_line("audit report -o json").json(0)["agrees"], true);
+    assert_eq!(pilot.homes["ada"].run_line("audit report --output json").json(0)["agrees"], true);
 }
 
 #[test]
