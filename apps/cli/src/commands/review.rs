@@ -65,16 +65,16 @@ pub(crate) struct ReviewArgs {
     /// Only review this item: a job's or query's name, a result's file name, or an ID from `cgs status`
     item: Option<String>,
     /// Approve the item without asking
-    #[arg(long, requires_all = ["contract", "digest"], conflicts_with = "reject")]
+    #[arg(long, requires_all = ["contract", "digest"], group = "verdict")]
     approve: bool,
     /// Reject the item without asking
-    #[arg(long, requires = "contract")]
+    #[arg(long, requires = "contract", group = "verdict")]
     reject: bool,
     /// Decide only if the item has this digest
     #[arg(long, value_name = "HEX", requires = "contract", value_parser = cli_support::arguments::hex::<64>)]
     digest: Option<String>,
-    /// Reason for the rejection. Only that of a result is kept out of the public ledger
-    #[arg(long, value_name = "TEXT", requires = "reject")]
+    /// Reason for the rejection, or for a proposal's approval. Only that of a result is kept out of the public ledger
+    #[arg(long, value_name = "TEXT", requires = "verdict")]
     reason: Option<String>,
     /// Encrypted file of a result that the service does not store
     #[arg(long, value_name = "FILE", requires_all = ["item", "to"])]
@@ -156,7 +156,7 @@ pub(crate) async fn continue_with(item: Option<(&str, &str)>, session: &Session,
 impl ReviewArgs {
     fn verdict(&self) -> Option<Verdict> {
         match (self.approve, self.reject) {
-            (true, _) => Some(Verdict::Approve),
+            (true, _) => Some(Verdict::Approve(self.reason.clone())),
             (_, true) => Some(Verdict::Reject(self.reason.clone())),
             _ => None,
         }
@@ -321,7 +321,7 @@ impl<'a> Review<'a> {
         if let Some(verdict) = &verdict {
             self.sign(&decision, verdict).await?;
         }
-        if let (Some(offer), Some(Verdict::Approve)) = (&offer, &verdict) {
+        if let (Some(offer), Some(Verdict::Approve(_))) = (&offer, &verdict) {
             voting::carry_over::keep(offer, self.session, &self.display).await?;
         }
         Ok((Some(to_json(item, &decision, verdict.as_ref())), verdict.is_some()))
@@ -359,7 +359,7 @@ impl<'a> Review<'a> {
     }
 
     async fn decide(&self, item: &Item, decision: Decision, verdict: &Verdict) -> Result<Value> {
-        if *verdict == Verdict::Approve {
+        if verdict.is_approval() {
             decision.prepare_approval(self.session, &self.display)?;
         }
         self.sign(&decision, verdict).await?;

@@ -16,10 +16,10 @@ use crate::{
     support::voting::{self, LoadedProposal},
 };
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A decision with an optional reason.
+#[derive(Debug, Clone)]
 pub(super) enum Verdict {
-    Approve,
-    /// With an optional reason.
+    Approve(Option<String>),
     Reject(Option<String>),
 }
 
@@ -36,23 +36,25 @@ pub(super) enum Decision {
 impl Verdict {
     pub(super) fn participle(&self) -> &'static str {
         match self {
-            Self::Approve => "approved",
+            Self::Approve(_) => "approved",
             Self::Reject(_) => "rejected",
         }
     }
 
+    pub(super) fn is_approval(&self) -> bool {
+        matches!(self, Self::Approve(_))
+    }
+
     fn ballot(&self) -> UserBallot {
         match self {
-            Self::Approve => UserBallot::Accepted,
+            Self::Approve(_) => UserBallot::Accepted,
             Self::Reject(_) => UserBallot::Rejected,
         }
     }
 
     fn reason(&self) -> Option<&str> {
-        match self {
-            Self::Approve => None,
-            Self::Reject(reason) => reason.as_deref(),
-        }
+        let (Self::Approve(reason) | Self::Reject(reason)) = self;
+        reason.as_deref()
     }
 }
 
@@ -162,7 +164,7 @@ impl Decision {
             }
         };
         if answer != Some(false) {
-            return Ok(answer.map(|_| Verdict::Approve));
+            return Ok(answer.map(|_| Verdict::Approve(None)));
         }
         let question = match self {
             Self::Result(result) => {
@@ -192,15 +194,20 @@ impl Decision {
     /// Signs the verdict, and prints what follows.
     pub(super) async fn sign(&self, verdict: &Verdict, session: &Session, context: &Context) -> Result {
         let reason = verdict.reason();
-        if reason.is_some() && matches!(self, Self::CarryOver(_) | Self::Upgrade(_)) {
-            bail!("nothing was signed, because the service records no reason for this item. Omit --reason");
+        let is_recorded = match self {
+            Self::Proposal(..) => true,
+            Self::Document(_) | Self::Result(_) => !verdict.is_approval(),
+            Self::CarryOver(_) | Self::Upgrade(_) => false,
+        };
+        if reason.is_some() && !is_recorded {
+            bail!("nothing was signed, because the service records no reason for this decision. Omit --reason");
         }
         let next = match self {
             Self::Proposal(proposal, _) => {
-                let ballot = if *verdict == Verdict::Approve { Ballot::Accept } else { Ballot::Reject };
+                let ballot = if verdict.is_approval() { Ballot::Accept } else { Ballot::Reject };
                 return Box::pin(proposal.vote(ballot, reason, Caller::Review, session, context)).await;
             }
-            Self::Upgrade(upgrade) if *verdict == Verdict::Approve => {
+            Self::Upgrade(upgrade) if verdict.is_approval() => {
                 return Box::pin(upgrade.approve(session, context)).await;
             }
             Self::Upgrade(_) => bail!(
