@@ -17,7 +17,6 @@ pub mod attestation;
 pub mod certificate;
 pub mod chunk;
 pub mod cose;
-pub mod docx;
 mod drive;
 pub mod entry;
 pub mod gpu_references;

@@ -116,11 +116,6 @@ fn age() {
 }
 
 #[test]
-fn docx() {
-    drive_measured("docx", fuzz::docx::run, 400);
-}
-
-#[test]
 fn gpu_references() {
     drive_measured("gpu-references", fuzz::gpu_references::run, 300);
 }

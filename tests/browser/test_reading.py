@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
+import hashlib
 import re
-import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -249,19 +249,19 @@ def test_an_open_inbox_gets_a_new_request(browser: Browser, consortium: Consorti
     expect(ada.get_by_role("row")).to_have_count(2)
 
 
-def test_a_lawyer_changes_the_text_in_a_word_processor(browser: Browser, consortium: Consortium) -> None:
+def test_a_lawyer_changes_the_text_in_a_file(browser: Browser, consortium: Consortium) -> None:
     """The file comes back as a change of the version that it was made from, merged with what others wrote."""
     ada, birch = (arrive(browser, consortium, profile) for profile in ("ada-hospital", "birch"))
     draft(ada, "by-file", TEXT)
     with ada.expect_download() as download:
-        ada.get_by_role("link", name=".docx").click()
-    file = consortium.directory.parent / "changed.docx"
-    rewrite(download.value.path(), file, "Thirty", "Sixty")
+        ada.get_by_role("link", name=".txt").click()
+    file = consortium.directory.parent / download.value.suggested_filename
+    file.write_text(download.value.path().read_text().replace("Thirty", "Sixty"))
     change(birch, "by-file", "Zurich", "Basel")
     ada.goto("/ui/contracts/by-file/edit")
-    ada.get_by_text("Edit in your word processor").click()
+    ada.get_by_text("Import a file").click()
     ada.get_by_label("Edited file").set_input_files(file)
-    ada.get_by_role("button", name="Import text").click()
+    ada.get_by_role("button", name="Import", exact=True).click()
     expect(ada.get_by_role("status")).to_contain_text("1 of 3 clauses changed.")
     ada.get_by_role("button", name="Save as the next version").click()
     text = ada.get_by_role("region", name="The text")
@@ -269,11 +269,30 @@ def test_a_lawyer_changes_the_text_in_a_word_processor(browser: Browser, consort
     expect(text).to_contain_text("Basel")
 
 
-def rewrite(source: Path, target: Path, before: str, after: str) -> None:
-    """Replaces a word in a document, as a word processor does."""
-    with zipfile.ZipFile(source) as old, zipfile.ZipFile(target, "w") as new:
-        for name in old.namelist():
-            new.writestr(name, old.read(name).replace(before.encode(), after.encode()))
+def test_a_contract_in_a_file_is_shown_by_its_name_and_needs_a_copy(browser: Browser, consortium: Consortium) -> None:
+    ada = arrive(browser, consortium, "ada-hospital")
+    files = [consortium.directory.parent / name for name in ("Lease.docx", "Lease.pdf")]
+    for file in files:
+        file.write_bytes(file.name.encode() * 250_000)
+    draft(ada, "in-a-file", TEXT)
+    for file in files:
+        ada.goto("/ui/contracts/in-a-file/edit")
+        if file == files[0]:
+            ada.get_by_text("Import a file").click()
+        ada.get_by_label("Edited file").set_input_files(file)
+        ada.get_by_role("button", name="Import", exact=True).click()
+        expect(ada.get_by_role("status")).to_contain_text("send each party a copy")
+        ada.get_by_role("button", name="Save as the next version").click()
+        expect(ada.get_by_role("region", name="The text")).to_contain_text(f"The file {file.name}, which cgs neither")
+
+    ada.goto("/ui/drafts/new")
+    ada.get_by_text("Import a file").click()
+    ada.get_by_label("A text file").set_input_files(files[1])
+    ada.get_by_role("button", name="Import", exact=True).click()
+    expect(ada.get_by_role("main")).not_to_contain_text("cgs-pdf")
+    ada.get_by_label("Let results leave without a review").check()
+    ada.get_by_role("button", name="Save the draft").click()
+    expect(ada.get_by_role("region", name="The text")).to_contain_text(hashlib.sha256(files[1].read_bytes()).hexdigest())
 
 
 def test_a_draft_that_stays_keeps_its_comments(browser: Browser, consortium: Consortium) -> None:

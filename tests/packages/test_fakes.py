@@ -243,6 +243,14 @@ say(lambda: (ada.contract("study").data, ada.contract("study").state))
 say(lambda: ada.contract("none"))
 say(lambda: ada.vote(ada.propose(ada.draft("other", {"purpose": "f"})), accept=True))
 say(lambda: ada.vote(ada.contract("other"), accept=False).state)
+import hashlib
+ada.propose(ada.draft("lease", {"cgs-pdf": {"name": "a.pdf", "sha256": hashlib.sha256(b"a").hexdigest()}}))
+for file in (None, b"b"):
+    try:
+        print(ada.vote(ada.contract("lease"), accept=True, file=file).state)
+    except CgsError as error:
+        print(error.code)
+say(lambda: ada.vote(ada.contract("lease"), accept=True, file=b"a").state)
 say(lambda: ada.contract("other").state)
 proposal = ada.propose(ada.contract("other"))
 say(lambda: [action["name"] for action in ada.proposal(proposal.id).actions])

@@ -1,4 +1,4 @@
-"""What voters are shown of amendments, Word and PDF files and SQL, and what older commands may sign."""
+"""What voters are shown of amendments, files and SQL, and what older commands may sign."""
 
 from __future__ import annotations
 
@@ -73,16 +73,25 @@ def test_amendment_leads_with_its_marked_changes(everybody: Partners, browser: B
     ada.run(re.findall(r"^to reject: +(.*)$", shown, re.MULTILINE)[0])
 
 
-def test_word_export_can_be_proposed(everybody: Partners, browser: Browser) -> None:
-    ada = everybody["ada"]
-    (ada.home / "word.md").write_text("Lease\n\n1. The data stay in Zürich.\n")
-    ada.run("cgs contract create original --file word.md --allow-unreviewed")
-    exported = browser.opener.open(f"{browser.origin}/ui/contracts/original/text/docx").read()
-    (ada.home / "Lease.DOCX").write_bytes(exported)
-    ada.run("cgs contract create imported --file Lease.DOCX --allow-unreviewed")
-    assert "1. The data stay in Zürich." in ada.run("cgs contract show imported")
-    (ada.home / "broken.docx").write_bytes(exported[:100])
-    assert "broken.docx" in ada.run("cgs contract create broken --file broken.docx --allow-unreviewed", code=1)
+def test_any_file_is_signed_by_its_digest_and_a_stray_copy_is_refused(everybody: Partners) -> None:
+    ada, birch = everybody["ada"], everybody["birch"]
+    content = b"PK\x03\x04" + bytes(2_000_000)
+    (ada.home / "Lease.DOCX").write_bytes(content)
+    assert "Prefer PDF" in ada.run("cgs contract create word --file Lease.DOCX --allow-unreviewed")
+    shown = ada.run("cgs contract show word")
+    assert "Lease.DOCX" in shown and hashlib.sha256(content).hexdigest() in shown and "cgs-pdf" not in shown
+
+    (ada.home / "lease.md").write_text("Lease\n\n1. The data stay in Zürich.\n")
+    (birch.home / "same.md").write_text("\ufeffLease\r\n\r\n1. The data stay in Zürich.\r\n")
+    (birch.home / "other.md").write_text("Lease\n\n1. The data leave.\n")
+    ada.run("cgs contract create lease --file lease.md --party ada --party birch --allow-unreviewed")
+    ada.run("cgs contract propose lease --vote")
+    [item] = birch.json("cgs review lease")
+    refused = birch.run(f"cgs review lease --copy other.md --approve --digest {item['digest']}", code=1)
+    assert "your copy matches nothing" in refused
+    birch.run(f"cgs review lease --copy same.md --approve --digest {item['digest']} --reason checked")
+    assert "checked" in birch.run(f"cgs proposal show {item['item']}")
+    assert "your copy matches nothing" in birch.run("cgs review lease --copy same.md", code=1)
 
 
 @pytest.mark.parametrize("is_sealed", [False, True])

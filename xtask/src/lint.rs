@@ -16,7 +16,7 @@ const RERUN_COMMAND: &str = "cargo xtask lint";
 const RUSTDOC_FLAGS: &str = "-D warnings -A rustdoc::private-intra-doc-links -A rustdoc::bare_urls";
 
 /// The folders of Python scripts outside the packages. Each has its own `ruff.toml`.
-const SCRIPT_FOLDERS: [&str; 11] = [
+const SCRIPT_FOLDERS: [&str; 10] = [
     "apps/toolkit/src/python",
     "tests/alarms",
     "tests/browser",

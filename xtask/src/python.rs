@@ -8,7 +8,7 @@ use crate::places::{command_output, install_once, repository, succeed, target};
 
 pub(crate) const PYTEST: &str = "pytest==9.2.0";
 
-const PACKAGES: [&str; 21] = [
+const PACKAGES: [&str; 20] = [
     "ccf==6.0.28",
     // The `ccf` package is incompatible with cbor2 version 6.
     "cbor2<6",

@@ -26,7 +26,8 @@ const KEY_SCAN_BYTES: u64 = 16 << 10;
 /// Options that name a document.
 #[derive(Debug, clap::Args)]
 pub struct Source {
-    /// File to read, in JSON, YAML (.yaml, .yml), Markdown (.md), Word (.docx) or, for a contract, PDF format; use `-` for standard input
+    /// File to read, in JSON, YAML (.yaml, .yml) or Markdown (.md); use `-` for standard input. A contract can also be
+    /// any other file, such as a PDF, which is signed by its digest
     #[arg(long, short, value_name = "FILE")]
     pub file: PathBuf,
     /// Treat the file as plain text

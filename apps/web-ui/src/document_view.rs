@@ -61,6 +61,10 @@ enum SheetFrame {
 }
 
 impl SheetFrame {
+    fn class(self) -> &'static str {
+        if self == Self::Own { r#" class="sheet""# } else { "" }
+    }
+
     fn for_signatures(signatures: &[Signature]) -> Self {
         if signatures.is_empty() { Self::Own } else { Self::Shared }
     }

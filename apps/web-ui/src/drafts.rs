@@ -45,6 +45,7 @@ use crate::{
 pub(crate) use comments::is_comment;
 pub(crate) use discussion::Discussions;
 use edit::approvers;
+pub(crate) use files::MAX_UPLOAD_BYTES;
 pub(crate) use marked::{DraftChanges, UnsuccessfulProposal};
 pub(crate) use naming::suggest_name as free_name;
 use readers::Disclosure;
@@ -60,7 +61,7 @@ pub(crate) fn routes() -> Routes {
         .form("/ui/drafts/disclose", FormPermission::Disclosures, async |visit: PageContext, Form(form)| {
             new::save(visit, form, Disclosure::Allowed).await
         })
-        .upload("/ui/drafts/file", FormPermission::Prepare, files::MAX_FILE_BYTES, files::upload_new)
+        .upload("/ui/drafts/file", FormPermission::Prepare, MAX_UPLOAD_BYTES, files::upload_new)
         .page("/ui/contracts/{id}/terms", terms::form)
         .form(
             "/ui/contracts/{id}/terms",
@@ -93,12 +94,10 @@ fn routes_for_kind(kind: TextKind) -> Routes {
         .upload(
             &at("edit/file"),
             FormPermission::Prepare,
-            files::MAX_FILE_BYTES,
+            MAX_UPLOAD_BYTES,
             move |visit: PageContext, Path(id): Id, form: MultipartForm| files::upload(kind, visit, id, form),
         )
-        .page(&at("text/{form}"), move |visit: PageContext, Path((id, form)): Path<(String, String)>| {
-            files::download(kind, visit, id, form)
-        })
+        .page(&at("text/txt"), move |visit: PageContext, Path(id): Id| files::download(kind, visit, id))
         .form(&at("merge"), FormPermission::Draft, move |visit: PageContext, Path(id): Id, Form(fields): Fields| {
             edit::save_resolved(kind, visit, id, fields)
         })

@@ -20,7 +20,7 @@ use client::{
 };
 use futures_util::future::join_all;
 use serde::Deserialize;
-use workflows::decisions::{OwnFiles, ProposalBallot, ProposalDecision, ProposalDetails, Viewer, Voter};
+use workflows::decisions::{OwnCopy, OwnFiles, ProposalBallot, ProposalDecision, ProposalDetails, Viewer, Voter};
 
 use crate::{
     FormPermission,
@@ -44,7 +44,7 @@ pub(crate) fn routes() -> Routes {
         .page("/ui/proposals/{id}/vote", show::redirect_to_proposal)
         .form("/ui/proposals/{id}/vote", FormPermission::Votes, show::vote)
         .page("/ui/proposals/{id}/copy", show::redirect_to_proposal)
-        .upload("/ui/proposals/{id}/copy", FormPermission::Prepare, show::MAX_COPY_BYTES, show::supply_copy)
+        .upload("/ui/proposals/{id}/copy", FormPermission::Prepare, crate::drafts::MAX_UPLOAD_BYTES, show::supply_copy)
         .page("/ui/proposals/{id}/withdraw", show::redirect_to_proposal)
         .form("/ui/proposals/{id}/withdraw", FormPermission::Proposals, show::withdraw)
 }
@@ -129,10 +129,10 @@ pub(crate) async fn load_details(proposals: Vec<Proposal>, viewer: Viewer<'_>) -
     with_shared_reads(join_all(loading)).await.into_iter().collect()
 }
 
-/// Loads a proposal's description, and compares its PDF file with the copy that the viewer has last supplied for it.
+/// Loads a proposal's description, and compares its file with the copy that the viewer has last supplied for it.
 pub(crate) async fn load_decision(id: &str, visit: &PageContext) -> client::Result<ProposalDecision> {
-    let copy: Option<String> = shown::last(visit, &copy_note(id));
-    Box::pin(ProposalDecision::load(id, OwnFiles { images: &[], copies: copy.as_slice() }, visit.viewer())).await
+    let copy = shown::last(visit, &copy_note(id)).map(|sha256| OwnCopy { sha256, text: None });
+    Box::pin(ProposalDecision::load(id, OwnFiles { images: &[], copy: copy.as_ref() }, visit.viewer())).await
 }
 
 fn copy_note(proposal: &str) -> String {

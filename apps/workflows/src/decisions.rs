@@ -17,6 +17,7 @@ mod policies;
 mod proposal;
 mod records;
 mod section;
+mod signed_file;
 mod signing;
 mod text;
 
@@ -30,8 +31,9 @@ pub use document::{DocumentDecision, takes_reason};
 pub use outlook::failure_reason;
 pub use proposal::{OwnFiles, ProposalDecision, describe_changes};
 pub use section::{ChangedRecord, Content, Section};
+pub use signed_file::{OwnCopy, SignedFile, UnusableFile, copy_obstacle};
 pub use signing::{Caller, DocumentBallot, ProposalBallot, SignError};
-pub use text::{ProposedText, SignedPdf};
+pub use text::ProposedText;
 
 /// Something that waits for a decision.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -206,12 +206,16 @@ impl TextKind {
     }
 }
 
-/// Returns the title of a contract or document: the first line of a string, or the `title` field of a JSON object or of
-/// its analysis.
+/// Returns the title of a contract or document: the first line of a string, the `title` field of a JSON object or of
+/// its analysis, or the name of a file.
 pub fn title(data: &Value) -> Option<&str> {
     let title = match data {
         Value::String(text) => text_diff::title(text).map(without_heading_mark),
-        other => other.get("title").or(other.pointer("/analysis/title"))?.as_str().map(str::trim),
+        other => ["/title", "/analysis/title", "/cgs-pdf/name"]
+            .iter()
+            .find_map(|at| other.pointer(at))?
+            .as_str()
+            .map(str::trim),
     };
     title.filter(|title| !title.is_empty() && title.chars().count() <= MAX_TITLE_CHARS && !title.contains('\n'))
 }

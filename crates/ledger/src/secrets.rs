@@ -12,8 +12,7 @@ use serde::Deserialize;
 
 use crate::{LedgerError, Result, error::parse_record, tables};
 
-#[expect(deprecated, reason = "the old name stays available")]
-pub use history::{HistoricalSecret, PreviousSecret, check_chain, decrypt_chain, unwind};
+pub use history::{HistoricalSecret, PreviousSecret, check_chain, decrypt_chain};
 
 /// HMAC label for deriving the commit nonce key. CCF's source declares a longer label but uses only its first eight
 /// bytes.

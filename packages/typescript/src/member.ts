@@ -1,5 +1,6 @@
 /** The member API, which manages contracts, votes and results through the agent that holds the member's key. */
 
+import { createHash } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { warnAboutIntegers } from "./amounts.js";
@@ -240,19 +241,24 @@ export class Member {
     return await this.document(document.id);
   }
 
-  /** Votes on a proposed contract, or on a proposal whose actions you have fetched. */
-  async vote(on: Contract | Proposal, accept: boolean): Promise<Proposal> {
+  /**
+   * Votes on a proposed contract, or on a proposal whose actions you have fetched.
+   *
+   * To accept a contract that is a file, such as a PDF, pass the content of your own copy as `file`.
+   */
+  async vote(on: Contract | Proposal, accept: boolean, file?: Uint8Array): Promise<Proposal> {
+    const copy = file && { copySha256: createHash("sha256").update(file).digest("hex") };
     const vote = accept ? "vote_accept" : "vote_reject";
     if ("actions" in on) {
       if (on.actions.length === 0) {
         throw new TypeError("fetch the proposal with member.proposal(id) before you vote on it");
       }
-      return proposalOf(await this.#change(["proposals", on.id, "ballots", vote]));
+      return proposalOf(await this.#change(["proposals", on.id, "ballots", vote], copy));
     }
     if (on.proposal === undefined) {
       throw new TypeError(`${on.id} had not been proposed when you read it. Fetch it again`);
     }
-    return proposalOf(await this.#change(["contracts", on.id, vote], { proposalId: on.proposal }));
+    return proposalOf(await this.#change(["contracts", on.id, vote], { proposalId: on.proposal, ...copy }));
   }
 
   /** Withdraws one of this member's open proposals. */

@@ -99,7 +99,7 @@ pub(super) async fn vote_with_script(call: Call, kind: &DraftKind) -> EndpointRe
 
 async fn submit(call: &Call, kind: &DraftKind, ballot: &Value) -> EndpointResult {
     let proposal = kind.proposal(call).await?;
-    Ok(reply(&call.upstream.ballot(&proposal, ballot).await?))
+    Ok(reply(&super::proposals::cast(call, &proposal, ballot).await?))
 }
 
 impl DraftKind {

@@ -3,10 +3,12 @@
 mod audiences;
 mod hosted_app;
 
-use client::Ballot;
+use client::{Answer, Ballot};
 use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
+use strict_input::json::unquoted;
+use workflows::decisions::{OwnCopy, ProposedText, copy_obstacle};
 
 use super::{
     events::{load, rewrite_next_link},
@@ -64,14 +66,29 @@ async fn withdraw(call: Call) -> EndpointResult {
 
 async fn vote(call: Call, ballot: Ballot) -> EndpointResult {
     let ballot = json!({ "ballot": ballot.script() });
-    Ok(Reply::json(&call.upstream.ballot(call.param("id"), &ballot).await?))
+    Ok(Reply::json(&cast(&call, call.param("id"), &ballot).await?))
 }
 
 async fn vote_with_script(call: Call) -> EndpointResult {
     let ballot = call.field("ballot").filter(|ballot| ballot.get("ballot").is_some_and(Value::is_string));
     let missing = || Failure::invalid("BallotKeyMissing", "The body must be {\"ballot\": {\"ballot\": \"SCRIPT\"}}.");
     let ballot = ballot.ok_or_else(missing)?;
-    Ok(Reply::json(&call.upstream.ballot(call.param("id"), ballot).await?))
+    Ok(Reply::json(&cast(&call, call.param("id"), ballot).await?))
+}
+
+/// Submits a ballot. Unless it is a rejection, a contract in a file needs the digest of the voter's copy (D166).
+pub(super) async fn cast(call: &Call, proposal: &str, ballot: &Value) -> Result<Answer, Failure> {
+    if !matches!(Ballot::from_script(ballot.text("ballot").unwrap_or_default().to_owned()), Ballot::Reject) {
+        let service = call.upstream.service().await?;
+        let texts = ProposedText::read_all(&service.proposal_actions(proposal).await?, &service).await?;
+        let copy = call.field("copySha256").map(|digest| OwnCopy { sha256: unquoted(digest), text: None });
+        if let Some(why) = copy_obstacle(&texts, copy.as_ref()) {
+            let message =
+                format!("Nothing was signed, because {why}. The field copySha256 takes the digest of a file.");
+            return Err(Failure::invalid("CopyMismatch", message));
+        }
+    }
+    call.upstream.ballot(proposal, ballot).await
 }
 
 /// Returns each member's vote on a proposal: `accepted`, `rejected`, or the script of a custom ballot.

@@ -15,18 +15,17 @@ use deployment::MeasuredGuest;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, usage},
-    files,
     output::one_line,
 };
 use workflows::{
-    decisions::Subject,
+    decisions::{OwnCopy, Subject},
     tasks::{Agenda, Checklist},
 };
 
 use crate::{
     commands::result::lookup,
     context::{Context, Results, Session},
-    support::{countersigning, gate::AcceptArgs, next_steps::review_command, voting},
+    support::{countersigning, draft::read_copy, gate::AcceptArgs, next_steps::review_command, voting},
 };
 use decision::{Decision, Verdict};
 use upgrade::UpgradeArgs;
@@ -82,7 +81,7 @@ pub(crate) struct ReviewArgs {
     /// Save the result to this new file, or unpack a run's output into this new directory
     #[arg(long, value_name = "PATH", requires = "item")]
     to: Option<PathBuf>,
-    /// Your own copy of a contract's PDF file, which must have the digest that the contract records
+    /// Your own copy of a proposed contract, which must match it. A contract in a file such as a PDF needs one
     #[arg(long, value_name = "FILE")]
     copy: Option<PathBuf>,
     #[command(flatten)]
@@ -103,8 +102,7 @@ struct Review<'a> {
     is_interactive: bool,
     /// The clean room images that a proposed policy must admit.
     guests: Vec<MeasuredGuest>,
-    /// The digest of the copy.
-    copy: Option<String>,
+    copy: Option<OwnCopy>,
 }
 
 pub(crate) async fn run(args: &ReviewArgs, context: &Context) -> Result {
@@ -113,7 +111,7 @@ pub(crate) async fn run(args: &ReviewArgs, context: &Context) -> Result {
             if let Err(why) = Box::pin(countersigning::sign_waiting(session, context)).await {
                 context.note(format!("warning: could not countersign: {why}"));
             }
-            let copy = args.copy.as_deref().map(files::bytes).transpose()?.map(crypto::sha256_hex);
+            let copy = args.copy.as_deref().map(read_copy).transpose()?;
             let review = Review {
                 guests: args.upgrade.clean_rooms()?,
                 copy,
@@ -256,10 +254,23 @@ impl<'a> Review<'a> {
         with_shared_reads(Box::pin(Decision::load(item, self))).await
     }
 
+    /// Fails unless one of the items has a text or a file with which the voter's copy is compared.
+    async fn require_text(&self, items: &[Item]) -> Result {
+        for item in items.iter().filter(|(_, subject)| matches!(subject, Subject::Proposal(_))) {
+            if self.load(item).await?.is_copy_compared() {
+                return Ok(());
+            }
+        }
+        Err(usage!("your copy matches nothing, because no selected item that waits for you has a text"))
+    }
+
     /// Shows every selected item. A signature can end or start other decisions, so the list is then read again. One
     /// item's failure does not hide the others.
     async fn go_through(&self) -> Result<Vec<Value>> {
         let mut waiting = self.waiting().await?;
+        if self.copy.is_some() {
+            self.require_text(&waiting).await?;
+        }
         let mut seen = BTreeSet::new();
         let mut reviewed = Vec::new();
         let mut failure = None;
@@ -300,7 +311,8 @@ impl<'a> Review<'a> {
         let can_approve = Box::pin(decision.show(self.session, &self.display)).await?;
         if !self.is_interactive {
             let command = self.display.command(&review_command(item.0.as_deref(), &item.1));
-            let copy = self.args.copy.as_deref().map(|file| format!(" --copy {}", crypto::shell_path(file)));
+            let copy = self.args.copy.as_deref().filter(|_| decision.is_copy_compared());
+            let copy = copy.map(|file| format!(" --copy {}", crypto::shell_path(file)));
             let options = self.args.upgrade.words() + &copy.unwrap_or_default();
             let digest = format!(" --digest {}", decision.digest());
             let approve = can_approve.then(|| format!("to approve: {command}{options} --approve{digest}"));
@@ -360,6 +372,9 @@ impl<'a> Review<'a> {
 
     async fn decide(&self, item: &Item, decision: Decision, verdict: &Verdict) -> Result<Value> {
         if verdict.is_approval() {
+            if self.copy.is_some() && !decision.is_copy_compared() {
+                return Err(usage!("nothing was signed, because this item has no text to compare with your copy"));
+            }
             decision.prepare_approval(self.session, &self.display)?;
         }
         self.sign(&decision, verdict).await?;

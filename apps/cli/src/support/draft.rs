@@ -37,7 +37,7 @@ use crate::{
 };
 pub(crate) use output_file::OutputFile;
 pub(crate) use purpose::purpose_diff;
-pub(crate) use source::read_source;
+pub(crate) use source::{display, read_copy, read_source};
 pub(crate) use version_lookup::fetch_version;
 pub(crate) use versions::{is_version_not_found, show as show_earlier};
 

@@ -7,6 +7,7 @@ use itertools::Itertools;
 use serde_json::Value;
 use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
 use strict_input::visible::shorten;
+use workflows::decisions::SignedFile;
 
 use super::{
     Difference, SheetFrame, TimeLimit,
@@ -30,15 +31,21 @@ pub(super) fn sheet(data: &Value) -> String {
 /// Like [`sheet`], but `frame` selects whether the document itself or an enclosing element is styled as a sheet of
 /// paper.
 pub(super) fn sheet_with_frame(data: &Value, frame: SheetFrame) -> String {
+    if let Some(SignedFile { name, sha256 }) = SignedFile::from_data(data) {
+        return format!(
+            "<div{}><p>The file <b><bdi>{}</bdi></b>, which cgs neither stores nor displays.</p>\
+             <p>SHA-256: <code>{}</code></p></div>",
+            frame.class(),
+            escape(&text_diff::one_line(&name)),
+            escape(&text_diff::one_line(&sha256))
+        );
+    }
     let lines = lines(Some(data)).iter().map(|line| highlight_line(line)).join("\n");
     wrap_in_sheet(&lines, frame)
 }
 
 fn wrap_in_sheet(html: &str, frame: SheetFrame) -> String {
-    let class = match frame {
-        SheetFrame::Own => r#" class="sheet""#,
-        SheetFrame::Shared => "",
-    };
+    let class = frame.class();
     // `lang` is empty because keys and values can be in different languages.
     format!(r#"<pre{class} lang="" translate="no">{html}</pre>"#)
 }

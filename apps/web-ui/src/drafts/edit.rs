@@ -8,7 +8,7 @@ use serde::Deserialize;
 use strict_input::visible::collapse_whitespace;
 use workflows::{
     CurrentText, Seal, TextKind,
-    decisions::{ProposalBallot, SignedPdf},
+    decisions::{ProposalBallot, SignedFile},
 };
 
 use super::{
@@ -147,8 +147,8 @@ pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, sign
     let Some(action) = now.action() else {
         return propose_to_approvers(&visit, &now).await;
     };
-    // The proposal's page asks for the copy of a PDF file.
-    let votes = SignedPdf::in_data(&now.data).is_none();
+    // The proposal's page asks for the copy of a file.
+    let votes = SignedFile::in_data(&now.data).is_none();
     let proposal = visit
         .session
         .signed(|service| async move {

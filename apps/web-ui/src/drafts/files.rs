@@ -1,13 +1,15 @@
-//! Downloads and uploads drafts as files, so that a lawyer can edit them in a word processor. Each file records the
-//! version it came from, so that edits made by others in the meantime can be merged.
+//! Downloads and uploads drafts as files. A downloaded text has its version in its name, so that edits made by others in
+//! the meantime can be merged. A contract can also be any other file, of which only the name and the digest are kept.
 
 use std::collections::BTreeSet;
 
 use client::{ContractState, Service, TxId, sealed_commitment};
+use crypto::ExposedKey;
 use futures_util::future::join_all;
 use http::StatusCode;
 use serde_json::Value;
-use workflows::{CurrentText, Seal, TextKind};
+use text_diff::sentence;
+use workflows::{CurrentText, Seal, TextKind, decisions::SignedFile};
 
 use super::{
     edit,
@@ -20,42 +22,60 @@ use super::{
 use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
-    form::MultipartForm,
+    form::{MultipartForm, UploadedFile},
     page,
     text_pages::TextPages as _,
 };
 
-pub(super) const MAX_FILE_BYTES: usize = 16 << 20;
+/// Maximum size of a form with a contract's file.
+pub(crate) const MAX_UPLOAD_BYTES: usize = SignedFile::MAX_BYTES + (4 << 20);
+
+/// Maximum size of a file that is read as a text.
+const MAX_TEXT_BYTES: usize = 16 << 20;
 
 /// Maximum number of recent versions with which an uploaded file is compared.
 const MAX_COMPARED: usize = 20;
 
 /// Serves a contract or document as a file download.
-pub(super) async fn download(kind: TextKind, visit: PageContext, id: String, form: String) -> Result {
+pub(super) async fn download(kind: TextKind, visit: PageContext, id: String) -> Result {
     let now = kind.read(visit.service(), &id).await?;
     if now.seal == Seal::Closed && sealed_commitment(&now.data).is_some() {
         let why = "Only the parties can read it, and you are not a party.";
         return Err(Refusal::new(StatusCode::FORBIDDEN, "The text is sealed.", why));
     }
     let (text, _) = text_diff::editable(&now.data);
-    let (content, media) = match form.as_str() {
-        "docx" => {
-            let written = docx::write(&id, &text, &version_marker(&now));
-            let failed = |why: docx::ZipError| {
-                Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "The file could not be created.", why.to_string())
-            };
-            (written.map_err(failed)?, docx::DOCX)
-        }
-        "txt" => (text.into_bytes(), "text/plain; charset=utf-8"),
-        _ => return Err(crate::error_page::no_such_page().await),
-    };
-    let disposition = format!("attachment; filename=\"{}-{}.{form}\"", file_stem(&id), now.version);
-    Ok(page::download(media, disposition, content))
+    let disposition = format!("attachment; filename=\"{}-{}.txt\"", file_stem(&id), now.version);
+    Ok(page::download("text/plain; charset=utf-8", disposition, text.into_bytes()))
 }
 
-/// Returns the marker embedded in a downloaded file to identify its draft and version.
-fn version_marker(now: &CurrentText) -> String {
-    format!("{} {} {}", now.kind.collection(), now.id, now.version)
+/// What an uploaded file gives to a draft.
+enum Upload {
+    Text(String),
+    File(SignedFile),
+}
+
+impl Upload {
+    /// Reads the form's file, or says why it cannot be used.
+    fn read(form: &MultipartForm, kind: TextKind) -> Result<(Self, &str), String> {
+        let UploadedFile { name, content, .. } = form.file("file").ok_or("Choose a file first.")?;
+        let is_small = content.len() <= MAX_TEXT_BYTES;
+        if is_small && ExposedKey::find(content).is_some() {
+            return Err("This file contains a private key, which must stay secret, so it was not imported.".into());
+        }
+        let read = match kind == TextKind::Contract && !SignedFile::is_text(name) {
+            true => SignedFile::new(name, content).map(Self::File).map_err(|why| why.to_string()),
+            false if is_small => {
+                strict_input::text::decode(content.to_vec()).map(Self::Text).map_err(|why| why.to_string())
+            }
+            false => Err(format!("the text is larger than {} MiB", MAX_TEXT_BYTES >> 20)),
+        };
+        Ok((read.map_err(|why| sentence(&why))?, name))
+    }
+}
+
+/// Returns the file that an editor's content stands for.
+pub(super) fn file_in(text: &str) -> Option<SignedFile> {
+    SignedFile::from_data(&serde_json::from_str(text).ok()?)
 }
 
 /// Returns the base file name for a draft, without the version.
@@ -63,21 +83,14 @@ fn file_stem(id: &str) -> String {
     id.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c)).collect()
 }
 
-/// Returns the version from which a file was created, using its embedded marker or its file name, such as
-/// `trial-2.31 (1).docx`.
-fn source_version(now: &CurrentText, read: &docx::FileText, name: &str) -> Option<TxId> {
-    let marked = read.mark.strip_prefix(&format!("{} {} ", now.kind.collection(), now.id));
-    let named = || {
-        let (_, rest) = name.split_once(&format!("{}-", file_stem(&now.id)))?;
-        let is_part = |c: char| c.is_ascii_digit() || c == '.';
-        let version = rest.get(..rest.find(|c| !is_part(c)).unwrap_or(rest.len()))?;
-        Some(version.trim_end_matches('.'))
-    };
-    marked.or_else(named)?.trim().parse().ok()
+/// Returns the version from which a file was created, using its name, such as `trial-2.31 (1).txt`.
+fn source_version(id: &str, name: &str) -> Option<TxId> {
+    let (_, rest) = name.split_once(&format!("{}-", file_stem(id)))?;
+    let version = rest.split(|c: char| !c.is_ascii_digit() && c != '.').next()?;
+    version.trim_end_matches('.').parse().ok()
 }
 
-/// Returns the version whose lines best match `text`. This fallback is needed because word processors can drop the
-/// marker and users rename files.
+/// Returns the version whose lines best match `text`. Users can rename the file that they have downloaded.
 async fn find_nearest_version(now: &CurrentText, service: &Service, text: &str) -> client::Result<TxId> {
     let versions = service.draft_versions(now.draft())?.all().await?;
     let versions = versions.iter().rev().filter(|version| version.version != now.version);
@@ -114,17 +127,19 @@ pub(super) async fn upload(kind: TextKind, visit: PageContext, id: String, form:
         return Err(Refusal::conflict("This text cannot be edited.", locked_reason(&now).unwrap_or_default()));
     }
     let present = EditedText::from_current(&now);
-    let Some(file) = form.file("file") else {
-        return Ok(edit::render_editor(&visit, kind, &id, &present, Some("Choose a file first.")));
-    };
-    let mut read = match docx::read(&file.content) {
-        Ok(read) => read,
+    let (mut text, name) = match Upload::read(&form, kind) {
+        Ok((Upload::Text(text), name)) => (text, name),
+        Ok((Upload::File(file), _)) => {
+            let remarks = vec![sentence(&file.advice())];
+            let changed = EditedText { text: file.to_data().to_string(), json: true, remarks, ..present };
+            return Ok(edit::render_editor(&visit, kind, &id, &changed, None));
+        }
         Err(why) => return Ok(edit::render_editor(&visit, kind, &id, &present, Some(&why))),
     };
-    let mut remarks = read.remarks.clone();
-    let mut version = source_version(&now, &read, &file.name);
+    let mut remarks = Vec::new();
+    let mut version = source_version(&id, name);
     if version.is_none() && now.seal == Seal::None {
-        let found = find_nearest_version(&now, visit.service(), &read.text).await?;
+        let found = find_nearest_version(&now, visit.service(), &text).await?;
         if found.to_string() != now.version {
             remarks.push(format!(
                 "The file does not record which version it is based on. It most closely matches version {found}, so \
@@ -150,16 +165,14 @@ pub(super) async fn upload(kind: TextKind, visit: PageContext, id: String, form:
     if now.data.is_string() {
         let base =
             if version == now.version { now.data.clone() } else { merge_base(visit.service(), &now, &version).await? };
-        if read.mark.is_empty() {
-            read.text = lines::restore_spacing(&text_diff::editable(&base).0, &read.text);
-        }
+        text = lines::restore_spacing(&text_diff::editable(&base).0, &text);
         // For the preview, first merge in any edits that others have saved since the file's version.
-        let mine = Value::from(read.text.as_str());
+        let mine = Value::from(text.as_str());
         let after = if version == now.version { mine } else { merge(&base, &mine, &now.data).0 };
         effect = Some(UploadPreview::new(&now.data, &after));
     }
     let changed = EditedText {
-        text: read.text,
+        text,
         version,
         before: present.before,
         is_from_file: true,
@@ -175,27 +188,31 @@ pub(super) async fn upload_new(visit: PageContext, form: MultipartForm) -> Resul
     let mut new = NewDraftForm::from_form(form.texts());
     new.load_contract_seal(visit.service()).await?;
     let fields = TermFields::from_form(form.texts());
-    let Some(file) = form.file("file") else {
-        return Ok(render_form(&visit, &new, &fields, Some("Choose a file first.")));
+    let (upload, name) = match Upload::read(&form, new.kind()) {
+        Ok(read) => read,
+        Err(why) => return Ok(render_form(&visit, &new, &fields, Some(&why))),
     };
     if new.id.is_empty() {
-        let name = file.name.rsplit_once('.').map_or(file.name.as_str(), |(name, _)| name);
+        let name = name.rsplit_once('.').map_or(name, |(name, _)| name);
         let is_plain = |c: &char| c.is_ascii_alphanumeric() || " ._-".contains(*c);
         new.id = name.chars().filter(is_plain).collect::<String>().trim_start_matches('.').to_owned();
     }
-    match docx::read(&file.content) {
-        Ok(read) => {
-            new.remarks = read.remarks;
-            if !new.text.trim().is_empty() && new.text != read.text {
-                new.remarks.push("The imported text has replaced the text that you had entered.".into());
-                let before = Value::from(new.text.as_str());
-                new.effect = Some(UploadPreview::new(&before, &Value::from(read.text.as_str())));
-            }
-            new.text = read.text;
-            Ok(render_form(&visit, &new, &fields, None))
+    let has_text = !new.text.trim().is_empty() && file_in(&new.text).is_none();
+    new.text = match upload {
+        Upload::File(file) => {
+            new.remarks.push(sentence(&file.advice()));
+            new.remarks.extend(has_text.then(|| "The file has replaced the text that you had entered.".to_owned()));
+            file.to_data().to_string()
         }
-        Err(why) => Ok(render_form(&visit, &new, &fields, Some(&why))),
-    }
+        Upload::Text(text) => {
+            if has_text && new.text != text {
+                new.remarks.push("The imported text has replaced the text that you had entered.".into());
+                new.effect = Some(UploadPreview::new(&Value::from(new.text.as_str()), &Value::from(text.as_str())));
+            }
+            text
+        }
+    };
+    Ok(render_form(&visit, &new, &fields, None))
 }
 
 #[cfg(test)]
@@ -203,31 +220,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn source_version_is_read_from_marker_or_file_name() {
-        let now = CurrentText {
-            kind: TextKind::Contract,
-            id: "trial 7".into(),
-            state: ContractState::Draft,
-            version: "2.40".into(),
-            data: Value::Null,
-            purpose: None,
-            seal: Seal::None,
-            proposal: String::new(),
-            contract: None,
-            terms: None,
-            votes: None,
-            user_document: None,
-            whole: Value::Null,
-        };
-        let version = |mark: &str, name: &str| {
-            let read = docx::FileText { text: String::new(), mark: mark.into(), remarks: Vec::new() };
-            source_version(&now, &read, name).map(|version| version.to_string())
-        };
-        assert_eq!(version(&version_marker(&now), "a.docx").as_deref(), Some("2.40"));
-        for name in ["trial7-2.31.docx", "Copy of trial7-2.31 (1).docx", "trial7-2.31.txt", "trial7-2.31, Lea.txt"] {
-            assert_eq!(version("/ui/contracts other 2.5", name).as_deref(), Some("2.31"), "{name}");
+    fn source_version_is_read_from_file_name() {
+        let version = |name: &str| source_version("trial 7", name).map(|version| version.to_string());
+        for name in ["Copy of trial7-2.31 (1).txt", "trial7-2.31.txt", "trial7-2.31, Lea.txt"] {
+            assert_eq!(version(name).as_deref(), Some("2.31"), "{name}");
         }
-        assert_eq!(version("", "contract-2026.docx"), None);
+        assert_eq!(version("contract-2026.txt"), None);
     }
 
     #[test]

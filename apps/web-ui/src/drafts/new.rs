@@ -92,7 +92,7 @@ impl NewDraftForm {
         Ok(())
     }
 
-    fn kind(&self) -> TextKind {
+    pub(super) fn kind(&self) -> TextKind {
         match self.kind.as_str() {
             "document" => TextKind::Document,
             "user-document" => TextKind::UserDocument,
@@ -198,7 +198,7 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
     fields.budget.inherit_unit(&fields.replaces, visit.service()).await?;
     new.load_contract_seal(visit.service()).await?;
     if form.iter().any(|(name, value)| name == "file" && !value.is_empty()) {
-        let why = "You chose a file but have not imported its text. Choose the file again and select “Import text”.";
+        let why = "You chose a file but have not imported it. Choose the file again and select “Import”.";
         return Ok(render_form(&visit, &new, &fields, Some(why)));
     }
     if new.has_sealed_contract && new.open != "yes" {

@@ -32,8 +32,6 @@ use crate::{
 /// Maximum size of a signed request shown inline. Larger requests get a separate page.
 const MAX_SIGNED_BYTES: usize = 12_000;
 
-pub(super) const MAX_COPY_BYTES: usize = 64 << 20;
-
 const WITHDRAWAL_CONSEQUENCE: &str = "This ends the vote for everyone.";
 
 #[derive(Template)]
@@ -90,7 +88,7 @@ pub(super) async fn page(visit: PageContext, Path(id): Path<String>) -> Result {
     render(&visit, &load_decision(&id, &visit).await?, &VoteDraft::default()).await
 }
 
-/// Remembers the digest of the viewer's copy of a PDF file. The file itself is not kept.
+/// Remembers the digest of the viewer's copy of a file. The file itself is not kept.
 pub(super) async fn supply_copy(visit: PageContext, Path(id): Path<String>, form: MultipartForm) -> Result {
     let file = form.file("file").ok_or_else(|| Refusal::invalid("Nothing was compared.", "Choose a file first."))?;
     shown::mark_shown(&visit, &super::copy_note(&id), crypto::sha256_hex(&file.content));
@@ -131,7 +129,7 @@ async fn render(visit: &PageContext, decision: &ProposalDecision, draft: &VoteDr
         answer,
         offer,
         risks,
-        needs_copy: decision.missing_copy.is_some(),
+        needs_copy: decision.needs_copy,
         contract: contract_of(details),
         can_withdraw: details.proposal.is_open() && visit.is_me(&details.proposal.proposer_id),
         details,

@@ -10,8 +10,8 @@ use protocol::{
 use serde_json::{Value, json};
 
 use super::{
-    Content, ProposalDetails, ProposedText, Section, SignedPdf, Viewer, departures, policies, records, signing,
-    text::draft_in,
+    Content, OwnCopy, ProposalDetails, ProposedText, Section, SignedFile, Viewer, departures, policies, records,
+    signed_file, signing, text::draft_in,
 };
 use crate::{
     Phrase,
@@ -33,8 +33,7 @@ const MAX_SUMMARISED: usize = 2;
 pub struct OwnFiles<'a> {
     /// The clean room images that a proposed policy must admit.
     pub images: &'a [MeasuredGuest],
-    /// The digests of the voter's copies of PDF files.
-    pub copies: &'a [String],
+    pub copy: Option<&'a OwnCopy>,
 }
 
 /// A proposal with what a voter must know about it.
@@ -51,8 +50,12 @@ pub struct ProposalDecision {
     pub departures: Vec<String>,
     /// Whether the sections cover everything that is signed. Otherwise, a voter must also see the actions.
     pub is_complete: bool,
-    /// The PDF file of which the voter has yet to supply a copy.
-    pub missing_copy: Option<SignedPdf>,
+    /// Whether the voter has yet to supply a copy of a proposed file.
+    pub needs_copy: bool,
+    /// Whether the voter's copy has been compared with a text or a file.
+    pub is_copy_compared: bool,
+    /// Why the voter's copy, or the lack of one, prevents an approval.
+    pub(super) copy_obstacle: Option<String>,
     /// The contract whose sealed text a public reason could reveal.
     pub sealed_contract: Option<String>,
     /// Why the proposal could not be checked. It can still be read and rejected.
@@ -120,7 +123,9 @@ impl ProposalDecision {
             request: crate::request(actions, names),
             digest: super::digest(&json!(actions)),
             withheld: withheld(&details, &texts, viewer),
-            missing_copy: texts.iter().filter_map(ProposedText::pdf).find(|pdf| !own.copies.contains(&pdf.sha256)),
+            needs_copy: signed_file::missing_copy(&texts, own.copy).is_some(),
+            is_copy_compared: own.copy.is_some() && !texts.is_empty(),
+            copy_obstacle: signed_file::copy_obstacle(&texts, own.copy.filter(|_| !texts.is_empty())),
             details,
             sections,
             findings,
@@ -242,7 +247,8 @@ async fn text_sections(
         let budgets =
             async { if is_open { fetch_renewed_budgets(viewer.service, &text.terms).await } else { Ok(Vec::new()) } };
         let (replacement, budgets) = tokio::try_join!(text.replacement(viewer.service, viewer.names), budgets)?;
-        let compared = replacement.as_ref().filter(|replacement| replacement.texts.is_some());
+        let is_displayed = |texts: &[Value; 2]| texts.iter().all(|text| SignedFile::from_data(text).is_none());
+        let compared = replacement.as_ref().filter(|replacement| replacement.texts.as_ref().is_some_and(is_displayed));
         let compared_with = compared.map(|compared| (compared.replaced.clone(), compared.recorded.clone()));
         sections.extend(replacement.into_iter().flat_map(Section::of_replacement));
         let title = match &text.contract {
@@ -251,20 +257,24 @@ async fn text_sections(
         };
         let section = Section::new(title, Content::Text(ProposedText { compared_with, ..text.clone() }));
         sections.push(section.with_note(if text.is_sealed { "Sealed" } else { "" }));
-        sections.extend(text.pdf().map(|pdf| {
-            let copy = match own.copies {
-                [] => "has not been compared",
-                copies if copies.contains(&pdf.sha256) => "has this digest",
-                _ => "is a DIFFERENT file",
-            };
-            let facts = [("Name", pdf.name), ("SHA-256", pdf.sha256), ("Your copy", copy.to_owned())];
-            let facts = Content::Facts(facts.map(|(label, value)| (label.to_owned(), value)).into());
-            Section::new("PDF file", facts)
-                .with_note("The parties agree to this file, which cgs does not store or read.")
-        }));
+        sections.extend(copy_section(text, own.copy));
         sections.extend(Section::list("Budgets", budgets));
     }
     Ok(sections)
+}
+
+fn copy_section(text: &ProposedText, copy: Option<&OwnCopy>) -> Option<Section> {
+    let verdict = copy.map(|copy| if copy.matches(text) { "is identical" } else { "is DIFFERENT" });
+    let Some(file) = text.file() else {
+        return Some(Section::statement("Your copy", verdict?));
+    };
+    let verdict = verdict.unwrap_or("has not been compared").to_owned();
+    let facts = [("Name", file.name), ("SHA-256", file.sha256), ("Your copy", verdict)];
+    let facts = Content::Facts(facts.map(|(label, value)| (label.to_owned(), value)).into());
+    Some(
+        Section::new("File", facts)
+            .with_note("The parties agree to this file, which cgs has neither stored nor displayed."),
+    )
 }
 
 /// A party to the replaced contract also votes, but cannot read the sealed text of a replacement that excludes it.

@@ -79,6 +79,10 @@ impl Section {
         let text = match texts {
             None => Self::statement(&title, "unknown, because you cannot read both texts"),
             Some([before, after]) if before == after => Self::statement(&title, "none"),
+            Some(texts) if texts.iter().any(|text| super::SignedFile::from_data(text).is_some()) => Self::statement(
+                &title,
+                "unknown, because cgs cannot mark the changes in a file that it does not display",
+            ),
             Some([before, after]) => {
                 let both = before.as_str().zip(after.as_str());
                 let note = both.and_then(|(before, after)| describe_renumbering(before, after, TimeLimit::start()));
@@ -131,5 +135,7 @@ mod tests {
             |texts, word: &str| matches!(of_texts(texts), Content::List(items) if items[0].plain().starts_with(word));
         assert!(says(Some([json!("a"), json!("a")]), "none") && says(None, "unknown"));
         assert!(matches!(of_texts(Some([json!("a"), json!("a ")])), Content::TextChanges(_)));
+        let file = super::super::SignedFile::new("a.pdf", b"%PDF").unwrap().to_data();
+        assert!(says(Some([file.clone(), file.clone()]), "none") && says(Some([file, json!("a")]), "unknown"));
     }
 }

@@ -5,7 +5,7 @@ use client::{
 };
 use protocol::{JsonFields as _, codes};
 
-use super::{ProposalDecision, SignedPdf, document::takes_reason};
+use super::{ProposalDecision, document::takes_reason};
 use crate::{
     check::unless_refused,
     jobs::{JobVersion, is_job},
@@ -70,9 +70,7 @@ impl Caller {
 impl ProposalDecision {
     /// Returns why `cgs review` and the web UI would not sign an approval.
     pub fn obstacle(&self) -> Option<String> {
-        self.contradiction()
-            .or(self.withheld.clone())
-            .or_else(|| self.missing_copy.as_ref().map(SignedPdf::describe_missing))
+        self.contradiction().or(self.withheld.clone()).or(self.copy_obstacle.clone())
     }
 
     fn contradiction(&self) -> Option<String> {
@@ -177,12 +175,6 @@ impl DocumentBallot {
     }
 }
 
-impl SignedPdf {
-    pub fn describe_missing(&self) -> String {
-        format!("you need a copy of {:?} that has the SHA-256 digest {}", self.name, self.sha256)
-    }
-}
-
 /// Returns a contract that the actions concern, and whose text is sealed.
 pub(super) async fn sealed_contract(actions: &[Action], service: &Service) -> client::Result<Option<String>> {
     let mut seen = Vec::new();
@@ -217,7 +209,9 @@ mod tests {
             findings: Vec::new(),
             departures: Vec::new(),
             is_complete: true,
-            missing_copy: None,
+            needs_copy: false,
+            is_copy_compared: false,
+            copy_obstacle: None,
             sealed_contract: None,
             check_failure: None,
             mismatch: None,
@@ -254,12 +248,5 @@ mod tests {
         let overcome =
             |caller: Caller| as_member("ada", |viewer| caller.overcome(Some("why".into()), viewer.service).ok());
         assert_eq!((overcome(Caller::Review), overcome(Caller::OlderCommand)), (None, Some(Some("why".into()))));
-    }
-
-    #[test]
-    fn approval_requires_a_copy_of_the_pdf() {
-        let missing_copy = SignedPdf::in_data(&SignedPdf::to_data("study.pdf", b"%PDF"));
-        let obstacle = ProposalDecision { missing_copy, ..decision() }.obstacle().unwrap();
-        assert!(obstacle.contains(&crypto::sha256_hex("%PDF")), "{obstacle}");
     }
 }

@@ -2,17 +2,14 @@
 
 use client::{Action, DraftId, Names, Service, sealed_commitment};
 use protocol::JsonFields as _;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use super::SignedFile;
 use crate::{
     TextKind,
     purpose::{StatedText, read_recorded},
     terms::comparison::Replacement,
 };
-
-/// The field of a contract's data that identifies a PDF file.
-const PDF_FIELD: &str = "cgs-pdf";
 
 /// A contract or a member document, as a proposal states it.
 #[derive(Debug, Clone)]
@@ -29,13 +26,6 @@ pub struct ProposedText {
     pub terms: Value,
     /// The ID and the recorded data of the replaced contract, if another section compares the two texts.
     pub compared_with: Option<(String, Value)>,
-}
-
-/// The PDF file that is a contract's text. cgs stores only its name and digest, so each voter needs a copy (D166).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SignedPdf {
-    pub name: String,
-    pub sha256: String,
 }
 
 impl ProposedText {
@@ -69,29 +59,18 @@ impl ProposedText {
         self.text.as_ref().map(|(data, _)| data)
     }
 
-    /// Like [`Self::data`], but omits data that only identifies a PDF file, which has its own section.
+    /// Like [`Self::data`], but omits data that only identifies a file, which has its own section.
     pub fn readable(&self) -> Option<&Value> {
-        self.data().filter(|data| self.pdf().is_none_or(|pdf| **data != json!({ PDF_FIELD: pdf })))
+        self.data().filter(|data| SignedFile::from_data(data).is_none())
     }
 
-    pub fn pdf(&self) -> Option<SignedPdf> {
-        SignedPdf::in_data(self.data()?)
+    pub fn file(&self) -> Option<SignedFile> {
+        SignedFile::in_data(self.data()?)
     }
 
     /// Returns `None` unless this contract replaces another.
     pub async fn replacement(&self, service: &Service, names: &Names) -> client::Result<Option<Replacement>> {
         Replacement::fetch(service, &self.terms, &self.text, names).await
-    }
-}
-
-impl SignedPdf {
-    /// Returns the contract's data for a file with this name and content.
-    pub fn to_data(name: &str, content: &[u8]) -> Value {
-        json!({ PDF_FIELD: Self { name: name.to_owned(), sha256: crypto::sha256_hex(content) } })
-    }
-
-    pub fn in_data(data: &Value) -> Option<Self> {
-        Self::deserialize(data.get(PDF_FIELD)?).ok()
     }
 }
 

@@ -380,9 +380,9 @@ class AsyncMember:
         """See `Member.decide`."""
         return await self._threads.run(self._member.decide, document, accept=accept)
 
-    async def vote(self, on: Contract | Proposal, *, accept: bool) -> Proposal:
+    async def vote(self, on: Contract | Proposal, *, accept: bool, file: bytes | None = None) -> Proposal:
         """See `Member.vote`."""
-        return await self._threads.run(self._member.vote, on, accept=accept)
+        return await self._threads.run(self._member.vote, on, accept=accept, file=file)
 
     async def withdraw(self, proposal: Proposal) -> Proposal:
         """See `Member.withdraw`."""

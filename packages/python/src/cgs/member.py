@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import hashlib
 import io
 import json
 import os
@@ -240,17 +241,21 @@ class Member:
         self._agent.ask("POST", target, body, repeat=False, look="`cgs user-document show`")
         return self.document(document.id)
 
-    def vote(self, on: Contract | Proposal, *, accept: bool) -> Proposal:
-        """Votes on a proposed contract, or on a proposal whose actions you have fetched."""
+    def vote(self, on: Contract | Proposal, *, accept: bool, file: bytes | None = None) -> Proposal:
+        """Votes on a proposed contract, or on a proposal whose actions you have fetched.
+
+        To accept a contract that is a file, such as a PDF, pass the content of your own copy as `file`.
+        """
+        body = {} if file is None else {"copySha256": hashlib.sha256(file).hexdigest()}
         if isinstance(on, Proposal):
             if not on.actions:
                 raise ValueError("fetch the proposal with member.proposal(id) before you vote on it")
             target = path("proposals", on.id, "ballots", "vote_accept" if accept else "vote_reject")
-            return proposal_of(self._change(target))
+            return proposal_of(self._change(target, body or None))
         if on.proposal is None:
             raise ValueError(f"{on.id} had not been proposed when you read it. Fetch it again")
         target = path("contracts", on.id, "vote_accept" if accept else "vote_reject")
-        return proposal_of(self._change(target, {"proposalId": on.proposal}))
+        return proposal_of(self._change(target, {"proposalId": on.proposal, **body}))
 
     def withdraw(self, proposal: Proposal) -> Proposal:
         """Withdraws one of this member's open proposals."""

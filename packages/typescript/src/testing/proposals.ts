@@ -2,6 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 
+import { member } from "../http.js";
 import { partyOf } from "./agent.js";
 import type { Contract } from "./contract.js";
 import { type Answer, fields, invalid, Refusal, type Request, type Route } from "./server.js";
@@ -132,7 +133,12 @@ export function proposals(contract: Contract): readonly Route[] {
   };
   const vote = (id: string, request: Request): Answer => {
     const proposal = openProposal(id, "receive votes");
-    proposal.votes.set(partyOf(contract, request), request.path.endsWith("/vote_accept"));
+    const accepts = request.path.endsWith("/vote_accept");
+    const signed = member(member(proposal.draft?.data, "cgs-pdf"), "sha256");
+    if (accepts && signed !== (request.content.length > 0 ? fields(request)["copySha256"] : undefined)) {
+      throw new Refusal(400, "CopyMismatch", "Nothing was signed, because your copy does not match the proposal.");
+    }
+    proposal.votes.set(partyOf(contract, request), accepts);
     if ([...proposal.votes.values()].includes(false)) {
       end(proposal, "Rejected");
     } else if (proposal.votes.size === contract.parties.size) {

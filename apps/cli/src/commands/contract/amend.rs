@@ -51,7 +51,7 @@ pub(crate) struct AmendArgs {
     /// Add a member that provides data. It becomes a party, a reviewer and a recipient; can be repeated
     #[arg(long = "add-owner", value_name = "MEMBER", conflicts_with_all = ["parties", "first"])]
     owners: Vec<String>,
-    /// Replace the contract's text with this Markdown, Word, PDF, YAML or JSON file
+    /// Replace the contract's text with this Markdown, YAML or JSON file, or with any other file, such as a PDF
     #[arg(long, short, value_name = "FILE", conflicts_with_all = ["parties", "first"])]
     file: Option<PathBuf>,
     /// ID of the replacement [default: the contract's ID with the next number]

@@ -29,7 +29,8 @@ use crate::{
 /// A new contract's text, and the few choices from which its terms follow.
 #[derive(Debug, clap::Args)]
 pub(super) struct PresetArgs {
-    /// Create the contract from this text, in Markdown, Word, PDF, YAML or JSON, instead of proposing an existing draft
+    /// Create the contract from this file instead of proposing an existing draft. cgs displays Markdown, YAML and JSON.
+    /// Any other file, such as a PDF, is signed by its digest
     #[arg(long, short, value_name = "FILE", requires_all = ["owners", "purpose"], conflicts_with = "base")]
     file: Option<PathBuf>,
     /// What the contract is for, which decides how `cgs data provide` imports tables

@@ -152,7 +152,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     context.show(&value, || {
         let mut table = draft::describe(&now, &people);
         table.append(&terms);
-        format!("{table}\n{}\n{changes}{next}", files::display_or_location(output.path(), &now.data))
+        format!("{table}\n{}\n{changes}{next}", draft::display(output.path(), &now.data))
     })?;
     Box::pin(warn_of_risks(&now, in_force.as_ref().or(voted), session, context)).await?;
     let stored = now.whole.get("data").unwrap_or(&now.data);

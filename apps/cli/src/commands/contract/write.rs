@@ -16,7 +16,7 @@ use toolkit::{
 };
 use workflows::{
     DraftDetails, TextKind,
-    decisions::{Caller, SignedPdf},
+    decisions::{Caller, SignedFile},
     policy_change::PolicyChange,
     terms::extension::{ContractExtension, LargerBudget, NewPartyId},
 };
@@ -118,9 +118,9 @@ async fn submit(args: &ProposeArgs, session: &Session, context: &Context) -> Res
         deployment_check::warn_if_undeployable(id, &contract.data, context);
     }
     // Another member may have written the draft.
-    let pdf = SignedPdf::in_data(&contract.data).filter(|_| args.proposing.votes() && !args.preset.has_file());
-    let missing = pdf.map(|pdf| {
-        format!("{}. Propose without --vote, and then run `cgs review --copy FILE`", pdf.describe_missing())
+    let file = SignedFile::in_data(&contract.data).filter(|_| args.proposing.votes() && !args.preset.has_file());
+    let missing = file.map(|file| {
+        format!("{}. Propose without --vote, and then run `cgs review --copy FILE`", file.describe_missing())
     });
     context.warn_each(Caller::OlderCommand.overcome(missing, session)?);
     if !policy.is_empty() && contract.terms.is_none() {

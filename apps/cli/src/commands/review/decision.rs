@@ -64,7 +64,7 @@ impl Decision {
         let contract = contract.as_deref().unwrap_or_default();
         Ok(match subject {
             Subject::Proposal(id) => {
-                let own = OwnFiles { images: &review.guests, copies: review.copy.as_slice() };
+                let own = OwnFiles { images: &review.guests, copy: review.copy.as_ref() };
                 let loaded = LoadedProposal::load(id, own, session).await?;
                 let proposer = loaded.people.name(&loaded.decision.details.proposal.proposer_id);
                 let headline = format!("{proposer} proposes to {}.", loaded.decision.request);
@@ -112,6 +112,10 @@ impl Decision {
             Self::CarryOver(item) => &item.digest,
             Self::Upgrade(upgrade) => &upgrade.digest,
         }
+    }
+
+    pub(super) fn is_copy_compared(&self) -> bool {
+        matches!(self, Self::Proposal(proposal, _) if proposal.decision.is_copy_compared)
     }
 
     pub(super) fn has_digest(&self, digest: &str) -> bool {

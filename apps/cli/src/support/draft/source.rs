@@ -1,32 +1,54 @@
-//! Reads the file of a contract or document, which can also be a Word document or, for a contract, a PDF file.
+//! Reads the file of a contract or document. A contract can also be a file that cgs does not display.
+
+use std::{fs::File, io::Read as _, path::Path};
 
 use serde_json::Value;
 use toolkit::{
-    error::{Result, bail, usage},
-    files::{self, Form, Source},
+    error::{CliError, Result, usage},
+    files::{self, Source},
+    output::one_line,
 };
-use workflows::{TextKind, decisions::SignedPdf};
+use workflows::{
+    TextKind,
+    decisions::{OwnCopy, SignedFile},
+};
 
 use crate::context::Context;
 
 pub(crate) fn read_source(source: &Source, kind: TextKind, context: &Context) -> Result<Value> {
-    let path = &source.file;
+    if kind != TextKind::Contract || source.text || SignedFile::is_text(&source.file.to_string_lossy()) {
+        return source.read();
+    }
+    // JSON can have any extension, as in a temporary file.
+    source.read().or_else(|_| {
+        let file = read_file(&source.file)?;
+        context.note(format!("note: {}", file.advice()));
+        Ok(file.to_data())
+    })
+}
+
+/// Reads a voter's copy of a contract, which can be a text or any other file.
+pub(crate) fn read_copy(path: &Path) -> Result<OwnCopy> {
+    let sha256 = read_file(path)?.sha256;
+    let text = [false, true].into_iter().find_map(|text| Source { file: path.to_owned(), text }.read().ok());
+    Ok(OwnCopy { sha256, text })
+}
+
+fn read_file(path: &Path) -> Result<SignedFile> {
+    let mut content = Vec::new();
+    let reading =
+        File::open(path).and_then(|file| file.take(SignedFile::MAX_BYTES as u64 + 1).read_to_end(&mut content));
+    reading.map_err(CliError::file(path))?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
-        Some("docx") => {
-            let imported = docx::read(&files::bytes(path)?).map_err(|why| usage!("{}: {why}", path.display()))?;
-            imported.remarks.iter().for_each(|remark| context.note(format!("note: {name}: {remark}")));
-            Form::Text.parse(path, &imported.text)
+    SignedFile::new(&name, &content).map_err(|why| usage!("{}: {why}", path.display()))
+}
+
+/// Formats a contract or document for display, or reports the file that it was `saved` to.
+pub(crate) fn display(saved: Option<&Path>, data: &Value) -> String {
+    match SignedFile::from_data(data).filter(|_| saved.is_none()) {
+        Some(SignedFile { name, sha256 }) => {
+            format!("the file {name:?}, which cgs neither stores nor displays\nSHA-256: {}\n", one_line(&sha256))
         }
-        Some("pdf") if kind == TextKind::Contract => {
-            let content = files::bytes(path)?;
-            if !content.starts_with(b"%PDF") {
-                bail!("{} is not a PDF file", path.display());
-            }
-            context
-                .note(format!("note: the contract records only the name and digest of {name}. Send each party a copy"));
-            Ok(SignedPdf::to_data(&name, &content))
-        }
-        _ => source.read(),
+        None => files::display_or_location(saved, data),
     }
 }

@@ -75,7 +75,7 @@ impl TextTarget<'_> {
         context.show(&value, || {
             let mut table = describe(&now, &people);
             let end = end(&now, &people, &signers, &mut table);
-            format!("{table}\n{}{end}", files::display_or_location(output.path(), &now.data))
+            format!("{table}\n{}{end}", super::display(output.path(), &now.data))
         })?;
         text(&now).record_version(&now.version, session, context)
     }
@@ -166,7 +166,7 @@ pub(crate) async fn show(
         if let Some(terms) = &earlier.terms {
             crate::support::terms::describe(&mut table, terms, None, &people);
         }
-        format!("{table}\n{}", files::display_or_location(output.path(), &text))
+        format!("{table}\n{}", super::display(output.path(), &text))
     })
 }
 

@@ -47,6 +47,12 @@ class Proposal:
     votes: dict[str, bool] = field(default_factory=dict)
 
 
+def file_digest(draft: Draft | None) -> Any:
+    """Returns the digest of the file that a draft stands for, if any."""
+    file = draft.data.get("cgs-pdf") if draft and isinstance(draft.data, dict) else None
+    return file.get("sha256") if isinstance(file, dict) else None
+
+
 class Proposals:
     """The agents, for what the parties agree on."""
 
@@ -163,7 +169,10 @@ class Proposals:
 
     def _vote(self, id: str, request: Request) -> Answer:
         found = self._open_proposal(id, "receive votes")
-        found.votes[party_of(self.contract, request)] = request.path.endswith("/vote_accept")
+        accepts = request.path.endswith("/vote_accept")
+        if accepts and file_digest(found.draft) != (request.object().get("copySha256") if request.content else None):
+            raise RefusalError(400, "CopyMismatch", "Nothing was signed, because your copy does not match the proposal.")
+        found.votes[party_of(self.contract, request)] = accepts
         if not all(found.votes.values()):
             self._end(found, "Rejected")
         elif len(found.votes) == len(self.contract.parties):
