@@ -123,7 +123,7 @@ impl<'a> Study<'a> {
         Ok(times.map(|(what, time)| row(&format!("Time to {what} after {questions} queries (ms)"), time, 2)).collect())
     }
 
-    /// Returns the ID and request body of the next question. The IDs are hashes, like those of `cgs ask`.
+    /// Returns the ID and request body of the next question. The IDs are hashes, like those of `cgs query run`.
     fn sign_question(&self) -> Result<(String, Value)> {
         let number = self.asked.replace(self.asked.get() + 1);
         let id = format!("counts-{}", hex::encode(&sha256(&number.to_be_bytes())[..6]));

@@ -82,7 +82,7 @@ class Service:
         """Tests the member's share, takes a backup and tests the backup. Returns the metrics files."""
         files = [textfiles / "backup.prom", textfiles / "rehearsal.prom"]
         self._cgs("member", "rehearse")
-        self._cgs("ledger", "backup", "backup", "--metrics-file", files[0])
+        self._cgs("service", "backup", "backup", "--metrics-file", files[0])
         self._cgs("service", "rehearse", "backup", "--metrics-file", files[1])
         return files
 

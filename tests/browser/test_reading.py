@@ -378,7 +378,7 @@ def test_a_deployment_is_proposed_with_its_policy(browser: Browser, consortium: 
 def test_an_accepted_contract_has_a_next_version(browser: Browser, consortium: Consortium) -> None:
     """Text and terms in force are there, and it replaces the earlier one."""
     end = ("--until", "2029-01-01", "--vote")
-    made = consortium.cgs("helio", "contract", "extend", "sepsis-early-warning", *end, "--output", "json")
+    made = consortium.cgs("helio", "contract", "amend", "sepsis-early-warning", *end, "--output", "json")
     for party in ("ada-hospital", "birch"):
         consortium.cgs(party, "proposal", "vote", re.findall(r"[0-9a-f]{64}", made)[0], "--accept", "--unread")
     ada = arrive(browser, consortium, "ada-hospital")

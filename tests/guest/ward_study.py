@@ -44,7 +44,7 @@ def set_up_study(service: Service) -> Service:
 
 
 def assert_clean_room_answers(study: Service, directory: Path) -> None:
-    study.cgs("ask study wards")
+    study.cgs("query run study wards")
     room = Guest.boot("clean-room", build_room_disk(study, directory), study.binding())
     try:
         room.wait_until(lambda: bool(study.json("result list study")))
@@ -52,7 +52,7 @@ def assert_clean_room_answers(study: Service, directory: Path) -> None:
         room.power_off()
     assert "\x1b" not in room.console().partition("cgs-init: ")[2]
     assert [release["kind"] for release in study.json("key-release list study")].count("secret") == 1
-    groups = study.json("ask study wards --wait")["answer"]["groups"]
+    groups = study.json("query run study wards --wait")["answer"]["groups"]
     counts = {group["group"][0]: group["people"] for group in groups if "people" in group}
     # The margin of error is one person.
     assert counts == pytest.approx({"heart": PEOPLE * 2 / 3, "lungs": PEOPLE / 3}, abs=15)

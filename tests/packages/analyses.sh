@@ -14,38 +14,38 @@ expect() {
 }
 
 costs=(sample costs.sql --parameter youngest=18..70)
-expect 1 "query propose ${costs[*]} --bound claimed=LEAST..MOST" analysis propose "${costs[@]}"
-expect 2 'only for claimed' analysis check "${costs[@]}" --bound claimd=0..9
-expect 2 'more than once' analysis check "${costs[@]}" --unit claimed=EUR --unit claimed=USD
-expect 2 'does not use' analysis check "${costs[@]}" --parameter young=1..2
-expect 2 'ASCII letters' analysis propose "${costs[@]}" --name claims.v2
+expect 1 "query propose ${costs[*]} --bound claimed=LEAST..MOST" query propose "${costs[@]}"
+expect 2 'only for claimed' query try "${costs[@]}" --bound claimd=0..9
+expect 2 'more than once' query try "${costs[@]}" --unit claimed=EUR --unit claimed=USD
+expect 2 'does not use' query try "${costs[@]}" --parameter young=1..2
+expect 2 'ASCII letters' query propose "${costs[@]}" --name claims.v2
 printf 'SELECT COUNT(*) FROM patients\nWHERE wadr IS NULL\n' >typo.sql
-expect 1 $'\n    WHERE wadr IS NULL\n          ^\n' analysis check sample typo.sql
+expect 1 $'\n    WHERE wadr IS NULL\n          ^\n' query try sample typo.sql
 printf 'people in patients\nby patients.wadr\n' >typo.txt
-expect 1 'typo.txt:2:1: ' analysis propose sample typo.txt
-expect 1 '"line": 2' analysis check sample typo.txt --output json
-expect 2 'with --rho' analysis check sample typo.txt --epsilon 1
-expect 2 'only to SQL' analysis check sample typo.txt --bound groups=1
+expect 1 'typo.txt:2:1: ' query propose sample typo.txt
+expect 1 '"line": 2' query try sample typo.txt --output json
+expect 2 'with --rho' query try sample typo.txt --epsilon 1
+expect 2 'only to SQL' query try sample typo.txt --bound groups=1
 expect 4 'NotFound' user-document show sample.typo
 
 printf 'people in reminders and patients\nthen checkups 1 to 30 days after any reminders\nby first reminders.channel\n' >funnel.txt
-expect 0 'proposed sample.funnel to ' analysis propose sample funnel.txt
-expect 0 '"isNew": false' analysis propose sample funnel.txt --output json
-expect 5 'does not cover one answer' analysis propose sample funnel.txt --rho 2
+expect 0 'proposed sample.funnel to ' query propose sample funnel.txt
+expect 0 '"isNew": false' query propose sample funnel.txt --output json
+expect 5 'does not cover one answer' query propose sample funnel.txt --rho 2
 for party in ada birch; do
     cgs --profile $party user-document vote sample.funnel --accept --unread
 done
-ada ask sample funnel --wait
+ada query run sample funnel --wait
 
 printf 'SELECT MAX(age) FROM patients\nWHERE wadr IS NULL\n' >two.sql
-expect 1 $'or use AVG.\n\ntwo.sql:2:7: ' analysis check sample two.sql
+expect 1 $'or use AVG.\n\ntwo.sql:2:7: ' query try sample two.sql
 echo 'SELECT ward, COUNT(*) AS n, n / SUM(COUNT(*)) OVER () AS share FROM patients GROUP BY 1 ORDER BY n DESC LIMIT 1' >top.sql
-expect 0 'show groups by "N" descending, first 1' analysis propose sample top.sql
+expect 0 'show groups by "N" descending, first 1' query propose sample top.sql
 for party in ada birch; do
     cgs --profile $party user-document vote sample.top --accept --unread
 done
 for part in 'Share [1, 2]' '(of the groups shown)' 'lists 1 of the groups' '"Share" = "N" divided by total "N"'; do
-    expect 0 "$part" ask sample top --wait
+    expect 0 "$part" query run sample top --wait
 done
 
 # A recipient reads the selected figure below the SQL, and learns how the days are numbered.
@@ -54,7 +54,7 @@ ada query propose sample spread.sql --bound mean_age=0..100
 for party in ada birch; do
     cgs --profile $party user-document vote sample.spread --accept --unread
 done
-expect 0 'Centred square age' ask sample spread --wait
+expect 0 'Centred square age' query run sample spread --wait
 spread=$(ada query list sample | grep -o 'spread-[0-9a-f]\{12\}' | head -n 1)
 expect 13 'must be approved first' result review sample "$spread" --export spread.csv --plain
 ada result approve sample "$spread"

@@ -50,7 +50,7 @@ cgs table describe export --person email --data ada/export >export.json
 cgs data encrypt export/ --table export.json --key ada.key
 test "$(cgs data decrypt export.age --key ada.key --to - | grep -c north)" = 30
 
-birch analysis check trial costs.sql 2>&1 | grep 'SQL requires tables whose privacy budget is measured in rho'
+birch query try trial costs.sql 2>&1 | grep 'SQL requires tables whose privacy budget is measured in rho'
 
 cat >cost.json <<'JSON'
 {"analysis": {
@@ -68,14 +68,14 @@ for party in ada birch; do
     $party user-document vote trial.cost --accept
 done
 
-birch ask trial cost born=1940-01-01
-question=$(birch question list trial --output json | python3 -c '
+birch query run trial cost born=1940-01-01
+question=$(birch query list trial --output json | python3 -c '
 import json, sys
 print(*(question["id"] for question in json.load(sys.stdin) if question["analysis"] == "trial.cost"))')
 # The same again is the same question.
-birch ask trial cost born=1940-01-01 | grep "$question was already submitted"
-birch ask trial cost born=1940-01-01 --wait --output json >answer.json &
-ada ask trial cost born=1940-01-01 --wait
+birch query run trial cost born=1940-01-01 | grep "$question was already submitted"
+birch query run trial cost born=1940-01-01 --wait --output json >answer.json &
+ada query run trial cost born=1940-01-01 --wait
 ada result review trial "$question"
 ada result approve trial "$question"
 wait $!
@@ -87,7 +87,7 @@ birch result open trial "$question" --export answer.csv 2>&1 | grep 'already exi
 birch result open trial "$question" --export answer.txt 2>&1 | grep 'must end in .xlsx or .csv'
 
 ada consent withdraw trial --document trial.stays
-birch ask trial cost born=1940-01-01 >asked.txt 2>&1
+birch query run trial cost born=1940-01-01 >asked.txt 2>&1
 grep 'consent for the table stays has been withdrawn' asked.txt
 if grep 'will charge' asked.txt; then exit 1; fi
 
@@ -96,5 +96,5 @@ python3 -c 'import json; print(json.dumps({"contractId": "trial", "data": 1, "la
 for number in $(seq 1 18); do
     curl --silent --fail --noproxy '*' -X PUT -H content-type:application/json --data @large.json "$CGS_AGENT_URL/userdocuments/large$number"
 done
-birch ask trial cost born=1940-01-01 2>&1 | grep 'consent for the table stays has been withdrawn'
+birch query run trial cost born=1940-01-01 2>&1 | grep 'consent for the table stays has been withdrawn'
 birch user-document show trial.cost | grep 'In each row, claims.amount is capped'

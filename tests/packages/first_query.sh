@@ -9,9 +9,9 @@ WHERE p.age >= $youngest
 GROUP BY p.ward
 END
 
-cgs --profile birch analysis check sample costs.sql --parameter youngest=18..70 --bound claimed=0..3000
+cgs --profile birch query try sample costs.sql --parameter youngest=18..70 --bound claimed=0..3000
 
-cgs --profile birch analysis propose sample costs.sql --parameter youngest=18..70 --bound claimed=0..3000 \
+cgs --profile birch query propose sample costs.sql --parameter youngest=18..70 --bound claimed=0..3000 \
     --title "Costs by ward" --unit claimed=EUR
 
 for party in ada birch; do
@@ -19,9 +19,9 @@ for party in ada birch; do
     cgs --profile $party user-document vote sample.costs --accept
 done
 
-cgs --profile birch ask sample costs youngest=40
+cgs --profile birch query run sample costs youngest=40
 
-cgs --profile ada ask sample costs youngest=40 --wait
+cgs --profile ada query run sample costs youngest=40 --wait
 
 cgs --profile ada result approve sample costs-147e15fe4f2e
 

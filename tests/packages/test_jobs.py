@@ -317,7 +317,7 @@ def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties
     assert "rejected by birch" in ada("job run trial count --version 2 --set factor=2", CONFLICT)
 
     assert "from 1 to 10" in ada("job run trial count --set factor=11", ARGUMENTS)
-    assert "job run trial count" in ada("ask trial count", ARGUMENTS)
+    assert "job run trial count" in ada("query run trial count", ARGUMENTS)
     assert "NotAsker" in birch("job run trial count --set factor=2", REFUSED)
     run = ada("job run trial count --set factor=2 --wait").strip()
     assert "RunLimitReached" in ada("job run trial count --set factor=3", REFUSED)

@@ -203,7 +203,7 @@ def test_recipient_that_becomes_a_first_reviewer_during_the_run_gets_nothing(stu
     study.sign("paused", "birch:1KiB --parameter mode=paused,small")
     run = study.birch("job run study paused --set mode=paused").strip()
     script = paused_script(study.room)
-    study.accept("contract extend study --first-reviewer birch")
+    study.accept("contract amend study --first-reviewer birch")
     with suppress(ProcessLookupError):
         os.kill(script, signal.SIGCONT)
     # The runner handles one run at a time, so it has finished with the first run once it has answered another.

@@ -2,10 +2,10 @@ use clap::{Parser, Subcommand};
 
 use crate::{
     commands::{
-        analysis, attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data,
-        demo, deployment, document, event, inbox, job, join, jwt_issuer, key_release, ledger, log, login, member, node,
-        oidc, option, policy, profile, proposal, query, question, receipt, reference, result, review, room, secret,
-        service, signing, software, statement, status, user, user_document,
+        attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
+        deployment, document, event, inbox, job, join, jwt_issuer, key_release, ledger, log, login, member, node, oidc,
+        option, policy, profile, proposal, query, receipt, reference, result, review, room, secret, service, signing,
+        software, statement, status, user, user_document,
     },
     context::Global,
     subcommands::Noun,
@@ -86,13 +86,6 @@ pub(crate) enum Command {
     /// Propose and run private queries, whose answers have noise and a budget
     #[command(subcommand)]
     Query(Noun<query::QueryCommand>),
-    /// Check and propose analyses, written in SQL or in the query language
-    #[command(subcommand)]
-    Analysis(Noun<analysis::AnalysisCommand>),
-    Ask(question::AskArgs),
-    /// List the queries submitted to clean rooms
-    #[command(subcommand)]
-    Question(Noun<question::QuestionCommand>),
     /// Propose and run scripts that read the parties' data
     #[command(subcommand)]
     Job(Noun<job::JobCommand>),

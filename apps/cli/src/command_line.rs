@@ -283,7 +283,7 @@ mod tests {
 
     #[test]
     fn help_of_a_superseded_command_names_its_replacement() {
-        for (old, new) in crate::tree::SUPERSEDED.into_iter().chain([("question list", "query list")]) {
+        for (old, new) in crate::tree::SUPERSEDED {
             let help = parsed(&format!("{old} --help")).unwrap_err();
             assert!(help.contains(&format!("superseded by `cgs {new}`")), "{help}");
         }

@@ -153,12 +153,7 @@ async fn run_online(command: Command, context: &Context) -> Result {
         Command::Log(args) => commands::log::run(&args, context).await,
         Command::Event(verb) => commands::event::run(&verb, context).await,
         Command::KeyRelease(verb) => commands::key_release::run(&verb, context).await,
-        Command::Analysis(verb) => commands::analysis::run(&verb, context).await,
         Command::Query(verb) => commands::query::run(&verb, context).await,
-        Command::Ask(args) => {
-            context.online(async |session| commands::question::ask(&args, session, context).await).await
-        }
-        Command::Question(verb) => commands::question::run(&verb, context).await,
         Command::Job(verb) => commands::job::run(&verb, context).await,
         Command::Result(verb) => commands::result::run(&verb, context).await,
         Command::Oidc(verb) => commands::oidc::run(&verb, context).await,

@@ -81,7 +81,7 @@ pub(crate) const TOPICS: [Topic; 3] = [
 ];
 
 /// Earlier forms, each with the command that replaces it. They call the same code, and no hint names them.
-pub(crate) const SUPERSEDED: [(&str, &str); 15] = [
+pub(crate) const SUPERSEDED: [(&str, &str); 10] = [
     ("inbox", "status"),
     ("contract vote", "review"),
     ("proposal vote", "review"),
@@ -92,16 +92,11 @@ pub(crate) const SUPERSEDED: [(&str, &str); 15] = [
     ("result approve", "review"),
     ("result reject", "review"),
     ("table carry-over", "review"),
-    ("analysis", "query"),
-    ("ask", "query run"),
-    ("question", "query list"),
-    ("contract extend", "contract amend"),
-    ("ledger backup", "service backup"),
 ];
 
-/// Returns the command that replaces this one, if it or its parent is superseded.
+/// Returns the command that replaces this one, if it is superseded.
 pub(crate) fn replacement(path: &str) -> Option<&'static str> {
-    let (_, new) = SUPERSEDED.iter().find(|(old, _)| *old == path || path.split(' ').next() == Some(*old))?;
+    let (_, new) = SUPERSEDED.iter().find(|(old, _)| *old == path)?;
     Some(*new)
 }
 

@@ -488,7 +488,7 @@ impl FeaturedProposal {
         let risks = VoteRisks::read(service, &details.actions).await?;
         let is_short = change::is_short(&parts)
             && details.personal.is_empty()
-            && decision.missing_copy.is_none()
+            && !decision.needs_copy
             && risks.is_empty()
             && carry_over::offer(details, visit).await?.is_none();
         if is_short {

@@ -213,7 +213,7 @@ impl Analysis {
         }
         if self.askers.is_some() && !has_question {
             let message = "This analysis can only run in response to a query from one of the members listed in its \
-                 askers field. To submit a query, run `cgs ask`.";
+                 askers field. To submit a query, run `cgs query run`.";
             return Err(ApiError::forbidden(codes::QUESTION_NEEDED, message));
         }
         Ok(())

@@ -193,7 +193,7 @@ async fn backup_does_not_rely_on_removed_node() -> Result<()> {
     }
     let copy = directory.join("copy").display().to_string();
     let backup = |profiles: &Path| cgs(profiles, &["service", "backup", &copy]);
-    let before = backup(&known)?.expect_success("cgs ledger backup")?;
+    let before = backup(&known)?.expect_success("cgs service backup")?;
     let last = |said: &str| said.split_whitespace().last().map(str::to_owned);
 
     removed.signal(Signal::STOP)?;
@@ -207,7 +207,7 @@ async fn backup_does_not_rely_on_removed_node() -> Result<()> {
     // another node.
     let unconfirmed = backup(&fresh)?;
     assert_eq!(unconfirmed.code, 3, "{unconfirmed:?}");
-    let complete = backup(&known)?.expect_success("cgs ledger backup")?;
+    let complete = backup(&known)?.expect_success("cgs service backup")?;
     assert_ne!(last(&complete), last(&before), "the later transactions are there");
     Ok(())
 }

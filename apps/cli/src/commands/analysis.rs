@@ -22,30 +22,6 @@ use crate::context::{Context, Session};
 use check::CheckedAnalysis;
 use options::AnalysisArgs;
 
-/// Subcommands.
-#[derive(Debug, clap::Subcommand)]
-pub(crate) enum AnalysisCommand {
-    /// Check a query, and show its margins of error and a preview
-    ///
-    /// The query is written in a subset of SQL or in the query language. The command reads the contract's
-    /// table descriptions, translates SQL, and runs the query on synthetic rows. It changes nothing in the
-    /// service and uses no privacy budget. It exits with 1 if the query has an error or lacks a bound.
-    ///
-    /// Requires Python 3.10 or later. Missing Python packages are downloaded on first use.
-    ///
-    ///   cgs analysis check study wards.sql
-    ///   cgs analysis check study spending.sql --bound spent=0..3000 --unit spent=EUR
-    #[command(verbatim_doc_comment)]
-    Check(AnalysisArgs),
-    /// Check a query and propose it to the owners of its privacy budgets
-    ///
-    /// The approvers read the SQL, which is stored with its comments, and sign its translation.
-    ///
-    ///   cgs analysis propose study wards.sql --title "Patients by ward" --parameter youngest=18..70
-    #[command(verbatim_doc_comment)]
-    Propose(ProposeArgs),
-}
-
 #[derive(Debug, clap::Args)]
 pub(crate) struct ProposeArgs {
     #[command(flatten)]
@@ -53,15 +29,6 @@ pub(crate) struct ProposeArgs {
     /// Also approve the query, if it charges your budget
     #[arg(long)]
     vote: bool,
-}
-
-pub(crate) async fn run(verb: &AnalysisCommand, context: &Context) -> Result {
-    context
-        .online(async |session| match verb {
-            AnalysisCommand::Check(args) => check(args, session, context).await,
-            AnalysisCommand::Propose(args) => propose(args, session, context).await,
-        })
-        .await
 }
 
 pub(crate) async fn check(args: &AnalysisArgs, session: &Session, context: &Context) -> Result {

@@ -22,7 +22,7 @@ use crate::{
     },
 };
 use read::DiffArgs;
-use write::{ExtendArgs, ProposeArgs};
+use write::ProposeArgs;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -150,7 +150,6 @@ pub(crate) enum ContractCommand {
     Propose(Box<ProposeArgs>),
     Amend(amend::AmendArgs),
     Vote(vote::VoteArgs),
-    Extend(ExtendArgs),
     Diff(DiffArgs),
 }
 
@@ -278,7 +277,6 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::Propose(args) => write::propose(args, session, context).await,
                 ContractCommand::Amend(args) => amend::run(args, session, context).await,
                 ContractCommand::Vote(args) => vote::run(args, session, context).await,
-                ContractCommand::Extend(args) => write::extend(args, session, context).await,
             }
         })
         .await

@@ -41,11 +41,6 @@ const MAX_LISTED_FILES: usize = 10;
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum LedgerCommand {
-    /// Create or update a backup, as `cgs service backup` does
-    ///
-    ///   cgs ledger backup /backups/cgs
-    #[command(verbatim_doc_comment)]
-    Backup(backup::BackupArgs),
     Verify(VerifyArgs),
     Show(ShowArgs),
 }
@@ -139,7 +134,6 @@ fn parse_seqno_range(text: &str) -> Result<RangeInclusive<u64>, String> {
 
 pub(crate) fn run(verb: &LedgerCommand, context: &Context) -> Result {
     match verb {
-        LedgerCommand::Backup(args) => toolkit::runtime::async_runtime()?.block_on(backup::run(args, context)),
         LedgerCommand::Verify(args) => verify(args, context),
         LedgerCommand::Show(args) => show(args, context),
     }

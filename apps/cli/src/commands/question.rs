@@ -34,18 +34,7 @@ const MAX_NAME_CHARS: usize = 40;
 /// Highest number that the search for an unused question ID tries.
 const MAX_REPEATS: u32 = 1 << 30;
 
-/// Run an approved analysis with the given parameters
-///
-/// A clean room answers the query once and charges the budgets listed in the analysis. Like any
-/// other result, the answer must be approved by its reviewers before its recipients can read it.
-///
-/// If the same analysis has already been run with the same parameters, the command shows the existing
-/// query and charges nothing. Use --again to request a new answer.
-///
-///   cgs ask study readmissions
-///   cgs ask study readmissions youngest=60 group=patients.ward --wait
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct AskArgs {
     /// Contract ID
     contract: String,
@@ -66,17 +55,6 @@ pub(crate) struct AskArgs {
     again: bool,
 }
 
-/// Subcommands.
-#[derive(Debug, clap::Subcommand)]
-pub(crate) enum QuestionCommand {
-    /// List a contract's queries and their status
-    ///
-    ///   cgs question list study
-    ///   cgs question list study --limit 20
-    #[command(verbatim_doc_comment)]
-    List(ListArgs),
-}
-
 #[derive(Debug, clap::Args)]
 pub(crate) struct ListArgs {
     /// Contract ID
@@ -84,11 +62,6 @@ pub(crate) struct ListArgs {
     /// List only the N most recent queries, up to 1000
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1000))]
     limit: Option<u16>,
-}
-
-pub(crate) async fn run(verb: &QuestionCommand, context: &Context) -> Result {
-    let QuestionCommand::List(args) = verb;
-    context.online(async |session| list(args, session, context).await).await
 }
 
 pub(crate) async fn list(args: &ListArgs, session: &Session, context: &Context) -> Result {

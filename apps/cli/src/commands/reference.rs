@@ -271,7 +271,7 @@ mod tests {
             "\n- `--profile NAME`: Profile to use",
             "\n- `cgs contract create`: ",
             "\n- `cgs deployment spec show`: ",
-            "\n- `cgs ask`: use `cgs query run`\n",
+            "\n- `cgs inbox`: use `cgs status`\n",
         ] {
             assert!(page.contains(part), "{part}");
         }

@@ -39,9 +39,9 @@ impl Rule {
             _ if is_pinned => Self::Never,
             ("job", "show" | "approve" | "cancel" | "statement") | ("query", "show") | ("result", _) => Self::Lookup,
             ("room", "run") => Self::Start,
-            ("ask" | "review" | "analysis", _)
+            ("review", _)
             | ("job" | "query", "propose" | "run" | "try")
-            | ("contract", "amend" | "extend")
+            | ("contract", "amend")
             | ("consent", "give")
             | ("data", "provide" | "deliver")
             | ("software", "admit" | "restore")
@@ -147,11 +147,8 @@ mod tests {
             (
                 Rule::Action,
                 &[
-                    "ask c q",
-                    "analysis propose c q.sql",
                     "consent give c",
                     "contract amend c --add-owner cedar",
-                    "contract extend c --until 2099-01-01",
                     "data deliver c",
                     "data provide c t.csv",
                     "job propose c j.py",

@@ -24,7 +24,6 @@ use crate::{
     error_page::{Refusal, Result},
     form::{MultipartForm, UploadedFile},
     page,
-    text_pages::TextPages as _,
 };
 
 /// Maximum size of a form with a contract's file.

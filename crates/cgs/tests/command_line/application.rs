@@ -45,9 +45,9 @@ fn contract_party_can_be_transferred_to_new_member() {
     person.write("trial.json", &json!({"purpose": "trial"}));
     person.run_json("contract create trial --file trial.json --party member0");
     person.decide("contract propose trial");
-    let wrong = person.run_line("contract extend trial --new-id member0").expect_exit(2);
+    let wrong = person.run_line("contract amend trial --new-id member0").expect_exit(2);
     assert!(wrong.contains("ada=ada-2027"), "{wrong}");
-    let asked = person.run_json("contract extend trial --new-id member0=ada --vote");
+    let asked = person.run_json("contract amend trial --new-id member0=ada --vote");
     assert_eq!(asked["waitingFor"], json!(["ada"]), "the new member agrees as well");
     let proposal = asked["proposal"]["proposalId"].as_str().unwrap();
     ada.run_line(&format!("proposal show {proposal}")).expect_exit(0);
@@ -231,7 +231,7 @@ fn analyses_are_listed_with_their_titles() {
     person.write("trial.json", &json!({"purpose": "trial"}));
     person.run_json("contract create trial --file trial.json --party member0 --reviewer member0 --recipient member0");
     person.decide("contract propose trial");
-    let ask = || person.cgs(&["ask", "trial", "count people by ward"]).expect_exit(2);
+    let ask = || person.cgs(&["query", "run", "trial", "count people by ward"]).expect_exit(2);
     assert!(ask().contains("trial has none yet"));
     accept_document(&person, "trial.claims", &json!({"table": {}}));
     accept_document(
@@ -242,7 +242,7 @@ fn analyses_are_listed_with_their_titles() {
     person.run_json("user-document create trial.draft --contract trial --file document.json");
     let said = ask();
     assert!(said.trim_end().ends_with(r#"approved analyses in trial are: trial.wards ("Patients by ward")"#), "{said}");
-    for command in ["user-document list", "ask trial wards", "question list trial"] {
+    for command in ["user-document list", "query run trial wards", "query list trial"] {
         let said = person.run_line(command).expect_exit(0);
         assert!(said.contains("Patients by ward"), "{command}: {said}");
     }
@@ -333,7 +333,7 @@ fn invalid_argument_values_exit_with_2() {
     let (_scratch, _node, person) = with_contract();
     for command in [
         "contract show trial --version latest",
-        "contract extend trial",
+        "contract amend trial",
         "policy propose trial --host-data abc",
         "option show colour --contract trial",
         "software withdraw trial --digest xyz",

@@ -23,7 +23,7 @@ fn comparable(report: &Value) -> Vec<Value> {
 /// Runs both audits on one copy of the ledger, checks that they agree, and returns each contract's state.
 #[track_caller]
 fn agreed_states(member: &TestUser) -> Vec<String> {
-    member.run_line("ledger backup copy").expect_exit(0);
+    member.run_line("service backup copy").expect_exit(0);
     let own = member.run_json("audit report copy");
     let mut independent = Command::new("node");
     independent.arg(project().join("tools/audit/recompute.mjs")).arg(member.directory.join("copy/ledger"));

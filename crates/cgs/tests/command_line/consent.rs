@@ -96,7 +96,7 @@ fn sole_party_cannot_change_who_receives_a_strict_deposit() {
     founder.decide("contract propose study");
     birch.run_line(PUT).expect_exit(0);
     for change in
-        [&policy("study", HOST_DATA), &policy("study", &"ab".repeat(32)), "contract extend study --until 2099-01-01"]
+        [&policy("study", HOST_DATA), &policy("study", &"ab".repeat(32)), "contract amend study --until 2099-01-01"]
     {
         founder.decide(change);
         assert_eq!(study.release("study"), 403, "{change}");
@@ -125,7 +125,7 @@ fn strict_deposit_follows_its_owners_votes() {
     for change in [
         &policy("study", HOST_DATA),
         &policy("study", &"ab".repeat(32)),
-        "contract extend study --until 2099-01-01",
+        "contract amend study --until 2099-01-01",
         &format!("policy replace study --host-data {HOST_DATA}"),
     ] {
         study.agree(change);
@@ -305,7 +305,7 @@ fn consent_is_signed_but_a_withdrawal_does_not_depend_on_the_key() {
         assert_eq!(service.deposits().await?[0].state, DepositState::Deleted);
         Ok(())
     });
-    founder.run_line("ledger backup copy").expect_exit(0);
+    founder.run_line("service backup copy").expect_exit(0);
     let show = format!("ledger show copy/ledger --table {SIGNED_CONSENT}");
     let shown = founder.run_line(&show).expect_exit(0);
     assert_eq!(shown.matches("\"request\"").count(), 2, "{shown}");

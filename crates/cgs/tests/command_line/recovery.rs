@@ -452,7 +452,7 @@ fn assert_new_profile_needs_review(login: &str) {
         assert_eq!(is_held, holds, "{name}");
     }
     // The audit replays the strict profile's proposal to reopen, which is bound to the new service key (D86).
-    me.run_line("ledger backup after").expect_exit(0);
+    me.run_line("service backup after").expect_exit(0);
     me.run_line("audit report after --service-cert recovered.pem").expect_exit(0);
 }
 

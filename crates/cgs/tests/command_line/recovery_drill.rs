@@ -34,7 +34,7 @@ fn forked_service() -> (TempDir, Node, TestUser) {
     first.run_line("member rehearse").expect_exit(0);
     first.write("text.json", &json!({"text": "§ 1"}));
     first.write("snapshot.json", &json!({"actions": [{"name": "trigger_snapshot"}]}));
-    first.run_line("ledger backup early").expect_exit(0);
+    first.run_line("service backup early").expect_exit(0);
     node.kill();
     let disk = scratch.path().join("disk");
     copy(&node.directory, &disk);
@@ -58,7 +58,7 @@ fn forked_service() -> (TempDir, Node, TestUser) {
             let create = format!("contract create {name}-{contract} --file text.json");
             member.run_line(&create).expect_exit(0);
         }
-        member.run_line(&format!("ledger backup {name}")).expect_exit(0);
+        member.run_line(&format!("service backup {name}")).expect_exit(0);
     };
     history(&mut node, &first, "abandoned");
     node.kill();
@@ -153,7 +153,7 @@ fn drill_verdict_equals_outcome_of_recovery() {
     let (scratch, mut node, member) = forked_service();
     node.kill();
     let (other_scratch, mut other_node, other_member) = open_service();
-    other_member.run_line("ledger backup backup").expect_exit(0);
+    other_member.run_line("service backup backup").expect_exit(0);
     other_node.kill();
     let foreign = format!("service rehearse {}", other_scratch.path().join("backup").display());
     member.run_line(&foreign).expect_exit(14);

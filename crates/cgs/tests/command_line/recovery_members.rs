@@ -32,7 +32,7 @@ fn profile_follows_recovery_opened_by_operator_that_it_never_saw() {
         copy(me.profiles.parent().unwrap(), &scratch.path().join(name));
         TestUser::new(scratch.path(), name)
     });
-    helio.run_line("ledger backup copy").expect_exit(0);
+    helio.run_line("service backup copy").expect_exit(0);
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
     let url = &successor.url;
@@ -51,7 +51,7 @@ fn profile_follows_recovery_opened_by_operator_that_it_never_saw() {
 fn older_ledger_cannot_reinstate_a_removed_operator() {
     let (scratch, mut node, me) = open_service();
     let helio = add_operator(&me);
-    helio.run_line("ledger backup copy").expect_exit(0);
+    helio.run_line("service backup copy").expect_exit(0);
     me.decide("member remove helio");
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
@@ -69,7 +69,7 @@ fn keys_renewed_after_backup_are_reported_and_previous_keys_recover() {
         names.unwrap().push(json!("dNSName:cgs.example"));
     });
     me.run_line("member rehearse").expect_exit(0);
-    me.run_line("ledger backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     let drill = me.run_json("service rehearse copy");
     assert_eq!(drill["renewedMembers"], json!([]));
     assert_eq!(drill["remains"]["dnsNames"], json!(["cgs.example"]));
@@ -116,13 +116,13 @@ fn only_successful_backups_and_drills_write_their_metric() {
         page.trim_end().rsplit_once(' ')?.1.parse::<i64>().ok()
     };
     let before = client::now();
-    me.run_line("ledger backup copy --metrics-file backup.prom").expect_exit(0);
+    me.run_line("service backup copy --metrics-file backup.prom").expect_exit(0);
     // No member has tested its recovery share yet.
     me.run_line("service rehearse copy --metrics-file drill.prom").expect_exit(13);
     assert_eq!(timestamp("drill.prom"), None);
 
     me.run_line("member rehearse").expect_exit(0);
-    me.run_line("ledger backup copy").expect_exit(0);
+    me.run_line("service backup copy").expect_exit(0);
     me.run_line("service rehearse copy --metrics-file drill.prom").expect_exit(0);
     for name in ["backup.prom", "drill.prom"] {
         assert!((before..=client::now()).contains(&timestamp(name).unwrap()), "{name}");
@@ -130,6 +130,6 @@ fn only_successful_backups_and_drills_write_their_metric() {
 
     node.kill();
     fs::write(scratch.path().join("backup.prom"), "metric 1\n").unwrap();
-    me.run_line("ledger backup copy --metrics-file backup.prom").expect_exit(3);
+    me.run_line("service backup copy --metrics-file backup.prom").expect_exit(3);
     assert_eq!(timestamp("backup.prom"), Some(1));
 }

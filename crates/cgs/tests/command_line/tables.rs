@@ -118,7 +118,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     assert_eq!(digests(&me, "study-2"), versions);
     let copy = me.online("me", async |service| service.user_document("study-2.wards").await);
     assert_eq!(copy.data["analysis"]["tables"], json!({"patients": versions[0]}));
-    assert_eq!(me.run_json("ask study-2 wards")["analysis"], "study-2.wards");
+    assert_eq!(me.run_json("query run study-2 wards")["analysis"], "study-2.wards");
 
     // The file was encrypted for the replaced contract, so only the inherited grant covers it.
     me.run_line("table publish study-2 patients.json").expect_exit(0);

@@ -117,7 +117,7 @@ fn renewal_requires_parties_of_both_contracts() {
         accepted.contains("Privacy: rho 1 (epsilon 7.8 at delta 10⁻⁶), 1 left") && accepted.contains("right 76% of"),
         "{accepted}"
     );
-    founder.run_json("contract extend two --budget Privacy:2 --vote");
+    founder.run_json("contract amend two --budget Privacy:2 --vote");
     let extended = founder.run_line("contract show two").expect_exit(0);
     assert!(extended.contains("Privacy: rho 2 (epsilon 11.7"), "{extended}");
     let budgets = json!([{"name": "Privacy", "most": 2000}]);

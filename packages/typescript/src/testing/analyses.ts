@@ -73,7 +73,7 @@ function checkAsker(analysis: Fields, asker: string | undefined): void {
   if (askers !== undefined && asker === undefined) {
     const message =
       "This analysis can only run in response to a query from one of the members listed in its askers field. " +
-      "To submit a query, run `cgs ask`.";
+      "To submit a query, run `cgs query run`.";
     throw new Refusal(403, "QuestionNeeded", message);
   }
 }

@@ -85,14 +85,14 @@ impl LostService {
         }
         let backup = directory.join("backup").display().to_string();
         let keeper = directory.join("profiles").join(&world.consortium.first().name);
-        cgs(&keeper, &["service", "backup", &backup])?.expect_success("cgs ledger backup")?;
+        cgs(&keeper, &["service", "backup", &backup])?.expect_success("cgs service backup")?;
         let identity = world.node.identity()?;
         world.node.kill()?;
         std::fs::remove_dir_all(world.node.directory())?;
         Ok(Self { directory, keys, world, identity, state, secret_id })
     }
 
-    /// Returns the directory that `cgs ledger backup` wrote before the machine was lost.
+    /// Returns the directory that `cgs service backup` wrote before the machine was lost.
     pub(crate) fn backup(&self) -> PathBuf {
         self.directory.join("backup")
     }

@@ -23,7 +23,7 @@ pub async fn audits_accept_and_show_each_access(scene: &Scene) -> Result<()> {
     let service = &scene.service;
     let releases = service.releases().await?;
     let copy = service.directory.join("ledger-copy");
-    service.cgs("cedar", &["ledger", "backup", text(&copy)])?;
+    service.cgs("cedar", &["service", "backup", text(&copy)])?;
 
     let file = service.directory.join("report.html");
     let options = ["--contract", CONTRACT, "-o", text(&file)];

@@ -26,7 +26,7 @@ async fn d200_each_of_many_repeated_releases_is_counted_once() -> Result<()> {
     assert_eq!(service.charged().await?, ALL);
 
     let copy = service.directory.join("ledger-copy");
-    service.cgs("cedar", &["ledger", "backup", text(&copy)])?;
+    service.cgs("cedar", &["service", "backup", text(&copy)])?;
     let said = audit_report(&copy, &service.node.service_certificate(), &[])?.expect_success("cgs audit report")?;
     assert!(said.contains("no inconsistencies found"), "{said}");
     recompute(&copy, &[])?.expect_success("recompute.mjs").map(drop)

@@ -181,7 +181,7 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
 /// accepted without it. Drafts under which no reviewer could go first are rejected.
 fn d44_check_first_reviewer(stage: &ResultsFixture, room: &Sidecar) -> Result<()> {
     let [hospital, owner] = [0, 1].map(|at| stage.consortium.members[at].id.as_str());
-    let extend = ["contract", "extend", CONTRACT, "--first-reviewer", owner, "--vote"];
+    let extend = ["contract", "amend", CONTRACT, "--first-reviewer", owner, "--vote"];
     stage.run("hospital", &extend)?;
     let shown = stage.run("owner", &["proposal", "show", CONTRACT])?;
     assert!(shown.contains("firstReviewers"), "{shown}");

@@ -69,7 +69,7 @@ impl AnalysisArgs {
         }
     }
 
-    /// Formats `cgs analysis VERB` with these options.
+    /// Formats `cgs query VERB` with these options.
     pub(super) fn command(&self, verb: &str, context: &Context) -> String {
         let file = shell_word(&self.file.to_string_lossy());
         let mut words = format!("query {verb} {} {file}", shell_word(&self.contract));

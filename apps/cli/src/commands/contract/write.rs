@@ -133,23 +133,7 @@ async fn submit(args: &ProposeArgs, session: &Session, context: &Context) -> Res
     voting::propose(session, context, &actions, args.proposing).await
 }
 
-/// Propose extending an accepted contract
-///
-/// You can postpone the expiry date, raise key release limits, increase budgets, transfer a party's
-/// role to another member, or add a first reviewer. All parties must agree. Any other change requires
-/// a new contract; see `cgs contract amend`.
-///
-/// A party that renews its certificate remains a party. Use --new-id to transfer a party's role to a
-/// different member, who must also agree. That member then votes, reviews and receives results in the
-/// party's place.
-///
-///   cgs contract extend trial --until 2027-12-31 --vote
-///   cgs contract extend trial --limit "secret data-key: 40"
-///   cgs contract extend trial --budget "privacy of vitals-2025: 12"
-///   cgs contract extend trial --new-id ada=ada-2027
-///   cgs contract extend trial --first-reviewer ada
 #[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
 pub(crate) struct ExtendArgs {
     /// Contract ID
     pub(super) id: String,

@@ -108,7 +108,7 @@ fn crontab_line(program: &Path, profiles: &Path, profile: &str, directory: &Path
     let profile = shell_word(profile);
     let metrics = metrics.map(|file| format!(" --metrics-file {}", shell_path(file)));
     let metrics = metrics.unwrap_or_default();
-    let command = format!("{program} --profile-dir {profiles} --profile={profile} ledger backup {directory}{metrics}");
+    let command = format!("{program} --profile-dir {profiles} --profile={profile} service backup {directory}{metrics}");
     format!("0 * * * * {} > /dev/null", command.replace('%', "\\%"))
 }
 
@@ -149,7 +149,7 @@ mod tests {
             Path::new("/backups/100%"),
             Some(Path::new("/metrics/backup.prom")),
         );
-        let command = "/usr/local/bin/cgs --profile-dir /srv/ada/cgs --profile=ada ledger backup";
+        let command = "/usr/local/bin/cgs --profile-dir /srv/ada/cgs --profile=ada service backup";
         assert!(line.starts_with(&format!("0 * * * * {command} ")), "{line}");
         let end = " --metrics-file /metrics/backup.prom > /dev/null";
         assert!(line.contains("100\\%") && line.ends_with(end), "{line}");

@@ -1,4 +1,4 @@
-//! Formats questions as the arguments of `cgs ask`.
+//! Formats questions as the arguments of `cgs query run`.
 
 use client::Question;
 use crypto::shell_word;
@@ -6,7 +6,7 @@ use itertools::Itertools;
 use serde_json::Value;
 use toolkit::output::one_line;
 
-/// Formats a question's analysis and parameter values as `cgs ask` arguments.
+/// Formats a question's analysis and parameter values as `cgs query run` arguments.
 pub(super) fn format_question(question: &Question) -> String {
     let text = format!("{} {}", one_line(&question.analysis), format_values(question));
     text.trim_end().to_owned()

@@ -20,7 +20,7 @@ pub(super) async fn show(proposal: &LoadedProposal, session: &Session, context: 
         review::record_proposal(&decision.details.proposal.id, &decision.details.actions, session, context)?;
     }
     let Some(why) = decision.obstacle() else { return Ok(true) };
-    let advice = if decision.missing_copy.is_some() { ". Pass it with --copy FILE" } else { "" };
+    let advice = if decision.needs_copy { ". Pass it with --copy FILE" } else { "" };
     context
         .note(format!("error: you cannot approve this proposal, because {}{advice}", toolkit::output::one_line(&why)));
     Ok(false)

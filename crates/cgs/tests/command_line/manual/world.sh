@@ -249,7 +249,7 @@ all_confirm() {
 
 machine_is_lost() {
     as ada
-    cgs ledger backup backup
+    cgs service backup backup
     cgs service certificate > service_cert.pem
     stop_node
     rm -r "$world/at/server"
@@ -264,7 +264,7 @@ members_rehearse() {
     done
     as ada
     rm -r -f backup
-    cgs ledger backup backup
+    cgs service backup backup
 }
 
 cedar_helps_to_recover() {

@@ -7,7 +7,7 @@ use super::{Consortium, succeed};
 fn strict_drill_fails_for_backup_of_another_service() {
     let [own, other] = [(); 2].map(|()| Consortium::found());
     for consortium in [&own, &other] {
-        succeed(&consortium.founder, &["member rehearse", "ledger backup copy"]);
+        succeed(&consortium.founder, &["member rehearse", "service backup copy"]);
     }
     let foreign = format!("service rehearse {}", other.founder.directory.join("copy").display());
     own.founder.run_line(&foreign).expect_exit(14);

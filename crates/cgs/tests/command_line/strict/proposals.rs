@@ -31,7 +31,7 @@ fn d86_strict_proposal_is_rejected_by_another_service() {
     succeed(&here, &["profile strict"]);
     let refused = submit_to_both().unwrap_err();
     assert!(matches!(&refused, ClientError::Refused { code, .. } if code == "ProposalFailedToValidate"), "{refused}");
-    succeed(&here, &["ledger backup copy", "audit report copy --service-cert node/service_cert.pem"]);
+    succeed(&here, &["service backup copy", "audit report copy --service-cert node/service_cert.pem"]);
 }
 
 #[test]

@@ -68,7 +68,7 @@ def check_asker(analysis: Mapping[str, Any], asker: str | None) -> None:
     if askers is not None and asker is None:
         message = (
             "This analysis can only run in response to a query from one of the members listed in its askers field. "
-            "To submit a query, run `cgs ask`."
+            "To submit a query, run `cgs query run`."
         )
         raise RefusalError(403, "QuestionNeeded", message)
 
