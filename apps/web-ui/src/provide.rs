@@ -14,7 +14,7 @@ use axum::{
 use client::{AccessWithdrawal, Service};
 use http::StatusCode;
 use operations::data::{
-    column_check::{self, HIDDEN_CELLS, has_hidden_cells},
+    column_check,
     provide::{self, Content, CurrentData, Deleted, Delivery, Handling, ProvidedData, Removal, Request, Source, Wish},
     services::KeyChoices,
 };
@@ -157,11 +157,11 @@ async fn receive(
     match prepared.as_ref().map(|(_, handling)| *handling) {
         Ok(Handling::Table(Purpose::Jobs)) => return Ok(redirect_to(&import::url(&contract, &file.id))),
         Ok(Handling::Table(Purpose::Queries)) => prepared = Err(CliError::usage(FOR_QUERIES)),
-        Ok(Handling::Raw)
-            if !file.fields.is_raw && check(&file, |name, content| has_hidden_cells(name, content)).await? =>
-        {
-            let cure = "Delete them, or tick the box below to store the file as it is, and choose the file again";
-            prepared = Err(CliError::usage(format!("The workbook {HIDDEN_CELLS}. {cure}.")));
+        Ok(Handling::Raw) if !file.fields.is_raw => {
+            if let Some(why) = check(&file, |name, content| column_check::check_hidden_cells(name, content)).await? {
+                let cure = "Save it as CSV, or tick the box below to store it as it is, and choose the file again";
+                prepared = Err(CliError::usage(format!("Nothing was stored, because {why}. {cure}.")));
+            }
         }
         _ => {}
     }

@@ -73,7 +73,12 @@ impl<'a> RemovalDecision<'a> {
     /// script continues only if the removal closes nothing.
     pub(crate) async fn confirm(&self, contract: &str, key: &str, name: &str, session: &Session) -> Result<bool> {
         let context = self.context;
-        if !self.options.keep {
+        if self.options.keep {
+            let id = format!("{}_{key}", session.me().unwrap_or_default());
+            if session.secrets(contract).await?.iter().all(|stored| *stored != id) {
+                bail!("you have no data or secret named {name:?} in {contract}, so no pause was lifted");
+            }
+        } else {
             let closing = session.pause_secret(contract, key).await?;
             self.is_paused.set(true);
             if closing.is_empty() && !(self.always_asks && context.is_interactive()) {
@@ -93,7 +98,7 @@ impl<'a> RemovalDecision<'a> {
         }
         session.resume_secret(contract, key).await?;
         context.show(&json!({ "contractId": contract, "name": name, "kept": true }), || {
-            format!("kept {name} in {contract}, and lifted the removal's pause")
+            format!("kept {name} in {contract}, which no longer waits for a removal")
         })?;
         Ok(false)
     }

@@ -19,9 +19,6 @@ pub const ADVICE: &str = "One cell of text can make a script read a whole column
     message can then show every value to whoever reads the output first. Provide the file as a table (--table), or \
     write plain numbers such as 1200.50 and leave missing values empty.";
 
-/// What is wrong with a workbook that [`has_hidden_cells`], for use after its name.
-pub const HIDDEN_CELLS: &str = "has hidden sheets, rows or columns, which would be stored with it";
-
 const TABLE_FORMATS: [&str; 4] = ["csv", "tsv", "xlsx", "parquet"];
 /// Formats that are often something other than a table, so that a failure to read them is not reported.
 const POSSIBLE_TABLE_FORMATS: [&str; 6] = ["", "gz", "txt", "dat", "tab", "psv"];
@@ -57,15 +54,26 @@ pub fn warnings(name: &str, content: impl Read) -> Vec<String> {
     check([(name.to_owned(), content.into())])
 }
 
-/// Returns the first workbook at or below `path` that has hidden values.
-pub fn find_hidden_cells(path: &Path) -> Option<PathBuf> {
+/// Applies [`check_hidden_cells`] to every file at or below `path`.
+pub fn find_hidden_cells(path: &Path) -> Option<String> {
     let mut files = files_in(path).into_iter().filter(|file| file.is_file());
-    files.find(|file| File::open(file).is_ok_and(|content| has_hidden_cells(&file.to_string_lossy(), content)))
+    files.find_map(|file| check_hidden_cells(&file.to_string_lossy(), File::open(&file).ok()?))
 }
 
-/// Returns whether the file `name` is a workbook with hidden values.
-pub fn has_hidden_cells(name: &str, content: impl Read) -> bool {
-    has_format(name, &["xlsx", "xlsm"]) && Source::from(content).has_hidden_values().unwrap_or(false)
+/// Says why the file `name` could contain values that its owner does not see, if it is such a workbook.
+pub fn check_hidden_cells(name: &str, content: impl Read) -> Option<String> {
+    let found = match format_of(name).trim_end_matches(".gz") {
+        "xlsx" | "xlsm" => Source::from(content).has_hidden_values().ok(),
+        "xls" | "xlsb" | "ods" => None,
+        _ => return None,
+    };
+    match found {
+        Some(false) => None,
+        Some(true) => Some(format!("{name:?} has hidden sheets, rows or columns, which would be stored with it")),
+        None => {
+            Some(format!("cgs cannot check {name:?} for hidden sheets, rows or columns, which would be stored with it"))
+        }
+    }
 }
 
 fn files_in(path: &Path) -> Vec<PathBuf> {

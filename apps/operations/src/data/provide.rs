@@ -143,7 +143,7 @@ pub fn provide<'a>(
         let reading = Box::pin(KnownExclusions::read(contract, name, owner));
         let (lineage, known) = tokio::try_join!(Lineage::read_current(contract, owner.service), reading)?;
         if let Content::Table(table) = &content {
-            Box::pin(known.check_new_table(table.description(), contract, name, owner)).await?;
+            Box::pin(known.check_new_table(table, contract, name, owner)).await?;
         }
         let exclusions = content.exclusions(&known.all);
         let update = known.update_to(&exclusions)?;

@@ -129,12 +129,10 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
         }
     }
     // Without the column that selects them, the rows that the owner has left out would be read.
-    let is_given_up = |name: &String| {
-        options.columns.iter().any(|(own, choice)| own.to_lowercase() == *name && choice.has(Flag::Removed))
-    };
-    remembered.retain(|name, _| !unmatched.contains_key(name) && !is_given_up(name));
-    if let Some((name, _)) = remembered.iter().find(|(_, choice)| choice.drops_rows()) {
-        return Err(ImportError::MissingColumn(name.clone()));
+    let given_up = chosen_removals(options);
+    remembered.retain(|name, choice| choice.drops_rows() && !unmatched.contains_key(name) && !given_up.contains(name));
+    if let Some((name, _)) = remembered.pop_first() {
+        return Err(ImportError::MissingColumn(name));
     }
     let mut choices = all_choices(options);
     if let Some(described) = &options.described {
@@ -144,14 +142,6 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
             if choice.kind.is_none() {
                 *choice = choice.clone().merged(&Flag::Removed.into());
             }
-        }
-    } else if let Some((missing, _)) = remembered.pop_first() {
-        let is_known = |name: &String| agreed_names.contains(name) || choices.contains_key(name);
-        let named = part.names.iter().zip(&part.headers).filter(|(_, header)| !header.is_empty());
-        let new: Vec<String> =
-            named.map(|(name, _)| name).filter(|name| !is_known(&name.to_lowercase())).cloned().collect();
-        if !new.is_empty() {
-            return Err(ImportError::RenamedColumn { missing, new });
         }
     }
     let mut order = Vec::new();
@@ -190,6 +180,30 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
         })
     });
     Ok(columns.collect())
+}
+
+/// Fails if a removed column is missing, and could be one of the new `columns` under another name.
+pub(super) fn check_renames(columns: &[Column], options: &Options) -> Result<(), ImportError> {
+    let present: HashSet<String> = columns.iter().map(|column| column.name.to_lowercase()).collect();
+    let remembered = remembered_choices(options);
+    let chosen = chosen_removals(options);
+    let mut missing = remembered.keys().filter(|name| !present.contains(*name) && !chosen.contains(*name));
+    // Each column that the owner now removes stands for one that is missing.
+    let renamed = chosen.iter().filter(|name| present.contains(*name) && !remembered.contains_key(*name)).count();
+    let new = columns.iter().filter(|column| column.agreed.is_none() && column.choice.is_empty());
+    let new: Vec<String> = new.map(|column| column.name.clone()).collect();
+    match missing.nth(renamed) {
+        Some(missing) if !new.is_empty() && options.described.is_none() => {
+            Err(ImportError::RenamedColumn { missing: missing.clone(), new })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the lower-case names of the columns that the owner removes in this import.
+fn chosen_removals(options: &Options) -> HashSet<String> {
+    let removed = options.columns.iter().filter(|(_, choice)| choice.has(Flag::Removed));
+    removed.map(|(name, _)| name.to_lowercase()).collect()
 }
 
 fn remembered_choices(options: &Options) -> BTreeMap<String, ColumnChoice> {

@@ -27,8 +27,8 @@ pub enum ImportError {
     MissingColumn(String),
     /// A removed column is missing, so one of the new columns can be the same column under another name.
     #[error(
-        "the file lacks the column {missing:?}, which you left out, and has the new columns {}. If it was renamed, leave \
-         it out with --column NAME=removed. Otherwise, pass {option}",
+        "the file lacks the column {missing:?}, which you left out. If it is now one of {}, leave that out with --column \
+         NAME=removed. If it is gone, confirm that with {option}",
         format_names(.new),
         option = option(.missing, "removed")
     )]

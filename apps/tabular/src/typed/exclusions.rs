@@ -34,9 +34,18 @@ impl Exclusions {
         self.columns.get(&header.to_lowercase()).is_some_and(|choice| choice.has(Flag::Removed))
     }
 
+    /// Returns a removed column that is not among the `headers`, and may therefore have another name.
+    pub fn missing_from(&self, headers: &[String]) -> Option<&str> {
+        self.columns.keys().map(String::as_str).find(|name| headers.iter().all(|header| header.to_lowercase() != *name))
+    }
+
     /// Returns a column by which rows are left out.
     pub fn row_filter(&self) -> Option<&str> {
         self.columns.iter().find(|(_, choice)| choice.drops_rows()).map(|(name, _)| name.as_str())
+    }
+
+    pub fn has_columns(&self) -> bool {
+        !self.columns.is_empty()
     }
 
     pub fn is_empty(&self) -> bool {

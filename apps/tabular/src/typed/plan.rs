@@ -5,7 +5,7 @@ use std::{collections::HashSet, path::PathBuf};
 use super::{
     Options,
     choice::Flag,
-    columns::{Column, all_choices},
+    columns::{Column, all_choices, check_renames},
     error::{ImportError, Question, QuestionKind},
     input::Listing,
     report::{ColumnReport, NormalisationKind as Code, Normalisations, Report},
@@ -91,6 +91,7 @@ impl Plan {
         if columns.iter().all(Column::is_removed) {
             return Err(if columns.is_empty() { ImportError::Empty } else { ImportError::AllRemoved });
         }
+        check_renames(&columns, options)?;
         // A removed column that this file lacks can return in the next one.
         let chosen = all_choices(options).into_iter().filter(|(_, choice)| choice.has(Flag::Removed));
         schema.removed = chosen.map(|(name, _)| (name, Flag::Removed.into())).collect();

@@ -108,6 +108,10 @@ fn d208_removed_column_does_not_return_under_another_name() {
         let refused = refusal(renamed, &options);
         assert!(matches!(refused, ImportError::RenamedColumn { missing, new } if missing == "ssn" && new == expected));
     }
+    let answered = Options { excluded: first.schema().exclusions(), ..choices("social=removed") };
+    assert_eq!(import(renamed, &answered), "n integer / 1");
+    assert!(matches!(refusal("n,\n1,ZZ-1\n", &after(&first, "")), ImportError::RenamedColumn { .. }));
+    assert_eq!(import("n,\n1,\n", &after(&first, "")), "n integer / 1");
     let decided = plan(&upload(renamed), &after(&first, "social=removed")).unwrap();
     assert_eq!(content(&decided), "n integer / 1");
     assert_eq!(import(renamed, &after(&decided, "")), "n integer / 1");

@@ -250,11 +250,10 @@ async fn read(
         }
         Handling::Raw => {
             if !args.raw
-                && let Some(file) = column_check::find_hidden_cells(&args.path)
+                && let Some(why) = column_check::find_hidden_cells(&args.path)
             {
                 bail!(
-                    "nothing was provided, because {file:?} {}. To leave them out, pass --table, or else --raw",
-                    column_check::HIDDEN_CELLS
+                    "nothing was provided, because {why}. Import it as .xlsx or CSV with --table, or else pass --raw"
                 );
             }
             let has_warnings = column_check::warn(&args.path, context.reporter());

@@ -4,12 +4,15 @@ use std::io;
 
 use client::ContractState;
 use protocol::terms::Terms;
-use tabular::{Table, typed::Exclusions};
+use tabular::typed::Exclusions;
 use toolkit::error::{Result, usage};
 use workflows::{TextKind, if_available};
 
 use super::{journal, lineage::Lineage};
-use crate::data::{owner::Owner, table::own_table};
+use crate::data::{
+    owner::Owner,
+    table::{CheckedTable, described_headers, own_table, undescribed_columns},
+};
 
 /// The exclusions that apply to a data set's next version.
 #[derive(Debug)]
@@ -54,21 +57,31 @@ impl KnownExclusions {
         Ok(Self { all, amended, stored })
     }
 
-    /// Refuses a new table for queries that would contain what an import has left out. Descriptions cannot drop rows, and
+    /// Refuses a new table for queries that could contain what an import has left out. Descriptions cannot drop rows, and
     /// need their person column.
-    pub(super) async fn check_new_table(&self, table: &Table, contract: &str, name: &str, owner: &Owner<'_>) -> Result {
-        let person = table.person.header();
-        let left_out = match self.all.row_filter() {
-            Some(column) => format!("rows by the column {column:?}"),
-            None if self.all.removes(person) => format!("the column {person:?}"),
-            None => return Ok(()),
-        };
-        if own_table(contract, name, owner.service).await?.is_some() {
+    pub(super) async fn check_new_table(
+        &self,
+        table: &CheckedTable,
+        contract: &str,
+        name: &str,
+        owner: &Owner<'_>,
+    ) -> Result {
+        if !self.all.has_columns() || own_table(contract, name, owner.service).await?.is_some() {
             return Ok(());
         }
+        let description = table.description();
+        let person = description.person.header();
+        let mut headers = undescribed_columns(description, table.original()).await?;
+        headers.extend(described_headers(description).map(str::to_owned));
+        let left_out = match (self.all.row_filter(), self.all.missing_from(&headers)) {
+            (Some(column), _) => format!("rows by the column {column:?}"),
+            _ if self.all.removes(person) => format!("the column {person:?}"),
+            (_, Some(column)) => format!("the column {column:?}, which may have been renamed"),
+            _ => return Ok(()),
+        };
         Err(usage!(
-            "nothing was provided, because earlier versions of {name} left out {left_out}, which this table for queries \
-             would contain. Make sure that the file has only what you want to provide, and give the table another name"
+            "nothing was provided, because earlier versions of {name} left out {left_out}. Make sure that the file has \
+             only what you want to provide, and give the table for queries another name"
         ))
     }
 

@@ -244,11 +244,15 @@ fn d208_column_outside_a_description_stays_out_of_a_replacement_for_jobs() {
 
 #[test]
 #[ignore = "slow"]
-fn d208_table_for_queries_restores_neither_dropped_rows_nor_a_removed_person_column() {
+fn d208_table_for_queries_restores_nothing_that_an_import_left_out() {
     let site = site();
     let rows: String = (0..60).map(|number| format!("p{number}@mail.example,{}\n", ["yes", ""][number % 2])).collect();
     site.write("people.csv", &format!("email,consent\n{rows}"));
-    let cases = [("filtered", "consent=drop-empty", "rows by the column"), ("anonymous", "email=removed", "\"email\"")];
+    let cases = [
+        ("filtered", "consent=drop-empty", "rows by the column"),
+        ("anonymous", "email=removed", "\"email\""),
+        ("renamed", "consent=removed", "may have been renamed"),
+    ];
     for (name, choice, _) in cases {
         provide(&site, &format!("lab people.csv --name {name} --column {choice}"));
         site.owner.run_json(&format!("data remove lab {name}"));
@@ -256,6 +260,7 @@ fn d208_table_for_queries_restores_neither_dropped_rows_nor_a_removed_person_col
     site.owner.run_json(&format!("contract create next --file text.json --replaces lab --for queries {ROLES}"));
     site.owner.decide("contract propose next");
     site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+    site.write("people.csv", &format!("email,agreed\n{rows}"));
     for (name, _, expected) in cases {
         let line = format!("data provide next people.csv --name {name} --publish-values --allow-trusted-host");
         let said = site.owner.run_line(&line).expect_exit(1);
@@ -270,7 +275,9 @@ fn d209_workbook_with_hidden_cells_is_stored_as_it_is_only_on_request() {
     let site = Site::new(&["plain"]);
     fs::create_dir(site.path("books")).unwrap();
     fs::write(site.path("books/book.xlsx"), WORKBOOK).unwrap();
-    for path in ["books/book.xlsx", "books"] {
+    site.write("book.ods", "PK");
+    site.write("damaged.xlsx", "PK\x03\x04");
+    for path in ["books/book.xlsx", "books", "book.ods", "damaged.xlsx"] {
         let said = site.owner.run_line(&format!("data provide plain {path} --allow-trusted-host")).expect_exit(1);
         assert!(said.contains("hidden sheets, rows or columns"), "{said}");
     }
@@ -302,6 +309,7 @@ fn d211_pause_shows_in_the_tables_state_and_outlasts_the_acceptance_of_an_amendm
     let server = Server::start(Interface::WebUi, &site.owner, "me");
     let page = server.client("lea").get("/ui/contracts/study/tables/visits").text;
     assert!(page.contains("has decided whether to remove it") && !page.contains("can be used in queries"), "{page}");
+    site.owner.run_line("secret delete study misspelt --keep").expect_exit(1);
     site.owner.run_json("secret delete study visits --keep");
     assert_eq!(site.owner.run_json("table list study")[0]["state"], "available");
 
