@@ -245,7 +245,9 @@ pub(crate) async fn render_next_steps(
         me: visit.me(),
         seen: seen(&now.signed()),
         deciders: voters_sentence(now, visit).await?,
-        may_have_reason: now.seal == Seal::None && now.kind != TextKind::UserDocument,
+        may_have_reason: now.seal == Seal::None
+            && now.kind != TextKind::UserDocument
+            && workflows::decisions::SignedFile::in_data(&now.data).is_none(),
         mistake: deployment::mistake(&now.data).filter(|_| now.kind == TextKind::Contract),
         obstacle,
     };

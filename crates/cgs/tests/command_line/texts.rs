@@ -163,7 +163,11 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
     // Windows line endings do not count as changes.
     fs::write(scratch.path().join("c.txt"), &text).unwrap();
     fs::write(scratch.path().join("d.txt"), format!("\u{feff}{}", changed.replace('\n', "\r\n"))).unwrap();
-    let hint = person.run_line("contract create trial --file c.txt").expect_exit(1);
+    person.run_line("contract create plain --file c.txt").expect_exit(0);
+    assert_eq!(person.run_json("contract show plain")["data"], text);
+    fs::write(scratch.path().join("tmp.Ab3dE9"), "{\"purpose\": 1,}").unwrap();
+    assert!(person.run_line("contract create typo --file tmp.Ab3dE9").expect_exit(1).contains("trailing comma"));
+    let hint = person.run_line("document create annex --contract plain --file c.txt").expect_exit(1);
     assert!(hint.contains("pass --text"), "{hint}");
     let version = person.run_json("contract create trial --text --file c.txt")["version"].as_str().unwrap().to_owned();
     let shown = person.run_line("contract show trial --to back.txt").expect_exit(0);

@@ -16,15 +16,24 @@ use workflows::{
 use crate::context::Context;
 
 pub(crate) fn read_source(source: &Source, kind: TextKind, context: &Context) -> Result<Value> {
-    if kind != TextKind::Contract || source.text || SignedFile::is_text(&source.file.to_string_lossy()) {
-        return source.read();
+    let why = match source.read() {
+        Err(why) if kind == TextKind::Contract && !source.text && !is_meant_as_json(&source.file) => why,
+        read => return read,
+    };
+    if source.file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("txt")) {
+        return Source { file: source.file.clone(), text: true }.read();
     }
-    // JSON can have any extension, as in a temporary file.
-    source.read().or_else(|_| {
-        let file = read_file(&source.file)?;
-        context.note(format!("note: {}", file.advice()));
-        Ok(file.to_data())
-    })
+    if SignedFile::is_text(&source.file.to_string_lossy()) {
+        return Err(why);
+    }
+    let file = read_file(&source.file)?;
+    context.note(format!("note: {}", file.advice()));
+    Ok(file.to_data())
+}
+
+/// JSON can have any extension, as in a temporary file, and a mistake in it must not make it a signed file.
+fn is_meant_as_json(path: &Path) -> bool {
+    !path.is_file() || files::text(path).is_ok_and(|text| text.trim_start().starts_with(['{', '[']))
 }
 
 /// Reads a voter's copy of a contract, which can be a text or any other file.
