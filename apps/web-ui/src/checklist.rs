@@ -153,6 +153,7 @@ pub(crate) fn task_url(task: &Task, contract: &str) -> String {
         TaskAction::CarryOver { .. }
         | TaskAction::ProvideData { .. }
         | TaskAction::ProvideAgain
+        | TaskAction::RemoveOrKeep { .. }
         | TaskAction::DeliverFile { .. }
         | TaskAction::PublishTable { .. }
         | TaskAction::AllowTrustedHost { .. } => Tab::Data.url(contract),

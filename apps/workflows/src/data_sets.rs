@@ -44,6 +44,9 @@ pub struct DataSet {
     pub size: Option<u64>,
     /// When the owner last granted the data, in seconds since the Unix epoch.
     pub granted_at: Option<i64>,
+    /// Whether the owner has paused the data to decide whether to remove it.
+    #[serde(rename = "awaitingRemoval", skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_removal: bool,
     /// `None` for files and folders, and for imported tables whose owners do not share the columns.
     pub columns: Option<Vec<SharedColumn>>,
 }
@@ -72,7 +75,8 @@ impl DataSets {
     /// # Errors
     /// Fails if a request to the service fails, with code `NotParty` unless the caller is a party.
     pub async fn read(service: &Service, contract: &str) -> client::Result<Self> {
-        let inputs = crate::if_available(service.described_inputs(contract).await)?;
+        let (inputs, pauses) = tokio::join!(service.described_inputs(contract), service.secret_pauses(contract));
+        let inputs = crate::if_available(inputs)?;
         let status = service.contract_terms(contract).await?;
         let terms = in_force(&status);
         let mut tables = Vec::new();
@@ -91,11 +95,12 @@ impl DataSets {
                 }
             }
         }
-        Ok(Self {
-            all: combine(grants, tables.iter().zip(states), &times),
-            has_only_tables: inputs.is_none(),
-            replaced_by: status.replaced_by,
-        })
+        let pauses = pauses?;
+        let mut all = combine(grants, tables.iter().zip(states), &times);
+        for data in &mut all {
+            data.awaits_removal = pauses.contains(&(SecretId::new(&data.owner, &data.name).to_string(), true));
+        }
+        Ok(Self { all, has_only_tables: inputs.is_none(), replaced_by: status.replaced_by })
     }
 }
 
@@ -109,10 +114,10 @@ impl DataSet {
             DataKind::File { format } => format!("file ({format})"),
             DataKind::Folder { format } => format!("folder ({format})"),
         };
-        match self.size {
-            Some(size) => format!("{kind}, {}", format_size(size)),
-            None => kind,
-        }
+        let size = self.size.map(|size| format!(", {}", format_size(size))).unwrap_or_default();
+        // A table for queries has the pause in its state.
+        let is_marked = self.awaits_removal && !matches!(self.kind, DataKind::QueryTable { .. });
+        format!("{kind}{size}{}", if is_marked { ", paused before a removal" } else { "" })
     }
 
     /// Returns whether this is an imported table whose columns the service does not report.
@@ -138,6 +143,7 @@ impl DataSet {
             // The granted file of a data set with parts is only their index.
             size: input.size.filter(|_| parts.is_none()),
             granted_at: times.0.get(&(input.owner.clone(), input.data.clone())).copied(),
+            awaits_removal: false,
             columns: grant.columns.clone(),
         }
     }
@@ -179,6 +185,7 @@ fn combine<'a>(
             kind: DataKind::QueryTable { state },
             size: grant.and_then(|grant| grant.size),
             granted_at: grant.and_then(|grant| grant.granted_at),
+            awaits_removal: false,
             columns: Some(described_columns(&table.newest().table)),
         });
     }

@@ -275,6 +275,9 @@ fn command(action: &TaskAction, contract: Option<&str>, context: &Context) -> St
         },
         TaskAction::CarryOver { .. } | TaskAction::Approve { .. } | TaskAction::Review { .. } => "review".into(),
         TaskAction::Upgrade { node } => format!("review {}", shell_word(short(node))),
+        // A name that another member has chosen must not become an option.
+        TaskAction::RemoveOrKeep { name } if name.starts_with('-') => format!("data list {contract}"),
+        TaskAction::RemoveOrKeep { name } => format!("data remove {contract} {}", shell_word(name)),
         TaskAction::DeliverFile { .. } => format!("data deliver {contract}"),
         TaskAction::GiveConsent => format!("consent give {contract}"),
     }

@@ -55,7 +55,10 @@ impl PurposeChoice {
 pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>, is_epsilon: bool) -> Result<Option<String>> {
     match purpose.check_terms(terms.as_ref()) {
         Ok(()) if purpose == Purpose::Jobs && terms.iter().any(|terms| !terms.list(key::BUDGETS).is_empty()) => {
-            Err(argument!("a contract for jobs cannot have a budget, which its jobs would bypass"))
+            Err(argument!(
+                "a contract for jobs cannot have a budget, which its jobs would bypass. To drop the budget \
+ of a replaced contract, give the other terms with --terms FILE"
+            ))
         }
         Ok(()) => Ok(None),
         Err(MissingTerm::Results) => Err(argument!(

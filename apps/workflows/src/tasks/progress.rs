@@ -49,6 +49,8 @@ pub(super) struct Progress {
     pub(super) trusting_owners: Vec<String>,
     /// The owners whose secrets are withheld until they approve the policy.
     pub(super) withheld: Vec<String>,
+    /// The IDs of the secrets that their owners have paused before a removal.
+    pub(super) paused: Vec<String>,
     /// The countersigners that have left, and can never provide data again.
     pub(super) departed: Vec<String>,
     pub(super) deliveries: Deliveries,
@@ -70,7 +72,7 @@ impl Progress {
             let (proposal, policy, secrets, ..) = tokio::join!(
                 progress.read_terms(service),
                 service.policy(id),
-                service.secrets(id),
+                service.secret_pauses(id),
                 service.user_documents(None),
                 service.charged_questions(id)
             );
@@ -190,7 +192,9 @@ impl Progress {
         Ok(())
     }
 
-    fn find_owners(&mut self, mut secrets: Vec<String>) {
+    fn find_owners(&mut self, listed: Vec<(String, bool)>) {
+        self.paused = listed.iter().filter(|(_, is_paused)| *is_paused).map(|(id, _)| id.clone()).collect();
+        let mut secrets: Vec<String> = listed.into_iter().map(|(id, _)| id).collect();
         if self.is_for_queries() {
             let tables = PublishedTable::all_in(&self.contract, &self.terms, &self.workload.documents);
             let is_table_key = |key: SecretId<'_>| tables.iter().any(|table| table.describes(key.owner, key.name));

@@ -198,6 +198,14 @@ fn data(progress: &Progress, names: &Names) -> Step {
         summary = "A granted file has not arrived".to_owned();
         tasks.push(Task::for_each(action, std::slice::from_ref(&file.owner), names));
     }
+    // Any member can store and pause a secret, but only the parties' data is used.
+    let paused = progress.paused.iter().filter_map(|id| protocol::SecretId::parse(id));
+    for secret in paused.filter(|secret| progress.parties.iter().any(|party| party == secret.owner)) {
+        let action = TaskAction::RemoveOrKeep { name: secret.name.to_owned() };
+        let task = Task::for_each(action, &[secret.owner.to_owned()], names);
+        summary = format!("Data of {} is paused before a removal", task.who);
+        tasks.push(task);
+    }
     let mut present = owners.clone();
     for ((kind, name), members) in &progress.carry_overs {
         if *kind == CarriedKind::Table {
@@ -456,6 +464,16 @@ mod tests {
         progress.departed.push("birch".to_owned());
         let step = data(&progress, &Names::default());
         assert!(step.tasks.is_empty() && !step.is_done, "{step:?}");
+    }
+
+    #[test]
+    fn d211_paused_data_waits_for_its_owner() {
+        let paused = vec!["ada_patients".to_owned(), "stranger_key".to_owned()];
+        let parties = vec!["ada".to_owned()];
+        let progress = Progress { owners: parties.clone(), parties, paused, ..Progress::default() };
+        let step = data(&progress, &Names::default());
+        assert!(!step.is_done && step.tasks.len() == 1 && step.tasks[0].is_for("ada"), "{step:?}");
+        assert_eq!(step.tasks[0].action, TaskAction::RemoveOrKeep { name: "patients".into() });
     }
 
     #[test]

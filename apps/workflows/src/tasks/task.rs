@@ -48,6 +48,10 @@ pub enum TaskAction {
     },
     /// The owner's data is withheld, because it has not approved the policy.
     ProvideAgain,
+    /// Ends the pause before a removal.
+    RemoveOrKeep {
+        name: String,
+    },
     /// A granted file has not arrived.
     DeliverFile {
         file: String,
@@ -181,6 +185,7 @@ impl TaskAction {
             Self::ProposePolicy { .. } => "propose an attestation policy",
             Self::ProvideData { trusted_host: false } => "provide data",
             Self::ProvideData { trusted_host: true } => "provide data that the host's operator may read",
+            Self::RemoveOrKeep { name } => return format!("remove or keep the paused data {name}"),
             Self::ProvideAgain => "read the policy, and provide the withheld data again",
             Self::DeliverFile { file, recipient: Some(operator) } => return format!("send {file} to {operator}"),
             Self::DeliverFile { file, recipient: None } => return format!("upload {file} to the service's machine"),

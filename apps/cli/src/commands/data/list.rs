@@ -58,6 +58,7 @@ mod tests {
             kind: DataKind::ImportedTable,
             size: None,
             granted_at: None,
+            awaits_removal: false,
             columns: Some(vec![SharedColumn { name: "c\nd".into(), kind: "text\ne".into() }]),
         };
         let people = crate::testing::people();

@@ -192,8 +192,10 @@ impl CurrentData {
             (Wish::Default, _) => previous.or(self.purpose.filter(|_| is_table)),
             (Wish::TableFor(wanted), Some(settled)) if wanted != settled => {
                 let subject = if previous.is_some() { &self.name } else { &self.contract };
+                let is_stale = previous == Some(Purpose::Jobs) && self.purpose == Some(wanted);
+                let advice = if is_stale { ". To change that, first remove it with `cgs data remove`" } else { "" };
                 return Err(argument!(
-                    "these options apply to tables for {}, but {subject} is for {}",
+                    "these options apply to tables for {}, but {subject} is for {}{advice}",
                     wanted.name(),
                     settled.name()
                 ));

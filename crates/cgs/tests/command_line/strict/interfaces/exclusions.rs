@@ -316,6 +316,8 @@ fn d211_pause_shows_in_the_tables_state_and_outlasts_the_acceptance_of_an_amendm
     site.owner.decide("contract propose next");
     let paused = || site.owner.online("me", async |service| service.secret_pauses("next").await)[0].1;
     assert!(paused());
+    assert!(site.owner.run_line("data list next").expect_exit(0).contains("paused before a removal"));
+    assert!(site.owner.run_line("status next").expect_exit(0).contains("is paused before a removal"));
     site.owner.run_json("data remove next people --keep");
     assert!(!paused());
     assert!(!site.owner.run_line("status").expect_exit(0).contains("paused"));
