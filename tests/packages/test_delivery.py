@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import os
+import pty
+import select
 import shutil
+import signal
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -79,6 +83,28 @@ def test_d186_files_and_outputs_go_through_the_service(tmp_path: Path) -> None:
         for option, is_delivered in [("--to .", False), ("", True), ("--no-deliver", False), ("", False)]:
             provided = birch.json(f"cgs data provide study claims.csv --allow-trusted-host {option}")
             assert provided["delivered"] == is_delivered
+
+
+def test_stopped_command_provides_nothing_and_remembers_no_answer(tmp_path: Path) -> None:
+    with partners(tmp_path) as everybody:
+        _, ada, _ = agree(everybody)
+        for stop in (signal.SIGINT, signal.SIGTERM):
+            keyboard, terminal = pty.openpty()
+            process = ada.spawn("cgs data provide study patients.csv", stdin=terminal, stdout=terminal, stderr=terminal)
+            said = b""
+            while not said.endswith(b"[y/N] "):
+                assert select.select([keyboard], [], [], tools.LIMIT)[0], said
+                said += os.read(keyboard, 65536)
+            process.send_signal(stop)
+            assert process.wait(tools.LIMIT) == 130
+            os.close(terminal)
+            os.close(keyboard)
+        assert ada.json("cgs data list study") == []
+
+        ada.run("cgs secret put study patients --value taken")
+        assert QUESTION in ada.type("cgs data provide study patients.csv", code=5)
+        assert QUESTION in ada.type("cgs data provide study patients.csv --replace")
+        assert QUESTION not in ada.type("cgs data provide study patients.csv")
 
 
 def test_d186_unsent_file_is_a_task_until_the_clean_room_has_it(tmp_path: Path) -> None:

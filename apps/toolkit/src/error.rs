@@ -301,6 +301,7 @@ impl CliError {
             | Self::DamagedCopy(_) => Exit::ProofFailed,
             Self::Verdict(exit) | Self::Done { exit, .. } => *exit,
             Self::Interrupted => Exit::Interrupted,
+            Self::Io(why) if why.kind() == io::ErrorKind::Interrupted => Exit::Interrupted,
             _ => Exit::Failed,
         }
     }

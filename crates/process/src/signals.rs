@@ -1,6 +1,9 @@
 //! Signals that stop a process.
 
-use std::io;
+use std::{
+    io,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use tokio::{
     signal::{
@@ -10,13 +13,21 @@ use tokio::{
     sync::watch,
 };
 
+static IS_CAUGHT: AtomicBool = AtomicBool::new(false);
+
 /// Ignores SIGHUP for the rest of the process's lifetime, because log rotation sends that signal to all services.
 pub fn ignore_hangup() -> io::Result<()> {
     signal(SignalKind::hangup()).map(drop)
 }
 
+/// Returns whether [`stop_requested`] has run. From then on, the signals have no effect unless somebody waits for them.
+pub fn is_stop_caught() -> bool {
+    IS_CAUGHT.load(Ordering::Relaxed)
+}
+
 /// Waits for SIGINT or SIGTERM.
 pub async fn stop_requested() -> io::Result<()> {
+    IS_CAUGHT.store(true, Ordering::Relaxed);
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         interrupted = ctrl_c() => interrupted,
