@@ -138,7 +138,6 @@ mod tests {
                 &[
                     "consent withdraw c",
                     "data remove c t",
-                    "data rm c t",
                     "secret delete c s",
                     "software hold c",
                     "software withdraw c --digest ab",

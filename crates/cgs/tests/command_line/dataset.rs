@@ -180,8 +180,8 @@ fn describe_requires_person_column_and_omits_rare_values() {
     assert_eq!(columns["drug"]["choices"], serde_json::json!(["aspirin", "other"]));
     assert_eq!(columns["amount"]["most"], 500);
     fs::write(file("visits.json"), description.to_string()).unwrap();
-    for command in ["describe visits.csv --person mrn", "encrypt visits.csv --table visits.json"] {
-        let said = person.run_line(&format!("data {command}")).expect_exit(0);
+    for command in ["table describe visits.csv --person mrn", "data encrypt visits.csv --table visits.json"] {
+        let said = person.run_line(command).expect_exit(0);
         for warning in [
             "1800 rows read and 0 dropped, which leaves 1800 rows for 60 people",
             "30 values are not among the choices",

@@ -132,13 +132,11 @@ fn saving_the_constitution_keeps_local_edits_unless_forced() {
         founder.run_line("constitution show --to rules.js").expect_exit(0);
     }
     let current = fs::read_to_string(&file).unwrap();
-    for overwrite in ["--to rules.js --force", "--file rules.js"] {
-        fs::write(&file, "// edited").unwrap();
-        assert_contains_all(&founder.run_line("constitution show --to rules.js").expect_exit(1), &["--force"]);
-        assert_eq!(fs::read_to_string(&file).unwrap(), "// edited");
-        founder.run_line(&format!("constitution show {overwrite}")).expect_exit(0);
-        assert_eq!(fs::read_to_string(&file).unwrap(), current);
-    }
+    fs::write(&file, "// edited").unwrap();
+    assert_contains_all(&founder.run_line("constitution show --to rules.js").expect_exit(1), &["--force"]);
+    assert_eq!(fs::read_to_string(&file).unwrap(), "// edited");
+    founder.run_line("constitution show --to rules.js --force").expect_exit(0);
+    assert_eq!(fs::read_to_string(&file).unwrap(), current);
 }
 
 #[test]

@@ -229,6 +229,16 @@ fn d208_column_outside_a_description_stays_out_of_a_replacement_for_jobs() {
             site.owner.decide("contract propose next");
             site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
         }
+        if is_accepted && options.is_empty() {
+            let server = Server::start(Interface::WebUi, &site.owner, "me");
+            let browser = server.client("lea");
+            let form = browser.get("/ui/contracts/next/data");
+            let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, form.field(name)));
+            let file = format!("@{}", site.path("visits.csv").display());
+            let page =
+                browser.get(&browser.upload("/ui/contracts/next/data", &[token, host, ("file", &file)]).location).text;
+            assert!(page.contains("1 column is left out") && page.contains("name=\"seen\""), "{page}");
+        }
         let provided = site.owner.run_json(&format!(
             "data provide next visits.csv {options}{}",
             if is_accepted { " --allow-trusted-host" } else { "" }
