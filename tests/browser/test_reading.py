@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import json
 import hashlib
+import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -292,7 +292,9 @@ def test_a_contract_in_a_file_is_shown_by_its_name_and_needs_a_copy(browser: Bro
     expect(ada.get_by_role("main")).not_to_contain_text("cgs-pdf")
     ada.get_by_label("Let results leave without a review").check()
     ada.get_by_role("button", name="Save the draft").click()
-    expect(ada.get_by_role("region", name="The text")).to_contain_text(hashlib.sha256(files[1].read_bytes()).hexdigest())
+    expect(ada.get_by_role("region", name="The text")).to_contain_text(
+        hashlib.sha256(files[1].read_bytes()).hexdigest()
+    )
 
 
 def test_a_draft_that_stays_keeps_its_comments(browser: Browser, consortium: Consortium) -> None:

@@ -171,7 +171,9 @@ class Proposals:
         found = self._open_proposal(id, "receive votes")
         accepts = request.path.endswith("/vote_accept")
         if accepts and file_digest(found.draft) != (request.object().get("copySha256") if request.content else None):
-            raise RefusalError(400, "CopyMismatch", "Nothing was signed, because your copy does not match the proposal.")
+            raise RefusalError(
+                400, "CopyMismatch", "Nothing was signed, because your copy does not match the proposal."
+            )
         found.votes[party_of(self.contract, request)] = accepts
         if not all(found.votes.values()):
             self._end(found, "Rejected")
