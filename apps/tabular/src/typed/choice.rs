@@ -17,7 +17,7 @@ const DATE_FORMS: [(DateForm, &str); 6] = [
     (DateForm::UnixSeconds, "unix-seconds"),
     (DateForm::UnixMilliseconds, "unix-milliseconds"),
 ];
-const FLAGS: [(Flag, &str); 14] = [
+const FLAGS: [(Flag, &str); 15] = [
     (Flag::MissingWords, "missing-words"),
     (Flag::KeepNull, "keep-null"),
     (Flag::AnyUnit, "any-unit"),
@@ -32,6 +32,7 @@ const FLAGS: [(Flag, &str); 14] = [
     (Flag::Quoted, "quoted"),
     (Flag::Unquoted, "unquoted"),
     (Flag::Removed, "removed"),
+    (Flag::Gone, "gone"),
 ];
 /// Pairs of flags that replace each other.
 const OPPOSITES: [[Flag; 2]; 5] = [
@@ -93,6 +94,8 @@ pub(super) enum Flag {
     Unquoted,
     /// The column is left out, or no longer exists.
     Removed,
+    /// A removed column is not among the columns that this import keeps. Unlike the others, this is not remembered.
+    Gone,
 }
 
 /// The error for a choice that does not exist. Holds the unknown part.
@@ -101,8 +104,8 @@ pub(super) enum Flag {
     "{0:?} is not a choice for a column. Use a type (text, integer, decimal, decimal(P,S), double, boolean, date, \
      timestamp, timestamptz) or decimal-point, decimal-comma, day-first, month-first, year-first, years-from:YEAR, \
      spreadsheet-dates, unix-seconds, unix-milliseconds, missing:WORD, missing-words, keep-null, any-unit, utc, \
-     microseconds, verbatim, keep-totals, drop-totals, keep-subtotals, drop-subtotals, drop-empty, quoted, unquoted or \
-     removed. Join several choices with +"
+     microseconds, verbatim, keep-totals, drop-totals, keep-subtotals, drop-subtotals, drop-empty, quoted, unquoted, \
+     removed or gone. Join several choices with +"
 )]
 pub struct InvalidChoice(String);
 

@@ -15,6 +15,9 @@ use super::{
 };
 use crate::{FileError, FolderProblem, file::positions};
 
+/// Precedes the position of a column that has no header.
+const UNNAMED: &str = "column_";
+
 /// The columns of one part: its own, followed by those that only its directory names supply.
 #[derive(Debug)]
 pub(super) struct PartColumns<'a> {
@@ -129,7 +132,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
         }
     }
     // Without the column that selects them, the rows that the owner has left out would be read.
-    let given_up = chosen_removals(options);
+    let given_up = chosen(options, |choice| choice.has(Flag::Removed) && !choice.drops_rows());
     remembered.retain(|name, choice| choice.drops_rows() && !unmatched.contains_key(name) && !given_up.contains(name));
     if let Some((name, _)) = remembered.pop_first() {
         return Err(ImportError::MissingColumn(name));
@@ -182,28 +185,26 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
     Ok(columns.collect())
 }
 
-/// Fails if a removed column is missing, and could be one of the new `columns` under another name.
+/// Fails if a removed column could be one of the new `columns`: it is missing, or has only its position as its name.
 pub(super) fn check_renames(columns: &[Column], options: &Options) -> Result<(), ImportError> {
     let present: HashSet<String> = columns.iter().map(|column| column.name.to_lowercase()).collect();
-    let remembered = remembered_choices(options);
-    let chosen = chosen_removals(options);
-    let mut missing = remembered.keys().filter(|name| !present.contains(*name) && !chosen.contains(*name));
-    // Each column that the owner now removes stands for one that is missing.
-    let renamed = chosen.iter().filter(|name| present.contains(*name) && !remembered.contains_key(*name)).count();
     let new = columns.iter().filter(|column| column.agreed.is_none() && column.choice.is_empty());
     let new: Vec<String> = new.map(|column| column.name.clone()).collect();
-    match missing.nth(renamed) {
+    let has_unnamed = new.iter().any(|name| name.starts_with(UNNAMED));
+    // Repeating `removed`, as a monthly script does, says nothing about this file.
+    let gone = chosen(options, |choice| choice.has(Flag::Gone));
+    let may_have_moved = |name: &String| !present.contains(name) || (has_unnamed && name.starts_with(UNNAMED));
+    match remembered_choices(options).into_keys().find(|name| may_have_moved(name) && !gone.contains(name)) {
         Some(missing) if !new.is_empty() && options.described.is_none() => {
-            Err(ImportError::RenamedColumn { missing: missing.clone(), new })
+            Err(ImportError::RenamedColumn { missing, new })
         }
         _ => Ok(()),
     }
 }
 
-/// Returns the lower-case names of the columns that the owner removes in this import.
-fn chosen_removals(options: &Options) -> HashSet<String> {
-    let removed = options.columns.iter().filter(|(_, choice)| choice.has(Flag::Removed));
-    removed.map(|(name, _)| name.to_lowercase()).collect()
+/// Returns the lower-case names of the columns for which the owner makes such a choice in this import.
+fn chosen(options: &Options, is_wanted: impl Fn(&ColumnChoice) -> bool) -> HashSet<String> {
+    options.columns.iter().filter(|(_, choice)| is_wanted(choice)).map(|(name, _)| name.to_lowercase()).collect()
 }
 
 fn remembered_choices(options: &Options) -> BTreeMap<String, ColumnChoice> {
@@ -222,6 +223,7 @@ pub(super) fn all_choices(options: &Options) -> BTreeMap<String, ColumnChoice> {
             known.remove(Flag::Removed);
         }
         *known = known.clone().merged(choice);
+        known.remove(Flag::Gone);
     }
     choices
 }
@@ -240,7 +242,7 @@ pub(super) fn unique_names(headers: &[String]) -> Vec<String> {
     let is_kept: Vec<bool> = names.iter().map(|name| !name.is_empty() && taken.insert(name.to_lowercase())).collect();
     let mut suffixes: HashMap<String, std::ops::RangeFrom<u64>> = HashMap::new();
     for ((name, number), _) in names.iter_mut().zip(1..).zip(is_kept).filter(|(_, is_kept)| !is_kept) {
-        let base = if name.is_empty() { format!("column_{number}") } else { name.clone() };
+        let base = if name.is_empty() { format!("{UNNAMED}{number}") } else { name.clone() };
         let numbered = suffixes.entry(base.to_lowercase()).or_insert(2..).map(|suffix| format!("{base}_{suffix}"));
         let mut candidates = std::iter::once(base.clone()).chain(numbered);
         *name = candidates.find(|name| taken.insert(name.to_lowercase())).unwrap_or_default();

@@ -27,10 +27,10 @@ pub enum ImportError {
     MissingColumn(String),
     /// A removed column is missing, so one of the new columns can be the same column under another name.
     #[error(
-        "the file lacks the column {missing:?}, which you left out. If it is now one of {}, leave that out with --column \
-         NAME=removed. If it is gone, confirm that with {option}",
+        "the column {missing:?}, which you left out, may now be one of {}. Leave that one out with --column \
+         NAME=removed. To confirm that no column that you keep is the same, pass {option}",
         format_names(.new),
-        option = option(.missing, "removed")
+        option = option(.missing, "gone")
     )]
     RenamedColumn { missing: String, new: Vec<String> },
     /// The options mention a column that the table lacks.

@@ -92,7 +92,8 @@ fn d208_exclusions_apply_without_a_schema_and_need_their_filter_column() {
 
     let renamed = "n,agreed\n1,yes\n2,no\n";
     assert!(matches!(refusal(renamed, &later("")), ImportError::MissingColumn(name) if name == "consent"));
-    let given_up = plan(&upload(renamed), &later("consent=removed ssn=removed")).unwrap();
+    assert!(matches!(refusal("n\n1\n", &later("consent=removed+drop-empty")), ImportError::MissingColumn(_)));
+    let given_up = plan(&upload(renamed), &later("consent=removed+gone ssn=gone")).unwrap();
     let kept = given_up.schema().exclusions();
     assert!(kept.removes("SSN") && kept.removes("consent"));
     assert_eq!(import(renamed, &after(&given_up, "")), content(&given_up));
@@ -108,14 +109,21 @@ fn d208_removed_column_does_not_return_under_another_name() {
         let refused = refusal(renamed, &options);
         assert!(matches!(refused, ImportError::RenamedColumn { missing, new } if missing == "ssn" && new == expected));
     }
-    let answered = Options { excluded: first.schema().exclusions(), ..choices("social=removed") };
+    let answered = Options { excluded: first.schema().exclusions(), ..choices("social=removed ssn=gone") };
     assert_eq!(import(renamed, &answered), "n integer / 1");
     assert!(matches!(refusal("n,\n1,ZZ-1\n", &after(&first, "")), ImportError::RenamedColumn { .. }));
     assert_eq!(import("n,\n1,\n", &after(&first, "")), "n integer / 1");
     let decided = plan(&upload(renamed), &after(&first, "social=removed")).unwrap();
     assert_eq!(content(&decided), "n integer / 1");
     assert_eq!(import(renamed, &after(&decided, "")), "n integer / 1");
-    assert!(import(renamed, &after(&first, "ssn=removed")).contains("ZZ-1"));
+    assert!(import(renamed, &after(&first, "ssn=gone")).contains("ZZ-1"));
+    for repeated in ["ssn=removed", "n=removed", "social=gone"] {
+        assert!(matches!(refusal(renamed, &after(&first, repeated)), ImportError::RenamedColumn { .. }), "{repeated}");
+    }
+
+    let unnamed = plan(&upload("n,,x\n1,ZZ-1,a\n"), &choices("column_2=removed")).unwrap();
+    assert_eq!(import("n,,x\n1,ZZ-1,a\n", &after(&unnamed, "")), content(&unnamed));
+    assert!(matches!(refusal("n,,,x\n1,,ZZ-1,a\n", &after(&unnamed, "")), ImportError::RenamedColumn { .. }));
 }
 
 #[test]
