@@ -165,6 +165,8 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
     fs::write(scratch.path().join("d.txt"), format!("\u{feff}{}", changed.replace('\n', "\r\n"))).unwrap();
     person.run_line("contract create plain --file c.txt").expect_exit(0);
     assert_eq!(person.run_json("contract show plain")["data"], text);
+    fs::write(scratch.path().join("marked.txt"), "[DRAFT] Agreement").unwrap();
+    person.run_line("contract create marked --file marked.txt").expect_exit(0);
     fs::write(scratch.path().join("tmp.Ab3dE9"), "{\"purpose\": 1,}").unwrap();
     assert!(person.run_line("contract create typo --file tmp.Ab3dE9").expect_exit(1).contains("trailing comma"));
     let hint = person.run_line("document create annex --contract plain --file c.txt").expect_exit(1);

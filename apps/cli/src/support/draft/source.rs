@@ -17,13 +17,13 @@ use crate::context::Context;
 
 pub(crate) fn read_source(source: &Source, kind: TextKind, context: &Context) -> Result<Value> {
     let why = match source.read() {
-        Err(why) if kind == TextKind::Contract && !source.text && !is_meant_as_json(&source.file) => why,
+        Err(why) if kind == TextKind::Contract && !source.text => why,
         read => return read,
     };
     if source.file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("txt")) {
         return Source { file: source.file.clone(), text: true }.read();
     }
-    if SignedFile::is_text(&source.file.to_string_lossy()) {
+    if SignedFile::is_text(&source.file.to_string_lossy()) || is_meant_as_json(&source.file) {
         return Err(why);
     }
     let file = read_file(&source.file)?;
