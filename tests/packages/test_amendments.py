@@ -282,3 +282,24 @@ def test_d222_renaming_the_copy_does_not_bypass_a_rejection(everybody: Partners)
     birch.run("cgs user-document delete named-2.declined")
     birch.type("cgs data provide named-2 claims.csv --name declined --person patient")
     assert offered_at_next_amendment(everybody, "named") == ["kept"]
+
+
+def test_d208_omitted_column_stays_out_after_another_party_has_used_the_name(everybody: Partners) -> None:
+    host, ada, birch = (everybody[name] for name in (HOST, "ada", "birch"))
+    everybody.propose("reused", "queries")
+    for owner in (ada, birch):
+        owner.type("cgs review reused")
+    (ada.home / "visits.csv").write_text("patient,ward,nurse\n" + "".join(f"p{n},heart,Orla\n" for n in range(600)))
+    description = ada.json("cgs table describe visits.csv --person patient --data ada/visits --contract reused")
+    del description["table"]["columns"]["nurse"]
+    (ada.home / "visits.json").write_text(json.dumps(description))
+    options = "--publish-values --allow-trusted-host"
+    ada.run(f"cgs data provide reused visits.csv --description visits.json {options}")
+    for contract, owner, file in (("reused-2", birch, "claims.csv"), ("reused-3", ada, "visits.csv")):
+        (host.home / "text.md").write_text(f"Only totals leave {contract}.\n")
+        host.run("cgs contract amend reused --file text.md --vote")
+        for voter in (ada, birch):
+            vote_by_script(voter, contract)
+        owner.run(f"cgs data provide {contract} {file} --name visits --person patient {options}")
+    [table] = (data for data in ada.json("cgs data list reused-3") if data["kind"] == "queryTable")
+    assert [column["name"] for column in table["columns"]] == ["patient", "ward"]

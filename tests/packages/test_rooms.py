@@ -132,6 +132,31 @@ def test_d207_host_runs_only_under_a_policy_that_it_voted_for(tmp_path: Path) ->
         assert "room run" not in status
 
 
+def test_d207_running_clean_room_stops_when_its_policy_changes_without_the_host(tmp_path: Path) -> None:
+    with partners(tmp_path) as everybody:
+        everybody.found(*OWNERS)
+        host, ada = everybody[HOST], everybody["ada"]
+        everybody.propose("study", "queries")
+        agree(everybody, "study")
+        (ada.home / "text.md").write_text("Helio is no party to this contract.\n")
+        roles = "--party ada --reviewer ada --recipient ada --budget 'privacy of people: rho 1; protects ada'"
+        ada.run(f"cgs contract create study-2 --file text.md --replaces study {roles} --for queries")
+        ada.type("cgs contract propose study-2 --vote")
+        for name in (HOST, "birch"):
+            everybody[name].type("cgs review study-2")
+        (ada.home / "policy.json").write_text(json.dumps(ada.json("cgs policy show study")["policy"]))
+        proposal = ada.json("cgs policy propose study-2 --file policy.json --kind trusted-host")["proposalId"]
+        host.run(f"cgs proposal vote {proposal} --accept --unread")
+        ada.type("cgs review study-2")
+        host.run("cgs room start")
+        wait_until(host, lambda hosted: is_ready(hosted, "study-2"))
+
+        ada.run("cgs room keygen other.key")
+        ada.type("cgs policy propose study-2 --trusted-host other.key.pub --operator ada --vote")
+        wait_until(host, lambda hosted: not hosted["rooms"])
+        assert "study-2: not running, because you have not voted for its policy" in host.run("cgs status")
+
+
 def test_d205_rows_stay_in_memory_and_are_swept_after_a_crash(tmp_path: Path) -> None:
     with partners(tmp_path) as everybody:
         everybody.found(*OWNERS)
