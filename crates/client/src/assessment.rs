@@ -201,33 +201,12 @@ async fn fetch_facts(service: &Service) -> Result<ServiceFacts> {
     })
 }
 
-/// Reads a service's state and compares it with the expectations.
+/// Reads a service's state and compares it with the expectations. The connected node must also satisfy the
+/// [policy](TrustedPrograms::node_policy) of `required`, whose programs are trusted in addition to the profile's.
 ///
 /// # Errors
 /// Fails if a request fails. An unexpected response is reported as a finding, not an error.
-pub async fn assess(service: &Service, expectations: Expectations<'_>) -> Result<Assessment> {
-    Ok(assess_requiring(service, expectations, &TrustedPrograms::default()).await?.0)
-}
-
-/// Like [`assess`], but the connected node must also satisfy the [policy](TrustedPrograms::node_policy) of `required`.
-/// These programs are trusted in addition to the profile's. Also returns the details behind the protection level.
-///
-/// # Errors
-/// See [`assess`].
-pub async fn assess_requiring(
-    service: &Service,
-    expectations: Expectations<'_>,
-    required: &TrustedPrograms,
-) -> Result<(Assessment, ServiceProtection)> {
-    let (assessment, protection, _) = assess_with_custody(service, expectations, required).await?;
-    Ok((assessment, protection))
-}
-
-/// Like [`assess_requiring`], but also returns the details behind the findings about custody.
-///
-/// # Errors
-/// See [`assess`].
-pub async fn assess_with_custody(
+pub async fn assess(
     service: &Service,
     expectations: Expectations<'_>,
     required: &TrustedPrograms,
@@ -235,7 +214,7 @@ pub async fn assess_with_custody(
     Box::pin(assess_for_activation(service, expectations, required, false)).await
 }
 
-/// Like [`assess_with_custody`], but an invited caller states whether its activation will
+/// Like [`assess`], but an invited caller states whether its activation will
 /// [require all shares](crate::custody::Acknowledge::require_all_shares).
 ///
 /// # Errors

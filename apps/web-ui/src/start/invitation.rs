@@ -7,7 +7,7 @@ use askama::{Template, filters::Safe};
 use axum::{Extension, extract::State};
 use client::{
     Invitation, Service,
-    assessment::{Assessment, Expectations, Verdict, assess_with_custody},
+    assessment::{Assessment, Expectations, Verdict, assess},
     custody::{Acknowledge, CustodyReport, Risk, RiskFinding},
     protection::{Protection, TrustedPrograms},
 };
@@ -369,7 +369,7 @@ fn invalid_invitation() -> Refusal {
 async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Verification, Failure> {
     let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation, build: None };
     let trusted = TrustedPrograms::default();
-    let (assessment, _, report) = Box::pin(assess_with_custody(service, expectations, &trusted)).await?;
+    let (assessment, _, report) = Box::pin(assess(service, expectations, &trusted)).await?;
     Ok(Verification { assessment, report, is_strict: service.is_strict()? })
 }
 

@@ -208,46 +208,23 @@ impl Service {
         Ok(questions)
     }
 
-    /// Returns the earliest question with this analysis and these parameter values that is answered or still open.
-    /// Questions are matched by content, because the asker chooses the ID and it proves nothing.
-    pub async fn first_identical_question(
-        &self,
-        contract: &str,
-        analysis: &str,
-        parameters: &Map<String, Value>,
-    ) -> Result<Option<Question>> {
-        let found = self.identical_questions(contract, analysis, parameters, "oldest").await?;
-        Ok(found.into_iter().next())
-    }
-
-    /// Like [`Self::first_identical_question`], but returns the most recent question, unless that is closed.
+    /// Returns the most recent question with this analysis and these parameter values that is answered or still open,
+    /// unless it is closed. Questions are matched by content, because the asker chooses the ID and it proves nothing.
     pub async fn last_identical_question(
         &self,
         contract: &str,
         analysis: &str,
         parameters: &Map<String, Value>,
     ) -> Result<Option<Question>> {
-        let mut found = self.identical_questions(contract, analysis, parameters, "newest").await?;
-        Ok(found.pop().filter(|question| question.closed.is_none()))
-    }
-
-    /// Returns the identical questions that are open, and the first answered question in `order`, oldest first.
-    async fn identical_questions(
-        &self,
-        contract: &str,
-        analysis: &str,
-        parameters: &Map<String, Value>,
-        order: &str,
-    ) -> Result<Vec<Question>> {
         // Read the open questions first, so that a question that is answered between the requests is not missed.
         let mut questions = self.open_questions(contract).await?;
         let text = protocol::canonical_question(analysis, parameters);
         let fingerprint = crypto::sha256_hex(&text);
-        let path = format!("{}?limit=1&order={order}&fingerprint={fingerprint}", list_path(contract)?);
+        let path = format!("{}?limit=1&order=newest&fingerprint={fingerprint}", list_path(contract)?);
         let answered: Vec<Question> = self.connection().get(&path).await?.list(LIST)?;
         questions.retain(|open| answered.iter().all(|other| other.id != open.id));
         questions.extend(answered);
-        Ok(keep_identical(questions, analysis, parameters))
+        Ok(keep_identical(questions, analysis, parameters).pop().filter(|question| question.closed.is_none()))
     }
 
     /// Returns how many questions each member has charged to the contract's budgets with each analysis.

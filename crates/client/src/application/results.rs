@@ -173,26 +173,11 @@ impl Service {
         limit: usize,
         after: Option<&str>,
     ) -> Result<ListPage<CleanRoomResult>> {
-        self.result_page(contract, true, (limit, after)).await
-    }
-
-    /// Like [`Self::newest_results`], but returns only the first page, and omits the answers to questions.
-    pub async fn newest_files(&self, contract: &str, limit: usize) -> Result<ListPage<CleanRoomResult>> {
-        self.result_page(contract, false, (limit, None)).await
-    }
-
-    async fn result_page(
-        &self,
-        contract: &str,
-        with_answers: bool,
-        (limit, after): (usize, Option<&str>),
-    ) -> Result<ListPage<CleanRoomResult>> {
-        let list = format!("{}/results?answers={with_answers}", path::contract(contract)?);
+        let list = format!("{}/results?answers=true", path::contract(contract)?);
         let mut all: Vec<CleanRoomResult> = match self.newest_page(&list, (limit, after), LIST).await? {
             PageResponse::Page(page) => return Ok(page),
             PageResponse::Complete(all) => all,
         };
-        all.retain(|result| with_answers || !result.has_content);
         let kind = ChangeKind::Results(contract.to_owned());
         self.sort_by_last_change(kind, &mut all, |result| &result.id).await?;
         Ok(ListPage::from_complete_list(all, limit, after))

@@ -6,7 +6,6 @@ use kv::TxId;
 use protocol::{ResultTerms, add_some, terms::TermsDocument};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use strict_input::amount::Amount;
 use time::format_description::well_known::Rfc3339;
 
 use super::{Budget, BudgetStatus, NextPolicy, Reason, path};
@@ -169,31 +168,9 @@ impl Service {
         Ok(matter.deciders(&in_force?))
     }
 
-    /// Returns the amount spent from each budget, by name, across all contracts that a contract with these terms
-    /// replaces. Amounts are in thousandths, rounded up. Use [`Self::spending_before`] for exact amounts.
-    pub async fn spent_before(&self, terms: &Terms) -> Result<Option<BTreeMap<String, u64>>> {
-        let spent = self.carried_over_spending(terms).await?;
-        let rounded = |(name, sum): (String, Amount)| (name, sum.thousandths_up());
-        Ok(spent.map(|spent| spent.into_iter().map(rounded).collect()))
-    }
-
-    /// Returns the amount spent from each budget (such as `6.000`), by name, across all contracts that a contract with
-    /// these terms replaces. Budgets with the same name carry this spending over, and other budgets start from zero.
-    /// Returns `None` if the terms have no budgets or do not replace an accepted contract.
-    pub async fn spending_before(&self, terms: &Terms) -> Result<Option<BTreeMap<String, String>>> {
-        let spent = self.carried_over_spending(terms).await?;
-        Ok(spent.map(|spent| spent.into_iter().map(|(name, sum)| (name, sum.to_string())).collect()))
-    }
-
-    async fn carried_over_spending(&self, terms: &Terms) -> Result<Option<BTreeMap<String, Amount>>> {
-        let budgets = self.budgets_before(terms).await?;
-        let spending = |budget: &BudgetStatus| (budget.name.clone(), budget.spent());
-        Ok(budgets.map(|budgets| budgets.iter().map(spending).collect()))
-    }
-
     /// Returns the budgets of all contracts that a contract with these terms replaces, sorted by name. A budget that
-    /// several of them have is returned once, with its highest spending. Returns `None` in the same cases as
-    /// [`Self::spending_before`].
+    /// several of them have is returned once, with its highest spending. Returns `None` if the terms have no
+    /// budgets or do not replace an accepted contract.
     pub async fn budgets_before(&self, terms: &Terms) -> Result<Option<Vec<BudgetStatus>>> {
         let mut replaced = terms.replaces.clone().filter(|_| !terms.budgets.is_empty());
         if replaced.is_none() {

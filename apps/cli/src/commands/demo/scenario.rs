@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::{
     Action, ClientError, Contract, ContractState, Invitation, Proposal, Service, Switch, TxId,
-    assessment::{Assessment, Expectations, Level, Verdict, assess_with_custody},
+    assessment::{Assessment, Expectations, Level, Verdict, assess},
     custody::{Acknowledge, Risk},
     protection::TrustedPrograms,
 };
@@ -334,7 +334,7 @@ async fn join(
 /// Verifies the service like `cgs service verify --accept virtual-platform`.
 async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment> {
     let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation, build: None };
-    let (assessment, _, report) = assess_with_custody(service, expectations, &TrustedPrograms::default()).await?;
+    let (assessment, _, report) = assess(service, expectations, &TrustedPrograms::default()).await?;
     let verdict = service.record_verification(&assessment, &report, invitation, &[Risk::VirtualPlatform]);
     if verdict.await? != Verdict::Verified {
         return Err(CliError::Demo(format!("the service does not match the invitation: {:?}", assessment.findings)));

@@ -99,17 +99,8 @@ impl Service {
         self.follow(StreamSource::Events { contract: contract.to_owned(), id, scope }, from).await
     }
 
-    /// Streams the key releases to a contract's clean rooms, starting at sequence number `from` or, by default, at the
-    /// next transaction.
-    ///
-    /// # Errors
-    /// See [`Self::events`].
-    pub async fn follow_releases(&self, contract: &str, from: Option<u64>) -> Result<Follow<'_, Release>> {
-        let contract = contract.to_owned();
-        self.follow(StreamSource::Releases { contract }, from).await
-    }
-
-    /// Like [`Self::follow_releases`], but also reports which of a data owner's services each release gave access to.
+    /// Streams the key releases to a contract's clean rooms, with the owner's services that each gave access to. It
+    /// starts at sequence number `from` or, by default, at the next transaction.
     ///
     /// # Errors
     /// See [`Self::events`].
