@@ -47,6 +47,7 @@ mod tests {
     #[test]
     fn partners_names_and_types_stay_text() {
         let data = DataSet {
+            awaits_removal: false,
             owner: "<u>".into(),
             name: "<u>".into(),
             kind: DataKind::File { format: "<u>".into() },
