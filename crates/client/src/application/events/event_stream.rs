@@ -5,7 +5,7 @@ use std::{collections::VecDeque, marker::PhantomData, time::Duration};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Event, Events, Release, events_path, releases_path};
+use super::{Event, Events, events_path, releases_path};
 use crate::{
     Answer, ClientError, Result, Service,
     application::results::{ResultStep, steps_path},
