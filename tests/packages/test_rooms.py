@@ -145,8 +145,8 @@ def test_d207_running_clean_room_stops_when_its_policy_changes_without_the_host(
         for name in (HOST, "birch"):
             everybody[name].type("cgs review study-2")
         (ada.home / "policy.json").write_text(json.dumps(ada.json("cgs policy show study")["policy"]))
-        proposal = ada.json("cgs policy propose study-2 --file policy.json --kind trusted-host")["proposalId"]
-        host.run(f"cgs proposal vote {proposal} --accept --unread")
+        made = ada.json("cgs policy propose study-2 --file policy.json --kind trusted-host")
+        host.run(f"cgs proposal vote {made['proposal']['proposalId']} --accept --unread")
         ada.type("cgs review study-2")
         host.run("cgs room start")
         wait_until(host, lambda hosted: is_ready(hosted, "study-2"))

@@ -80,10 +80,16 @@ def differences(stored: Any, now: Any, path: str) -> list[str]:  # noqa: ANN401
     return [] if stored == now or COMPUTED.search(path) else [f"{path}: {stored!r} is now {now!r}"]
 
 
+#: Today's names of the commands whose outputs the archives record.
+RENAMED = {"release list": "key-release list", "question list": "query list", "invitation": "user invitation"}
+
+
 def check_outputs(machine: Organisation, outputs: dict[str, Any]) -> None:
     found = []
     for line, stored in outputs.items():
         profile, command = line.split(": ")
+        for earlier, current in RENAMED.items():
+            command = re.sub(f"^{earlier}", current, command)
         now = machine.json(f"cgs {command} --profile {profile}")
         # The log starts with the restart and the upgrade.
         found += differences(stored, now[-len(stored) :] if command.startswith("log") else now, line)
