@@ -167,8 +167,11 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
     assert_eq!(person.run_json("contract show plain")["data"], text);
     fs::write(scratch.path().join("marked.txt"), "[DRAFT] Agreement").unwrap();
     person.run_line("contract create marked --file marked.txt").expect_exit(0);
-    fs::write(scratch.path().join("tmp.Ab3dE9"), "{\"purpose\": 1,}").unwrap();
-    assert!(person.run_line("contract create typo --file tmp.Ab3dE9").expect_exit(1).contains("trailing comma"));
+    for name in ["tmp.Ab3dE9", "terms.txt"] {
+        fs::write(scratch.path().join(name), "{\"purpose\": 1,}").unwrap();
+        let refusal = person.run_line(&format!("contract create typo --file {name}")).expect_exit(1);
+        assert!(refusal.contains("trailing comma"), "{name}");
+    }
     let hint = person.run_line("document create annex --contract plain --file c.txt").expect_exit(1);
     assert!(hint.contains("pass --text"), "{hint}");
     let version = person.run_json("contract create trial --text --file c.txt")["version"].as_str().unwrap().to_owned();

@@ -20,7 +20,8 @@ pub(crate) fn read_source(source: &Source, kind: TextKind, context: &Context) ->
         Err(why) if kind == TextKind::Contract && !source.text => why,
         read => return read,
     };
-    if source.file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("txt")) {
+    let is_txt = source.file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("txt"));
+    if is_txt && !starts_with(&source.file, &['{']) {
         return Source { file: source.file.clone(), text: true }.read();
     }
     if SignedFile::is_text(&source.file.to_string_lossy()) || is_meant_as_json(&source.file) {
@@ -33,7 +34,11 @@ pub(crate) fn read_source(source: &Source, kind: TextKind, context: &Context) ->
 
 /// JSON can have any extension, as in a temporary file, and a mistake in it must not make it a signed file.
 fn is_meant_as_json(path: &Path) -> bool {
-    !path.is_file() || files::text(path).is_ok_and(|text| text.trim_start().starts_with(['{', '[']))
+    !path.is_file() || starts_with(path, &['{', '['])
+}
+
+fn starts_with(path: &Path, marks: &[char]) -> bool {
+    files::text(path).is_ok_and(|text| text.trim_start().starts_with(marks))
 }
 
 /// Reads a voter's copy of a contract, which can be a text or any other file.
