@@ -94,7 +94,7 @@ pub(super) enum Flag {
     Unquoted,
     /// The column is left out, or no longer exists.
     Removed,
-    /// A removed column is not among the columns that this import keeps. Unlike the others, this is not remembered.
+    /// The column is removed, and is not among those that this import keeps. Only the removal is remembered.
     Gone,
 }
 

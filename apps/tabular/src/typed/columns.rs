@@ -140,7 +140,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
     let mut choices = all_choices(options);
     if let Some(described) = &options.described {
         let described: HashSet<String> = unique_names(described).iter().map(|name| name.to_lowercase()).collect();
-        for name in unmatched.keys().filter(|name| !described.contains(*name)) {
+        for name in unmatched.keys().filter(|name| !described.contains(*name) && !agreed_names.contains(*name)) {
             let choice = choices.entry(name.clone()).or_default();
             if choice.kind.is_none() {
                 *choice = choice.clone().merged(&Flag::Removed.into());
@@ -185,21 +185,34 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
     Ok(columns.collect())
 }
 
-/// Fails if a removed column could be one of the new `columns`: it is missing, or has only its position as its name.
+/// Fails if a removed column could be one of the `columns` that the owner keeps without choosing a type.
 pub(super) fn check_renames(columns: &[Column], options: &Options) -> Result<(), ImportError> {
     let present: HashSet<String> = columns.iter().map(|column| column.name.to_lowercase()).collect();
-    let new = columns.iter().filter(|column| column.agreed.is_none() && column.choice.is_empty());
-    let new: Vec<String> = new.map(|column| column.name.clone()).collect();
-    let has_unnamed = new.iter().any(|name| name.starts_with(UNNAMED));
+    let undecided = columns.iter().filter(|column| column.choice.kind.is_none() && !column.is_removed());
+    // A description vouches for the columns that it names, and the others are removed.
+    let undecided = undecided.filter(|column| column.agreed.is_some() || options.described.is_none());
+    let undecided: Vec<(&Column, String)> = undecided.map(|column| (column, column.name.to_lowercase())).collect();
     // Repeating `removed`, as a monthly script does, says nothing about this file.
     let gone = chosen(options, |choice| choice.has(Flag::Gone));
-    let may_have_moved = |name: &String| !present.contains(name) || (has_unnamed && name.starts_with(UNNAMED));
-    match remembered_choices(options).into_keys().find(|name| may_have_moved(name) && !gone.contains(name)) {
-        Some(missing) if !new.is_empty() && options.described.is_none() => {
-            Err(ImportError::RenamedColumn { missing, new })
+    for missing in remembered_choices(options).into_keys().filter(|name| !gone.contains(name)) {
+        let (is_absent, is_unnamed) = (!present.contains(&missing), missing.starts_with(UNNAMED));
+        let stem = without_number(&missing);
+        // Empty and repeated headers are told apart only by their order, so such columns can take each other's names.
+        let suspects = undecided.iter().filter(|(column, name)| match column.agreed {
+            None => *name != missing && (is_absent || is_unnamed || without_number(name) == stem),
+            Some(_) => is_absent && (name == stem || (is_unnamed && name.starts_with(UNNAMED))),
+        });
+        let new: Vec<String> = suspects.map(|(column, _)| column.name.clone()).collect();
+        if !new.is_empty() {
+            return Err(ImportError::RenamedColumn { missing, new });
         }
-        _ => Ok(()),
     }
+    Ok(())
+}
+
+/// Strips the number that [`unique_names`] gives to a repeated header.
+fn without_number(name: &str) -> &str {
+    name.rsplit_once('_').filter(|(_, number)| number.parse::<u64>().is_ok()).map_or(name, |(stem, _)| stem)
 }
 
 /// Returns the lower-case names of the columns for which the owner makes such a choice in this import.
@@ -223,7 +236,10 @@ pub(super) fn all_choices(options: &Options) -> BTreeMap<String, ColumnChoice> {
             known.remove(Flag::Removed);
         }
         *known = known.clone().merged(choice);
-        known.remove(Flag::Gone);
+        if known.has(Flag::Gone) {
+            known.remove(Flag::Gone);
+            *known = known.clone().merged(&Flag::Removed.into());
+        }
     }
     choices
 }

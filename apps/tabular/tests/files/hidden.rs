@@ -117,7 +117,7 @@ fn d208_removed_column_does_not_return_under_another_name() {
     assert_eq!(content(&decided), "n integer / 1");
     assert_eq!(import(renamed, &after(&decided, "")), "n integer / 1");
     assert!(import(renamed, &after(&first, "ssn=gone")).contains("ZZ-1"));
-    for repeated in ["ssn=removed", "n=removed", "social=gone"] {
+    for repeated in ["ssn=removed", "n=removed", "social=missing:NA"] {
         assert!(matches!(refusal(renamed, &after(&first, repeated)), ImportError::RenamedColumn { .. }), "{repeated}");
     }
 
@@ -127,12 +127,38 @@ fn d208_removed_column_does_not_return_under_another_name() {
 }
 
 #[test]
+fn d208_removed_column_does_not_return_under_a_generated_name() {
+    for (before, removed, later) in [
+        ("n,notes\n1,ZZ-1\n", "notes", "n,notes,notes\n1,a,ZZ-1\n"),
+        ("n,notes,notes\n1,a,ZZ-1\n", "notes_2", "n,notes,notes,notes\n1,a,b,ZZ-1\n"),
+        ("n,notes,notes\n1,a,ZZ-1\n", "notes_2", "n,notes\n1,ZZ-1\n"),
+        ("n,,x\n1,ZZ-1,a\n", "column_2", "n,,social,x\n1,,ZZ-1,a\n"),
+        ("n,x,,,y\n1,2,a,ZZ-1,3\n", "column_4", "n,x,,y\n1,2,ZZ-1,3\n"),
+    ] {
+        let first = plan(&upload(before), &choices(&format!("{removed}=removed"))).unwrap();
+        assert_eq!(import(before, &after(&first, "")), content(&first));
+        let refused = refusal(later, &after(&first, ""));
+        assert!(matches!(refused, ImportError::RenamedColumn { missing, .. } if missing == removed), "{later}");
+    }
+}
+
+#[test]
+fn d208_column_that_is_called_gone_is_left_out() {
+    let first = plan(&upload("n,ssn\n1,ZZ-1\n"), &choices("ssn=gone")).unwrap();
+    assert_eq!(content(&first), "n integer / 1");
+    assert!(first.schema().exclusions().removes("ssn"));
+}
+
+#[test]
 fn d208_columns_outside_an_earlier_description_become_exclusions() {
     let file = "N,ssn,ward\n1,ZZ-1,heart\n";
     let described = Options { described: Some(vec!["n".into()]), ..choices("ward=text ssn=keep-null") };
     let planned = plan(&upload(file), &described).unwrap();
     assert_eq!(content(&planned), "N integer, ward text / 1|heart");
     assert!(planned.schema().exclusions().removes("ssn"));
+
+    let later = Options { described: Some(vec!["n".into()]), ..after(&planned, "") };
+    assert_eq!(import("N,ward,phone\n1,heart,ZZ-2\n", &later), content(&planned));
 }
 
 #[test]
