@@ -106,6 +106,8 @@ pub(super) struct Column {
     pub(super) agreed: Option<ValueType>,
     /// Whether the column is left out if it has no values, as after a separator at the end of each line.
     pub(super) is_dispensable: bool,
+    /// Whether the name depends on the column's position, because its header is empty or repeated.
+    is_numbered: bool,
     pub(super) survey: Survey,
     /// A question that does not come from the survey.
     pub(super) doubt: Option<Doubt>,
@@ -176,6 +178,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
             source: source.clone(),
             agreed: agreed.map(|agreed| agreed.kind),
             is_dispensable: header.is_empty() && agreed.is_none() && choice.is_empty(),
+            is_numbered: header != source && without_number(source) != source,
             survey: Survey::new(&choice, agreed),
             choice,
             doubt: None,
@@ -188,10 +191,13 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
 /// Fails if a removed column could be one of the `columns` that the owner keeps without choosing a type.
 pub(super) fn check_renames(columns: &[Column], options: &Options) -> Result<(), ImportError> {
     let present: HashSet<String> = columns.iter().map(|column| column.name.to_lowercase()).collect();
-    let undecided = columns.iter().filter(|column| column.choice.kind.is_none() && !column.is_removed());
-    // A description vouches for the columns that it names, and the others are removed.
-    let undecided = undecided.filter(|column| column.agreed.is_some() || options.described.is_none());
-    let undecided: Vec<(&Column, String)> = undecided.map(|column| (column, column.name.to_lowercase())).collect();
+    let choices = all_choices(options);
+    let is_decided = |name: &String| choices.get(name).is_some_and(|own| own.kind.is_some() || own.has(Flag::Removed));
+    // A description settles each new column, but a numbered one shows that others may have moved.
+    let open =
+        columns.iter().filter(|column| column.agreed.is_some() || column.is_numbered || options.described.is_none());
+    let named = open.map(|column| (column, column.name.to_lowercase()));
+    let undecided: Vec<(&Column, String)> = named.filter(|(_, name)| !is_decided(name)).collect();
     // Repeating `removed`, as a monthly script does, says nothing about this file.
     let gone = chosen(options, |choice| choice.has(Flag::Gone));
     for missing in remembered_choices(options).into_keys().filter(|name| !gone.contains(name)) {
@@ -199,7 +205,9 @@ pub(super) fn check_renames(columns: &[Column], options: &Options) -> Result<(),
         let stem = without_number(&missing);
         // Empty and repeated headers are told apart only by their order, so such columns can take each other's names.
         let suspects = undecided.iter().filter(|(column, name)| match column.agreed {
-            None => *name != missing && (is_absent || is_unnamed || without_number(name) == stem),
+            None => {
+                *name != missing && (is_absent || is_unnamed || (column.is_numbered && without_number(name) == stem))
+            }
             Some(_) => is_absent && (name == stem || (is_unnamed && name.starts_with(UNNAMED))),
         });
         let new: Vec<String> = suspects.map(|(column, _)| column.name.clone()).collect();

@@ -140,6 +140,14 @@ fn d208_removed_column_does_not_return_under_a_generated_name() {
         let refused = refusal(later, &after(&first, ""));
         assert!(matches!(refused, ImportError::RenamedColumn { missing, .. } if missing == removed), "{later}");
     }
+
+    let first = plan(&upload("n,x,,,y\n1,2,ZZ-1,a,3\n"), &choices("column_3=removed")).unwrap();
+    let described = Options { described: Some(vec!["n".into()]), ..after(&first, "") };
+    assert!(matches!(refusal("n,x,,,,y\n1,2,b,ZZ-1,a,3\n", &described), ImportError::RenamedColumn { .. }));
+
+    let file = "n,phone_1,phone_2\n1,a,ZZ-1\n";
+    let first = plan(&upload(file), &choices("phone_2=removed")).unwrap();
+    assert_eq!(import(file, &Options { excluded: first.schema().exclusions(), ..choices("") }), content(&first));
 }
 
 #[test]
