@@ -26,6 +26,7 @@ mod input;
 mod output;
 mod passes;
 mod plan;
+mod renames;
 mod report;
 #[cfg(feature = "formats")]
 mod rows;
@@ -67,7 +68,7 @@ pub struct Options {
     pub hidden: Option<crate::HiddenChoice>,
     /// What the owner has left out before, even if there is no agreed schema.
     pub excluded: Exclusions,
-    /// The headers in the table's earlier description for queries. Any other new column is removed unless its type is chosen.
+    /// The headers in the table's earlier description for queries. Any other column is removed until its type is chosen.
     pub described: Option<Vec<String>>,
     /// The schema of the previous import, which a refresh keeps.
     pub agreed: Option<Schema>,

@@ -16,7 +16,7 @@ use super::{
 use crate::{FileError, FolderProblem, file::positions};
 
 /// Precedes the position of a column that has no header.
-const UNNAMED: &str = "column_";
+pub(super) const UNNAMED: &str = "column_";
 
 /// The columns of one part: its own, followed by those that only its directory names supply.
 #[derive(Debug)]
@@ -107,7 +107,9 @@ pub(super) struct Column {
     /// Whether the column is left out if it has no values, as after a separator at the end of each line.
     pub(super) is_dispensable: bool,
     /// Whether the name depends on the column's position, because its header is empty or repeated.
-    is_numbered: bool,
+    pub(super) is_numbered: bool,
+    /// Whether the owner has removed the column or chosen its type.
+    pub(super) is_decided: bool,
     pub(super) survey: Survey,
     /// A question that does not come from the survey.
     pub(super) doubt: Option<Doubt>,
@@ -140,15 +142,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
         return Err(ImportError::MissingColumn(name));
     }
     let mut choices = all_choices(options);
-    if let Some(described) = &options.described {
-        let described: HashSet<String> = unique_names(described).iter().map(|name| name.to_lowercase()).collect();
-        for name in unmatched.keys().filter(|name| !described.contains(*name) && !agreed_names.contains(*name)) {
-            let choice = choices.entry(name.clone()).or_default();
-            if choice.kind.is_none() {
-                *choice = choice.clone().merged(&Flag::Removed.into());
-            }
-        }
-    }
+    let described = described_names(options);
     let mut order = Vec::new();
     for column in agreed {
         let folded = column.name.to_lowercase();
@@ -163,7 +157,13 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
     let columns = order.into_iter().filter_map(|(at, agreed)| {
         let (source, header) = (part.names.get(at)?, part.headers.get(at)?);
         let name = agreed.map_or(source, |agreed| &agreed.name).clone();
-        let choice = choices.remove(&source.to_lowercase()).unwrap_or_default();
+        let folded = source.to_lowercase();
+        let mut choice = choices.remove(&folded).unwrap_or_default();
+        let is_decided = choice.kind.is_some() || choice.has(Flag::Removed);
+        let is_described = described.as_ref().is_none_or(|described| described.contains(&folded));
+        if !(is_decided || is_described || agreed.is_some() || options.excluded.added.contains(&folded)) {
+            choice = choice.merged(&Flag::Removed.into());
+        }
         let mut normalisations = Normalisations::default();
         if header.is_empty() {
             normalisations.state(Code::Renamed, 1, "The column has no name in the file.".to_owned());
@@ -179,6 +179,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
             agreed: agreed.map(|agreed| agreed.kind),
             is_dispensable: header.is_empty() && agreed.is_none() && choice.is_empty(),
             is_numbered: header != source && without_number(source) != source,
+            is_decided,
             survey: Survey::new(&choice, agreed),
             choice,
             doubt: None,
@@ -188,47 +189,22 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
     Ok(columns.collect())
 }
 
-/// Fails if a removed column could be one of the `columns` that the owner keeps without choosing a type.
-pub(super) fn check_renames(columns: &[Column], options: &Options) -> Result<(), ImportError> {
-    let present: HashSet<String> = columns.iter().map(|column| column.name.to_lowercase()).collect();
-    let choices = all_choices(options);
-    let is_decided = |name: &String| choices.get(name).is_some_and(|own| own.kind.is_some() || own.has(Flag::Removed));
-    // A description settles each new column, but a numbered one shows that others may have moved.
-    let open =
-        columns.iter().filter(|column| column.agreed.is_some() || column.is_numbered || options.described.is_none());
-    let named = open.map(|column| (column, column.name.to_lowercase()));
-    let undecided: Vec<(&Column, String)> = named.filter(|(_, name)| !is_decided(name)).collect();
-    // Repeating `removed`, as a monthly script does, says nothing about this file.
-    let gone = chosen(options, |choice| choice.has(Flag::Gone));
-    for missing in remembered_choices(options).into_keys().filter(|name| !gone.contains(name)) {
-        let (is_absent, is_unnamed) = (!present.contains(&missing), missing.starts_with(UNNAMED));
-        let stem = without_number(&missing);
-        // Empty and repeated headers are told apart only by their order, so such columns can take each other's names.
-        let suspects = undecided.iter().filter(|(column, name)| match column.agreed {
-            None => {
-                *name != missing && (is_absent || is_unnamed || (column.is_numbered && without_number(name) == stem))
-            }
-            Some(_) => is_absent && (name == stem || (is_unnamed && name.starts_with(UNNAMED))),
-        });
-        let new: Vec<String> = suspects.map(|(column, _)| column.name.clone()).collect();
-        if !new.is_empty() {
-            return Err(ImportError::RenamedColumn { missing, new });
-        }
-    }
-    Ok(())
-}
-
 /// Strips the number that [`unique_names`] gives to a repeated header.
-fn without_number(name: &str) -> &str {
+pub(super) fn without_number(name: &str) -> &str {
     name.rsplit_once('_').filter(|(_, number)| number.parse::<u64>().is_ok()).map_or(name, |(stem, _)| stem)
 }
 
+/// Returns the lower-case names in the table's earlier description for queries, if it had one.
+pub(super) fn described_names(options: &Options) -> Option<HashSet<String>> {
+    Some(unique_names(options.described.as_ref()?).iter().map(|name| name.to_lowercase()).collect())
+}
+
 /// Returns the lower-case names of the columns for which the owner makes such a choice in this import.
-fn chosen(options: &Options, is_wanted: impl Fn(&ColumnChoice) -> bool) -> HashSet<String> {
+pub(super) fn chosen(options: &Options, is_wanted: impl Fn(&ColumnChoice) -> bool) -> HashSet<String> {
     options.columns.iter().filter(|(_, choice)| is_wanted(choice)).map(|(name, _)| name.to_lowercase()).collect()
 }
 
-fn remembered_choices(options: &Options) -> BTreeMap<String, ColumnChoice> {
+pub(super) fn remembered_choices(options: &Options) -> BTreeMap<String, ColumnChoice> {
     let mut excluded = options.agreed.as_ref().map(Schema::exclusions).unwrap_or_default();
     excluded.extend(options.excluded.clone());
     excluded.columns

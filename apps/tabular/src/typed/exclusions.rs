@@ -1,6 +1,6 @@
 //! What a data owner has left out of a table (D208).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -17,10 +17,14 @@ pub struct Exclusions {
     /// The columns that are removed or that leave out rows, by lower-case name.
     pub(super) columns: BTreeMap<String, ColumnChoice>,
     pub hidden: Option<HiddenChoice>,
+    /// The columns that the owner provides although the table's description for queries left them out, by lower-case
+    /// name.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub added: BTreeSet<String>,
 }
 
 impl Exclusions {
-    /// Adds whatever `other` leaves out.
+    /// Adds whatever `other` leaves out. Its added columns are ignored, because `other` can predate the description.
     pub fn extend(&mut self, other: Self) {
         for (name, choice) in other.columns {
             let known = self.columns.entry(name).or_default();
@@ -59,6 +63,6 @@ impl Schema {
         let filters = self.columns.iter().filter(|column| column.reading.drops_rows());
         let mut columns = self.removed.clone();
         columns.extend(filters.map(|column| (column.name.to_lowercase(), column.reading.row_filter())));
-        Exclusions { columns, hidden: self.hidden }
+        Exclusions { columns, hidden: self.hidden, added: BTreeSet::new() }
     }
 }

@@ -1,13 +1,18 @@
 //! The two passes of an import, and the plan that connects them.
 
-use std::{collections::HashSet, path::PathBuf};
+use std::{
+    collections::{BTreeSet, HashSet},
+    path::PathBuf,
+};
 
 use super::{
     Options,
     choice::Flag,
-    columns::{Column, all_choices, check_renames},
+    columns::{Column, all_choices, described_names},
     error::{ImportError, Question, QuestionKind},
+    exclusions::Exclusions,
     input::Listing,
+    renames::check_renames,
     report::{ColumnReport, NormalisationKind as Code, Normalisations, Report},
     schema::{Schema, SchemaColumn},
     survey::Doubt,
@@ -28,6 +33,8 @@ pub struct Plan {
     pub(super) sources: Vec<String>,
     /// `None` unless the source is Parquet. Lists the columns whose parts have different units of time.
     pub(super) mixed_units: Option<HashSet<String>>,
+    /// See [`Exclusions::added`].
+    added: BTreeSet<String>,
     parts: Vec<Part>,
     report: Report,
     changes: Vec<String>,
@@ -163,7 +170,13 @@ impl Plan {
         let rows = findings.parts.iter().map(|part| part.rows).sum();
         let mut changes = agreed.map(|agreed| describe_changes(agreed, &schema)).unwrap_or_default();
         changes.extend((rows == 0).then(|| NO_ROWS.to_owned()));
+        let added = described_names(options).map(|described| {
+            let own = schema.columns().map(|(name, _)| name.to_lowercase());
+            let all = own.chain(options.excluded.added.iter().cloned());
+            all.filter(|name| !described.contains(name) && !schema.removed.contains_key(name)).collect()
+        });
         Ok(Self {
+            added: added.unwrap_or_default(),
             report: Report {
                 rows,
                 parts: findings.parts.len(),
@@ -182,6 +195,11 @@ impl Plan {
 
     pub fn schema(&self) -> &Schema {
         &self.schema
+    }
+
+    /// Returns what later imports of the table must leave out.
+    pub fn exclusions(&self) -> Exclusions {
+        Exclusions { added: self.added.clone(), ..self.schema.exclusions() }
     }
 
     pub fn report(&self) -> &Report {

@@ -166,7 +166,14 @@ fn d208_columns_outside_an_earlier_description_become_exclusions() {
     assert!(planned.schema().exclusions().removes("ssn"));
 
     let later = Options { described: Some(vec!["n".into()]), ..after(&planned, "") };
-    assert_eq!(import("N,ward,phone\n1,heart,ZZ-2\n", &later), content(&planned));
+    let elsewhere = Options { agreed: None, excluded: planned.exclusions(), ..later.clone() };
+    let narrow = plan(&upload("N\n1\n"), &Options::default()).unwrap();
+    let stale = Options { agreed: Some(narrow.schema().clone()), ..elsewhere.clone() };
+    for options in [later, elsewhere, stale] {
+        let refreshed = plan(&upload("N,ward,phone\n1,heart,ZZ-2\n"), &options).unwrap();
+        assert_eq!(content(&refreshed), content(&planned));
+        assert_eq!(refreshed.exclusions().added, ["ward".to_owned()].into());
+    }
 }
 
 #[test]

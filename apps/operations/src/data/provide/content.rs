@@ -110,8 +110,11 @@ impl Content {
         let mut next = known.clone();
         match self {
             Self::Raw(_) => {}
-            Self::Imported(table) => next = table.plan.schema().exclusions(),
-            Self::Table(table) => next.hidden = table.original().hidden.or(known.hidden),
+            Self::Imported(table) => next = table.plan.exclusions(),
+            Self::Table(table) => {
+                next.hidden = table.original().hidden.or(known.hidden);
+                next.added.clear();
+            }
         }
         next
     }

@@ -212,11 +212,8 @@ impl CurrentData {
     pub async fn inspect(&self, original: Original, options: Options) -> Result<Result<ImportedTable, ImportError>> {
         // The importer trusts agreed names, but the previous import may only have assumed them.
         let is_doubtful = options.header.is_none() && self.import().is_some_and(|import| import.is_header_doubtful);
-        let agreed = self.agreed_schema();
-        // Without the schema, columns that the owner has added since the description would be lost.
-        let described = self.earlier_table.as_ref().filter(|_| agreed.is_some() || !self.is_imported());
-        let described = described.map(|table| described_headers(table).map(str::to_owned).collect());
-        let options = Options { agreed, excluded: self.exclusions.clone(), described, ..options };
+        let described = self.earlier_table.as_ref().map(|table| described_headers(table).map(str::to_owned).collect());
+        let options = Options { agreed: self.agreed_schema(), excluded: self.exclusions.clone(), described, ..options };
         let mut inspected = ImportedTable::inspect(original, options).await?;
         if let Ok(table) = &mut inspected {
             table.is_header_doubtful |= is_doubtful;

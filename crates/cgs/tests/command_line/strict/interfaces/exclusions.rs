@@ -215,16 +215,20 @@ fn publish_without_ward(site: &Site) {
         .run_json("data provide study visits.csv --description visits.json --publish-values --allow-trusted-host");
 }
 
+fn draft_replacement_for_jobs(site: &Site) {
+    let mut terms = site.owner.run_json("contract show lab")["terms"].clone();
+    terms["replaces"] = "study".into();
+    site.owner.write("terms.json", &terms);
+    site.owner.run_json("contract create next --file text.json --terms terms.json --for jobs");
+}
+
 #[test]
 #[ignore = "slow"]
 fn d208_column_outside_a_description_stays_out_of_a_replacement_for_jobs() {
     for (is_accepted, options) in [(false, ""), (true, ""), (true, "--no-share-columns")] {
         let site = site();
         publish_without_ward(&site);
-        let mut terms = site.owner.run_json("contract show lab")["terms"].clone();
-        terms["replaces"] = "study".into();
-        site.owner.write("terms.json", &terms);
-        site.owner.run_json("contract create next --file text.json --terms terms.json --for jobs");
+        draft_replacement_for_jobs(&site);
         if is_accepted {
             site.owner.decide("contract propose next");
             site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
@@ -254,14 +258,32 @@ fn d208_column_outside_a_description_stays_out_of_a_replacement_for_jobs() {
 
 #[test]
 #[ignore = "slow"]
+fn d208_description_limits_the_columns_on_a_machine_without_the_tables_schema() {
+    let site = site();
+    publish_without_ward(&site);
+    draft_replacement_for_jobs(&site);
+    site.owner.decide("contract propose next");
+    site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+    site.write("visits.csv", "email,nurse,age\np1@mail.example,Orla,30\n");
+    assert_eq!(provide(&site, "next visits.csv --no-share-columns --column age=integer"), "email nurse age");
+    forget(&site);
+    site.write("visits.csv", "email,nurse,age,ward\np1@mail.example,Orla,30,heart\n");
+    assert_eq!(provide(&site, "next visits.csv --replace"), "email nurse age");
+}
+
+#[test]
+#[ignore = "slow"]
 fn d208_table_for_queries_restores_nothing_that_an_import_left_out() {
     let site = site();
     let rows: String = (0..60).map(|number| format!("p{number}@mail.example,{}\n", ["yes", ""][number % 2])).collect();
-    site.write("people.csv", &format!("email,consent\n{rows}"));
+    let doubled = rows.replace('\n', ",a,b,c\n");
+    site.write("people.csv", &format!("email,consent,,note,note\n{doubled}"));
     let cases = [
         ("filtered", "consent=drop-empty", "rows by the column"),
         ("anonymous", "email=removed", "\"email\""),
         ("renamed", "consent=removed", "may have been renamed"),
+        ("unnamed", "column_3=removed", "may have been renamed"),
+        ("repeated", "note_2=removed", "may have been renamed"),
     ];
     for (name, choice, _) in cases {
         provide(&site, &format!("lab people.csv --name {name} --column {choice}"));
@@ -270,7 +292,7 @@ fn d208_table_for_queries_restores_nothing_that_an_import_left_out() {
     site.owner.run_json(&format!("contract create next --file text.json --replaces lab --for queries {ROLES}"));
     site.owner.decide("contract propose next");
     site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
-    site.write("people.csv", &format!("email,agreed\n{rows}"));
+    site.write("people.csv", &format!("email,agreed,,note,remark\n{doubled}"));
     for (name, _, expected) in cases {
         let line = format!("data provide next people.csv --name {name} --publish-values --allow-trusted-host");
         let said = site.owner.run_line(&line).expect_exit(1);
