@@ -56,6 +56,13 @@ impl<'a> PartColumns<'a> {
         self.headers.len() - self.partition.len()
     }
 
+    /// Returns the positions of the columns that a description with these headers would read.
+    fn described(&self, headers: &[String]) -> HashSet<usize> {
+        let counts = self.headers.iter().counts();
+        let is_unique = |at: &usize| self.headers.get(*at).and_then(|header| counts.get(header)) == Some(&1);
+        positions(&self.headers, headers).into_iter().flatten().filter(is_unique).collect()
+    }
+
     /// Locates columns by their [`Column::source`]. Returns `None` if the part lacks one.
     pub(super) fn slots<'b>(&self, sources: impl Iterator<Item = &'b String>) -> Option<Vec<Slot<'a>>> {
         let found: HashMap<&String, usize> = self.names.iter().zip(0..).collect();
@@ -142,7 +149,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
         return Err(ImportError::MissingColumn(name));
     }
     let mut choices = all_choices(options);
-    let described = described_names(options);
+    let described = options.described.as_ref().map(|described| part.described(described));
     let mut order = Vec::new();
     for column in agreed {
         let folded = column.name.to_lowercase();
@@ -160,7 +167,7 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
         let folded = source.to_lowercase();
         let mut choice = choices.remove(&folded).unwrap_or_default();
         let is_decided = choice.kind.is_some() || choice.has(Flag::Removed);
-        let is_described = described.as_ref().is_none_or(|described| described.contains(&folded));
+        let is_described = described.as_ref().is_none_or(|described| described.contains(&at));
         if !(is_decided || is_described || agreed.is_some() || options.excluded.added.contains(&folded)) {
             choice = choice.merged(&Flag::Removed.into());
         }
@@ -192,11 +199,6 @@ pub(super) fn resolve(part: &PartColumns<'_>, options: &Options) -> Result<Vec<C
 /// Strips the number that [`unique_names`] gives to a repeated header.
 pub(super) fn without_number(name: &str) -> &str {
     name.rsplit_once('_').filter(|(_, number)| number.parse::<u64>().is_ok()).map_or(name, |(stem, _)| stem)
-}
-
-/// Returns the lower-case names in the table's earlier description for queries, if it had one.
-pub(super) fn described_names(options: &Options) -> Option<HashSet<String>> {
-    Some(unique_names(options.described.as_ref()?).iter().map(|name| name.to_lowercase()).collect())
 }
 
 /// Returns the lower-case names of the columns for which the owner makes such a choice in this import.

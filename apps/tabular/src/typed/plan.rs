@@ -8,7 +8,7 @@ use std::{
 use super::{
     Options,
     choice::Flag,
-    columns::{Column, all_choices, described_names},
+    columns::{Column, all_choices},
     error::{ImportError, Question, QuestionKind},
     exclusions::Exclusions,
     input::Listing,
@@ -170,7 +170,8 @@ impl Plan {
         let rows = findings.parts.iter().map(|part| part.rows).sum();
         let mut changes = agreed.map(|agreed| describe_changes(agreed, &schema)).unwrap_or_default();
         changes.extend((rows == 0).then(|| NO_ROWS.to_owned()));
-        let added = described_names(options).map(|described| {
+        let added = options.described.as_ref().map(|described| {
+            let described: HashSet<String> = described.iter().map(|header| header.to_lowercase()).collect();
             let own = schema.columns().map(|(name, _)| name.to_lowercase());
             let all = own.chain(options.excluded.added.iter().cloned());
             all.filter(|name| !described.contains(name) && !schema.removed.contains_key(name)).collect()

@@ -177,6 +177,13 @@ fn d208_columns_outside_an_earlier_description_become_exclusions() {
 }
 
 #[test]
+fn d208_description_selects_the_same_column_among_similar_headers() {
+    let described = Options { described: Some(vec!["n".into(), "ID".into()]), ..Options::default() };
+    assert_eq!(import("n,id,ID\n1,ZZ-1,a\n", &described), "n integer, ID_2 text / 1|a");
+    assert_eq!(import("n,ID,ID\n1,ZZ-1,a\n", &described), "n integer / 1");
+}
+
+#[test]
 fn d209_hidden_values_are_found_on_any_sheet() {
     let has_hidden = |file: Vec<u8>| Source::from(file.as_slice()).has_hidden_values().unwrap();
     assert!(has_hidden(filtered()));

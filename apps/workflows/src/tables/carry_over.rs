@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::{Approver, ApproverKind, ClientError, ContractState, Service, UserBallot, UserDocument, UserDraft};
 use protocol::{
-    JsonFields as _, jobs,
+    JsonFields as _,
+    imported_tables::{DescribedInput, is_imported},
+    jobs,
     terms::{Moment, Terms},
 };
 use serde_json::{Map, Value};
@@ -73,6 +75,7 @@ struct Source<'a> {
     /// The new contract's tables.
     tables: Vec<PublishedTable>,
     secrets: Vec<String>,
+    inputs: Vec<DescribedInput>,
 }
 
 /// Ends the name of an analysis's copy if a table has the original's name.
@@ -113,10 +116,12 @@ impl CarryOver {
         let Some(previous) = terms.replaces.as_ref().filter(|_| terms.has_party(member) != Some(false)) else {
             return Ok(plan);
         };
+        let (secrets, inputs) = tokio::join!(service.secrets(current), service.described_inputs(current));
         let source = Source {
             service,
             tables: PublishedTable::all_in(contract, terms, accepted.iter().copied()),
-            secrets: service.secrets(current).await?,
+            secrets: secrets?,
+            inputs: crate::check::unless_refused(inputs)?.unwrap_or_default(),
             terms,
         };
         // A name counts only in the most recent contract that has it, where it may have been withdrawn.
@@ -253,8 +258,14 @@ impl CarryOver {
             return Ok(());
         }
         let has_key = source.secrets.contains(&format!("{}_{}", self.member, table.name));
+        let is_for_jobs = source.inputs.iter().any(|DescribedInput { input, .. }| {
+            input.owner == self.member && input.data == table.name && is_imported(&input.format)
+        });
         let obstacle = if !has_key || !table.is_allowed(source.service, from).await? {
             "you have withdrawn it"
+        } else if is_for_jobs {
+            // The description could include what that import has left out (D208).
+            "you have since provided it for jobs"
         } else if source.terms.budget(&table.first.table.budget).is_none() {
             NO_BUDGET
         } else if is_taken || self.is_blocked(source.service, &table.name, &versions).await? {

@@ -147,7 +147,9 @@ impl CurrentData {
         if let Some(data) = &recorded {
             if is_current(data, &lineage, owner).await? {
                 complete = data.import.as_ref().map(|import| import.complete.clone()).unwrap_or_default();
-            } else if !granted.as_ref().is_some_and(|granted| could_describe(data, granted)) {
+            } else if earlier_table.is_some() || !granted.as_ref().is_some_and(|granted| could_describe(data, granted))
+            {
+                // An old schema can also have a column that a later description has left out.
                 recorded = None;
             }
         }
@@ -178,17 +180,18 @@ impl CurrentData {
             None => self.is_imported().then_some(Purpose::Jobs),
         };
         let settled = previous.or(self.purpose);
+        let is_raw = self.recorded.as_ref().is_some_and(|data| data.table.is_none() && data.import.is_none());
         let purpose = match (wish, settled) {
             (Wish::Raw, _) => None,
             // Raw bytes would contain the columns that the earlier description left out.
-            (Wish::Default, _) if self.earlier_table.is_some() && previous.is_none() && !self.was_raw => {
+            (Wish::Default, _) if self.earlier_table.is_some() && previous.is_none() && !is_raw => {
                 return self.handling(Wish::Table, is_table);
             }
             // Raw data stays raw, so that repeating a command never publishes anything new.
             (Wish::Default, _) if self.granted.is_some() || self.recorded.is_some() => previous,
-            (Wish::Default, Some(Purpose::Queries)) if self.was_raw => previous,
             // Raw bytes would contain whatever the owner has left out.
-            (Wish::Default, _) if !self.exclusions.is_empty() && !self.was_raw => settled.or(Some(Purpose::Jobs)),
+            (Wish::Default, _) if !self.exclusions.is_empty() => settled.or(Some(Purpose::Jobs)),
+            (Wish::Default, Some(Purpose::Queries)) if self.was_raw => previous,
             (Wish::Default, _) => previous.or(self.purpose.filter(|_| is_table)),
             (Wish::TableFor(wanted), Some(settled)) if wanted != settled => {
                 let subject = if previous.is_some() { &self.name } else { &self.contract };

@@ -206,20 +206,26 @@ fn d210_script_confirms_each_new_list_and_an_amendment_adds_no_column() {
 
 /// Writes a file whose `ward` the owner leaves out of its table `visits` in `study`.
 fn publish_without_ward(site: &Site) {
-    let rows: String = (0..60).map(|number| format!("p{number}@mail.example,Orla,heart\n")).collect();
-    site.write("visits.csv", &format!("email,nurse,ward\n{rows}"));
-    let mut description = site.owner.run_json("table describe visits.csv --data member0/visits --contract study");
-    description["table"]["columns"].as_object_mut().unwrap().remove("ward").unwrap();
-    site.owner.write("visits.json", &description);
-    site.owner
-        .run_json("data provide study visits.csv --description visits.json --publish-values --allow-trusted-host");
+    publish_without_ward_as(site, "study", "visits");
 }
 
-fn draft_replacement_for_jobs(site: &Site) {
+fn publish_without_ward_as(site: &Site, contract: &str, name: &str) {
+    let rows: String = (0..60).map(|number| format!("p{number}@mail.example,Orla,heart\n")).collect();
+    site.write("visits.csv", &format!("email,nurse,ward\n{rows}"));
+    let mut description =
+        site.owner.run_json(&format!("table describe visits.csv --data member0/{name} --contract {contract}"));
+    description["table"]["columns"].as_object_mut().unwrap().remove("ward").unwrap();
+    site.owner.write("visits.json", &description);
+    site.owner.run_json(&format!(
+        "data provide {contract} visits.csv --name {name} --description visits.json --publish-values --allow-trusted-host"
+    ));
+}
+
+fn draft_replacement_for_jobs(site: &Site, replaced: &str, id: &str) {
     let mut terms = site.owner.run_json("contract show lab")["terms"].clone();
-    terms["replaces"] = "study".into();
+    terms["replaces"] = replaced.into();
     site.owner.write("terms.json", &terms);
-    site.owner.run_json("contract create next --file text.json --terms terms.json --for jobs");
+    site.owner.run_json(&format!("contract create {id} --file text.json --terms terms.json --for jobs"));
 }
 
 #[test]
@@ -228,7 +234,7 @@ fn d208_column_outside_a_description_stays_out_of_a_replacement_for_jobs() {
     for (is_accepted, options) in [(false, ""), (true, ""), (true, "--no-share-columns")] {
         let site = site();
         publish_without_ward(&site);
-        draft_replacement_for_jobs(&site);
+        draft_replacement_for_jobs(&site, "study", "next");
         if is_accepted {
             site.owner.decide("contract propose next");
             site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
@@ -261,7 +267,7 @@ fn d208_column_outside_a_description_stays_out_of_a_replacement_for_jobs() {
 fn d208_description_limits_the_columns_on_a_machine_without_the_tables_schema() {
     let site = site();
     publish_without_ward(&site);
-    draft_replacement_for_jobs(&site);
+    draft_replacement_for_jobs(&site, "study", "next");
     site.owner.decide("contract propose next");
     site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
     site.write("visits.csv", "email,nurse,age\np1@mail.example,Orla,30\n");
@@ -269,6 +275,35 @@ fn d208_description_limits_the_columns_on_a_machine_without_the_tables_schema() 
     forget(&site);
     site.write("visits.csv", "email,nurse,age,ward\np1@mail.example,Orla,30,heart\n");
     assert_eq!(provide(&site, "next visits.csv --replace"), "email nurse age");
+}
+
+#[test]
+#[ignore = "slow"]
+fn d208_earlier_raw_data_does_not_make_a_later_table_raw() {
+    let site = site();
+    site.owner.run_json("data provide lab people.csv --raw --allow-trusted-host");
+    site.owner.run_json("data remove lab people");
+    site.owner.run_json(&format!("contract create next --file text.json --replaces lab --for queries {ROLES}"));
+    site.owner.decide("contract propose next");
+    site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+    publish_without_ward_as(&site, "next", "people");
+    draft_replacement_for_jobs(&site, "next", "last");
+    let provided = site.owner.run_json("data provide last visits.csv --name people");
+    assert_eq!(provided["table"]["columns"].as_array().map(Vec::len), Some(2), "{provided:#}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn d208_description_is_not_carried_over_after_an_import() {
+    let site = site();
+    publish_without_ward(&site);
+    draft_replacement_for_jobs(&site, "study", "next");
+    site.owner.decide("contract propose next");
+    site.owner.decide("policy propose next --trusted-host operator.key.pub --operator Elm");
+    assert_eq!(provide(&site, "next visits.csv --column nurse=removed"), "email");
+    site.owner.run_json(&format!("contract create last --file text.json --replaces next --for queries {ROLES}"));
+    site.owner.decide("contract propose last");
+    assert_eq!(site.owner.run_json("review last"), json!([]));
 }
 
 #[test]
