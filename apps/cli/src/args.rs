@@ -3,7 +3,7 @@ use clap::{Parser, Subcommand};
 use crate::{
     commands::{
         attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
-        deployment, document, event, inbox, job, join, jwt_issuer, key_release, ledger, log, login, member, node, oidc,
+        deployment, document, event, job, join, jwt_issuer, key_release, ledger, log, login, member, node, oidc,
         option, policy, profile, proposal, query, receipt, reference, result, review, room, secret, service, signing,
         software, statement, status, user, user_document,
     },
@@ -36,7 +36,6 @@ pub(crate) enum Command {
     Login(login::LoginArgs),
     Status(status::StatusArgs),
     Review(review::ReviewArgs),
-    Inbox(inbox::InboxArgs),
     #[cfg(feature = "web")]
     Ui(ui::UiArgs),
     /// List, select and remove profiles
@@ -226,12 +225,5 @@ mod tests {
         assert!(Cli::try_parse_from(["cgs", "node"]).is_err());
         assert!(Cli::try_parse_from(["cgs", "node", "--config", "x"]).is_ok());
         assert!(Cli::try_parse_from(["cgs", "node", "init"]).is_ok());
-    }
-
-    #[test]
-    fn contract_vote_takes_at_most_one_of_accept_and_reject() {
-        let vote = |rest: &[&str]| Cli::try_parse_from([&["cgs", "contract", "vote", "c"], rest].concat()).is_ok();
-        assert!(vote(&["--accept"]) && vote(&["--reject"]) && vote(&[]));
-        assert!(!vote(&["--accept", "--reject"]));
     }
 }

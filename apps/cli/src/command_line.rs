@@ -282,15 +282,6 @@ mod tests {
     }
 
     #[test]
-    fn help_of_a_superseded_command_names_its_replacement() {
-        for (old, new) in crate::tree::SUPERSEDED {
-            let help = parsed(&format!("{old} --help")).unwrap_err();
-            assert!(help.contains(&format!("superseded by `cgs {new}`")), "{help}");
-        }
-        assert!(!parsed("query run --help").unwrap_err().contains("superseded"));
-    }
-
-    #[test]
     fn help_explains_global_options_once() {
         let help = parsed("contract list --help").unwrap_err();
         assert!(help.contains(GLOBAL_OPTIONS) && !help.contains("profiles are stored"), "{help}");

@@ -19,7 +19,6 @@ pub(crate) mod deployment;
 pub(crate) mod dev;
 pub(crate) mod document;
 pub(crate) mod event;
-pub(crate) mod inbox;
 pub(crate) mod invitation;
 pub(crate) mod job;
 pub(crate) mod join;

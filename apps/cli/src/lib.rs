@@ -131,7 +131,6 @@ async fn run_online(command: Command, context: &Context) -> Result {
         Command::Login(args) => commands::login::run(&args, context).await,
         Command::Status(args) => commands::status::run(&args, context).await,
         Command::Review(args) => commands::review::run(&args, context).await,
-        Command::Inbox(args) => commands::inbox::run(&args, context).await,
         #[cfg(feature = "web")]
         Command::Ui(args) => commands::ui::run(&args, context).await,
         Command::Member(verb) => commands::member::run(&verb, context).await,

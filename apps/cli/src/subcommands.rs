@@ -89,11 +89,7 @@ pub(crate) fn refine(command: Command, parent: &str, global: &[Arg]) -> Command 
         let argument = argument.hide(true);
         if has_own { argument.short(None::<char>) } else { argument }
     });
-    let mut more = match tree::replacement(path) {
-        Some(new) => format!("This form still works, but is superseded by `cgs {new}`.\n"),
-        None if tree::has_more(path) => format!("{MORE}\n"),
-        None => String::new(),
-    };
+    let mut more = if tree::has_more(path) { format!("{MORE}\n") } else { String::new() };
     if command.get_long_about().is_some_and(|about| about.to_string().contains("manual")) {
         more = format!("{more}{}\n", manual::location());
     }

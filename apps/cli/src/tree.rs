@@ -80,26 +80,6 @@ pub(crate) const TOPICS: [Topic; 3] = [
     },
 ];
 
-/// Earlier forms, each with the command that replaces it. They call the same code, and no hint names them.
-pub(crate) const SUPERSEDED: [(&str, &str); 10] = [
-    ("inbox", "status"),
-    ("contract vote", "review"),
-    ("proposal vote", "review"),
-    ("document vote", "review"),
-    ("user-document vote", "review"),
-    ("job approve", "review"),
-    ("result review", "review"),
-    ("result approve", "review"),
-    ("result reject", "review"),
-    ("table carry-over", "review"),
-];
-
-/// Returns the command that replaces this one, if it is superseded.
-pub(crate) fn replacement(path: &str) -> Option<&'static str> {
-    let (_, new) = SUPERSEDED.iter().find(|(old, _)| *old == path)?;
-    Some(*new)
-}
-
 /// Returns whether a command is in [`EVERYDAY`].
 pub(crate) fn is_everyday(path: &str) -> bool {
     let (noun, verb) = path.split_once(' ').unwrap_or((path, ""));
@@ -108,10 +88,7 @@ pub(crate) fn is_everyday(path: &str) -> bool {
 
 /// Returns whether the help of `noun` lists its subcommand `verb`.
 pub(crate) fn lists_verb(noun: &str, verb: &str) -> bool {
-    match EVERYDAY.iter().find(|(name, _)| *name == noun) {
-        Some((_, verbs)) => verbs.contains(&verb),
-        None => SUPERSEDED.iter().all(|(old, _)| old.split_once(' ') != Some((noun, verb))),
-    }
+    EVERYDAY.iter().find(|(name, _)| *name == noun).is_none_or(|(_, verbs)| verbs.contains(&verb))
 }
 
 /// Returns the options that a command's help shows, or `None` if it shows all of them.

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use serde::Deserialize;
 use workflows::{
     CurrentText, TextKind,
-    decisions::{Caller, DocumentBallot, SignError},
+    decisions::{DocumentBallot, SignError},
     jobs::is_job,
 };
 
@@ -274,7 +274,7 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
     };
     let reason = Some(signed.reason.trim()).filter(|reason| !reason.is_empty());
     if let Some(document) = &now.user_document {
-        let ballot = match DocumentBallot::check(document, (ballot, reason), Caller::Review, service).await {
+        let ballot = match DocumentBallot::check(document, (ballot, reason), service).await {
             Err(SignError::Client(why)) => return Err(why.into()),
             checked => {
                 checked.map_err(|why| Refusal::invalid("Nothing was signed.", text_diff::sentence(&why.to_string())))?

@@ -32,7 +32,7 @@ pub use outlook::failure_reason;
 pub use proposal::{OwnFiles, ProposalDecision, describe_changes};
 pub use section::{ChangedRecord, Content, Section};
 pub use signed_file::{OwnCopy, SignedFile, UnusableFile, copy_obstacle};
-pub use signing::{Caller, DocumentBallot, ProposalBallot, SignError};
+pub use signing::{DocumentBallot, ProposalBallot, SignError};
 pub use text::ProposedText;
 
 /// Something that waits for a decision.

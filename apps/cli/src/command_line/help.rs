@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use clap::{Command, builder::StyledStr};
 
-use crate::tree::{EVERYDAY, SUPERSEDED, TOPICS};
+use crate::tree::{EVERYDAY, TOPICS};
 
 /// The topic that lists every command.
 const ALL: &str = "all";
@@ -49,10 +49,6 @@ pub(super) fn topic(name: &str, definition: impl FnOnce() -> Command) -> Option<
     for topic in topics {
         sections.push(section(topic.heading, topic.commands.iter().map(|path| (*path).to_owned()), &root));
     }
-    if name == ALL {
-        let lines = SUPERSEDED.iter().map(|(old, new)| format!("  {old:24}  {new}\n"));
-        sections.push(format!("Earlier forms that still work, and their replacements:\n{}", lines.collect::<String>()));
-    }
     Some(sections.join("\n"))
 }
 
@@ -80,8 +76,7 @@ mod tests {
     fn every_command_is_listed_exactly_once() {
         let mut root = Cli::command().disable_help_subcommand(true);
         root.build();
-        let mut listed: Vec<String> = SUPERSEDED.iter().map(|(old, _)| (*old).to_owned()).collect();
-        listed.extend(TOPICS.iter().flat_map(|topic| topic.commands).map(|path| (*path).to_owned()));
+        let mut listed: Vec<String> = TOPICS.iter().flat_map(|topic| topic.commands).map(|&path| path.into()).collect();
         let mut defined = Vec::new();
         for noun in root.get_subcommands().filter(|noun| !noun.is_hide_set()) {
             let name = noun.get_name();
@@ -94,12 +89,9 @@ mod tests {
                 }
             }
         }
-        // A specialist command can have a superseded subcommand.
-        listed.retain(|path| path.split_once(' ').is_none_or(|(noun, _)| !defined.iter().any(|name| name == noun)));
         listed.sort_unstable();
         defined.sort_unstable();
         assert_eq!(listed, defined);
-        assert!(SUPERSEDED.iter().all(|(old, new)| find(&root, old).is_some() && find(&root, new).is_some()));
     }
 
     #[test]

@@ -98,10 +98,10 @@ impl NameKind {
     fn for_argument(path: &[&str], argument: &str) -> Option<Self> {
         match (path, argument) {
             (["contract", "create"], "id") | (["member", "invite"], "who") => None,
-            (["job", "show" | "approve" | "run"], "name") => Some(Self::Jobs),
+            (["job", "show" | "run"], "name") => Some(Self::Jobs),
             (_, "profile") | (["profile", _] | ["login"], "name") => Some(Self::Profiles),
             (["contract", ..], "id") | (_, "contract" | "replaces") => Some(Self::Contracts),
-            (["proposal", ..], "id") | (_, "proposal") => Some(Self::Proposals),
+            (["proposal", ..], "id") => Some(Self::Proposals),
             (
                 _,
                 "who" | "party" | "parties" | "reviewer" | "reviewers" | "recipient" | "recipients" | "first"
@@ -430,8 +430,8 @@ mod tests {
     #[test]
     fn subcommands_options_and_values_are_completed() {
         assert!(words("").contains(&"contract".into()) && !words("").contains(&"reference".into()));
-        assert!(words("contract ").contains(&"vote".into()));
-        assert!(words("contract vote trial --").contains(&"--accept".into()));
+        assert!(words("contract ").contains(&"propose".into()));
+        assert!(words("contract propose trial --").contains(&"--vote".into()));
         assert_eq!(words("contract list --state "), ["draft", "proposed", "accepted"]);
         assert_eq!(words("contract list --output="), ["table", "json"]);
         assert!(words("member list ").contains(&"--profile".into()));
@@ -441,15 +441,14 @@ mod tests {
     fn name_arguments_map_to_name_kinds() {
         for (line, kind) in [
             ("contract show ", NameKind::Contracts),
-            ("contract vote tr", NameKind::Contracts),
+            ("contract amend tr", NameKind::Contracts),
             ("policy propose ", NameKind::Contracts),
             ("secret put ", NameKind::Contracts),
             ("--output json key-release list ", NameKind::Contracts),
             ("contract create x --replaces ", NameKind::Contracts),
             ("contract create x --party ", NameKind::Members),
             ("member show ", NameKind::Members),
-            ("proposal vote ", NameKind::Proposals),
-            ("contract vote trial --proposal ", NameKind::Proposals),
+            ("proposal show ", NameKind::Proposals),
             ("profile remove ", NameKind::Profiles),
             ("member list --profile ", NameKind::Profiles),
             ("member list --profile = ", NameKind::Profiles),

@@ -14,11 +14,7 @@ use toolkit::{
 
 use crate::{
     context::{Context, Session},
-    support::{
-        gate::AcceptArgs,
-        review::ReviewText,
-        voting::{ProposeOptions, not_recorded_error},
-    },
+    support::{gate::AcceptArgs, voting::ProposeOptions},
 };
 
 /// Subcommands.
@@ -173,11 +169,9 @@ async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Re
     let actions = [Action::new("set_constitution", json!({ "constitution": new }))];
     args.proposing.check_vote(&actions, session).await?;
     let made = session.propose(&actions).await?;
-    let recorded = ReviewText::for_proposal(&made.id, &json!(actions)).record_made(session, context);
     let outcome = args.proposing.vote_if_asked(session, made, &actions).await?;
     outcome.show(json!({ "digest": digest, "diff": difference }), context)?;
-    outcome.check()?;
-    recorded.map_err(|why| not_recorded_error(&why))
+    outcome.check()
 }
 
 /// Concatenates files as a node does when creating a service. A single directory is read as the parts of the default

@@ -1,10 +1,9 @@
-//! `cgs contract`, which drafts, proposes and votes on contracts.
+//! `cgs contract`, which drafts, proposes and amends contracts.
 
 mod amend;
 mod evidence;
 mod preset;
 mod read;
-mod vote;
 mod write;
 
 use std::path::PathBuf;
@@ -149,7 +148,6 @@ pub(crate) enum ContractCommand {
     },
     Propose(Box<ProposeArgs>),
     Amend(amend::AmendArgs),
-    Vote(vote::VoteArgs),
     Diff(DiffArgs),
 }
 
@@ -242,9 +240,6 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
     if let ContractCommand::VerifyText { file } = verb {
         return write::check_sealed(file, context);
     }
-    if let ContractCommand::Vote(args) = verb {
-        args.check(context)?;
-    }
     context
         .online(async |session| {
             let target = |id| TextTarget::new(TextKind::Contract, id, session, context);
@@ -276,7 +271,6 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::Evidence { id, to } => evidence::save(id, to, session, context).await,
                 ContractCommand::Propose(args) => write::propose(args, session, context).await,
                 ContractCommand::Amend(args) => amend::run(args, session, context).await,
-                ContractCommand::Vote(args) => vote::run(args, session, context).await,
             }
         })
         .await

@@ -261,16 +261,6 @@ pub(crate) enum TableCommand {
         /// Contract ID
         contract: String,
     },
-    /// Carry your tables and approved analyses over to the next version of a contract
-    ///
-    /// Signs your tables again under the new contract, with the same descriptions, files and keys, and
-    /// approves each analysis that you approved before. Every party runs this command once. Withdrawn
-    /// tables and paused analyses are left out.
-    ///
-    ///   cgs table carry-over study-2 --dry-run
-    ///   cgs table carry-over study-2
-    #[command(verbatim_doc_comment)]
-    CarryOver(catalog::CarryOverArgs),
 }
 
 pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
@@ -278,9 +268,6 @@ pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
         TableCommand::Describe(args) => table::describe(args, context).await,
         TableCommand::List { contract } => {
             context.online(async |session| catalog::list(&contract, session, context).await).await
-        }
-        TableCommand::CarryOver(args) => {
-            context.online(async |session| catalog::carry_over(&args, session, context).await).await
         }
         TableCommand::Publish(args) => {
             context.online(async |session| publish::sign(*args, session, context).await).await

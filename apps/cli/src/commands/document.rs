@@ -10,8 +10,7 @@ use crate::{
     support::{
         dates::ChangeDates,
         draft::{AtVersion, Base, OutputFile, TextTarget},
-        review::ReviewArgs,
-        voting::{self, ProposeOptions, Reason, YesOrNo},
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -108,21 +107,6 @@ pub(crate) enum DocumentCommand {
         #[command(flatten)]
         proposing: ProposeOptions,
     },
-    /// Vote on a proposed document
-    ///
-    ///   cgs document show terms
-    ///   cgs document vote terms --accept
-    #[command(verbatim_doc_comment)]
-    Vote {
-        /// Document ID
-        id: String,
-        #[command(flatten)]
-        choice: YesOrNo,
-        #[command(flatten)]
-        reason: Reason,
-        #[command(flatten)]
-        unread: ReviewArgs,
-    },
 }
 
 pub(crate) async fn run(verb: &DocumentCommand, context: &Context) -> Result {
@@ -146,9 +130,6 @@ pub(crate) async fn run(verb: &DocumentCommand, context: &Context) -> Result {
                 DocumentCommand::Propose { id, at, proposing } => {
                     let actions: Vec<_> = target(id).proposable(at).await?.action().into_iter().collect();
                     voting::propose(session, context, &actions, *proposing).await
-                }
-                DocumentCommand::Vote { id, choice, reason, unread } => {
-                    target(id).vote(None, choice.ballot(), reason, *unread).await
                 }
             }
         })

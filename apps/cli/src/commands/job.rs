@@ -32,7 +32,6 @@ pub(crate) enum JobCommand {
     ///   cgs job show study train --version 1
     #[command(verbatim_doc_comment)]
     Show(options::JobName),
-    Approve(approval::ApproveArgs),
     Run(run::RunArgs),
     Cancel(cancel::CancelArgs),
     /// List a contract's jobs and their runs
@@ -52,7 +51,6 @@ pub(crate) async fn run(verb: &JobCommand, context: &Context) -> Result {
         JobCommand::Try(args) => try_out::run(args, context).await,
         JobCommand::Propose(args) => propose::run(args, context).await,
         JobCommand::Show(job) => approval::show(job, context).await,
-        JobCommand::Approve(args) => approval::approve(args, context).await,
         JobCommand::Run(args) => run::run(args, context).await,
         JobCommand::Cancel(args) => cancel::run(args, context).await,
         JobCommand::List { contract } => list::run(contract, context).await,

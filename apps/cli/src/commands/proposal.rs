@@ -1,6 +1,5 @@
-//! `cgs proposal`: lists, shows, creates, votes on and withdraws proposals.
+//! `cgs proposal`: lists, shows, creates and withdraws proposals.
 
-mod ballot_script;
 pub(crate) mod show;
 mod target;
 
@@ -9,7 +8,7 @@ use std::path::PathBuf;
 use client::{Action, Ballot, ChangeKind, Proposal, summarize_actions};
 use serde_json::{Value, json};
 use toolkit::{
-    error::{CliError, Result, argument, usage},
+    error::{CliError, Result, usage},
     files,
     members::MemberDirectory,
     output::{Table, short},
@@ -19,10 +18,9 @@ use crate::{
     context::{Context, Session},
     support::{
         dates::ChangeDates,
-        gate::{AcceptArgs, Accepted},
+        gate::AcceptArgs,
         personal_data,
-        review::{self, ReviewArgs},
-        voting::{self, ProposalOutcome, ProposeOptions, Reason, warn_of_conflicts},
+        voting::{self, ProposalOutcome, ProposeOptions, warn_of_conflicts},
     },
 };
 use target::{DefaultSelection, ProposalSelector};
@@ -41,7 +39,6 @@ pub(crate) enum ProposalCommand {
     #[command(verbatim_doc_comment)]
     List,
     Show(ShowArgs),
-    Vote(VoteArgs),
     /// Withdraw one of your proposals
     ///
     ///   cgs proposal withdraw
@@ -71,33 +68,6 @@ pub(crate) struct ShowArgs {
     details: bool,
 }
 
-/// Vote on a proposal
-///
-/// Before you can vote for a contract, document, constitution, deployment or policy, you must read it
-/// with `cgs proposal show`. To print the full actions again when you vote, pass --verbose.
-///
-/// If you give a reason, it is signed with your vote and is public.
-///
-/// If the proposal lets other members decrypt your secrets without you, or changes the rules, a strict
-/// profile asks on a terminal. A script passes --accept with the digest that the refusal has printed.
-///
-///   cgs proposal show
-///   cgs proposal vote --accept
-///   cgs proposal vote trial --reject --reason "the second site is missing"
-///   cgs proposal vote 4f2a91 --accept
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct VoteArgs {
-    #[command(flatten)]
-    target: ProposalSelector,
-    #[command(flatten)]
-    vote: Vote,
-    #[command(flatten)]
-    reason: Reason,
-    #[command(flatten)]
-    unread: ReviewArgs,
-}
-
 /// Create a proposal from a JSON file
 ///
 /// Use this command for actions that do not have a dedicated command. The file must have the form
@@ -118,63 +88,7 @@ pub(crate) struct CreateArgs {
     accept: AcceptArgs,
 }
 
-/// The vote of a member: yes, no, or a script.
-#[derive(Debug, clap::Args)]
-#[group(required = true, multiple = true)]
-struct Vote {
-    /// Vote yes. With a refusal's digest or the name of a risk, also accept that risk to your secrets
-    #[arg(long, value_name = "RISK", num_args = 0..=1, default_missing_value = "")]
-    accept: Vec<String>,
-    /// Vote no
-    #[arg(long, conflicts_with_all = ["accept", "ballot"])]
-    reject: bool,
-    /// Vote with a ballot script that exports vote(proposal, proposerId)
-    #[arg(long, value_name = "FILE")]
-    ballot: Option<PathBuf>,
-}
-
-impl VoteArgs {
-    /// Returns the proposal and the accepted risks. `--accept` takes an optional value, so it also receives the ID in
-    /// `cgs proposal vote --accept ID`.
-    fn target_and_risks(&self) -> Result<(ProposalSelector, AcceptArgs)> {
-        let mut target = self.target.clone();
-        let mut risks = Vec::new();
-        for value in &self.vote.accept {
-            // A prefix of a proposal's ID can look like a digest.
-            let is_risk = |accepted: &Accepted| matches!(accepted, Accepted::Risk(_)) || target.id.is_some();
-            match value.parse().ok().filter(is_risk) {
-                Some(risk) => risks.push(risk),
-                None if self.vote.ballot.is_some() => {
-                    return Err(argument!("--ballot cannot be used with --accept, unless --accept specifies a risk"));
-                }
-                None if value.is_empty() => {}
-                None if target.id.is_none() => target.id = Some(value.clone()),
-                None => {
-                    return Err(argument!(
-                        "--accept {value:?}: expected the digest that a refusal has printed, or no value"
-                    ));
-                }
-            }
-        }
-        Ok((target, risks.into()))
-    }
-}
-
-impl Vote {
-    fn ballot(&self) -> Result<Ballot> {
-        match &self.ballot {
-            Some(file) => Ok(Ballot::from_script(files::text(file)?)),
-            None if self.reject => Ok(Ballot::Reject),
-            None => Ok(Ballot::Accept),
-        }
-    }
-}
-
 pub(crate) async fn run(verb: &ProposalCommand, context: &Context) -> Result {
-    if let ProposalCommand::Vote(args) = verb {
-        // Report a wrong argument without needing a profile or the service.
-        args.target_and_risks()?;
-    }
     context
         .online(async |session| match verb {
             ProposalCommand::List => list(session, context).await,
@@ -182,26 +96,10 @@ pub(crate) async fn run(verb: &ProposalCommand, context: &Context) -> Result {
                 let proposal = args.target.find(DefaultSelection::Open, session, context).await?;
                 show::run(&proposal, args.details, session, context).await
             }
-            ProposalCommand::Vote(args) => vote(args, session, context).await,
             ProposalCommand::Withdraw(target) => withdraw(target, session, context).await,
             ProposalCommand::Create(args) => args.accept.deposit(context, create(args, session, context)).await,
         })
         .await
-}
-
-async fn vote(args: &VoteArgs, session: &Session, context: &Context) -> Result {
-    let (target, accept) = args.target_and_risks()?;
-    let proposal = target.find(DefaultSelection::AwaitingVote, session, context).await?;
-    let actions = session.proposal_actions(&proposal.id).await?;
-    if !args.vote.reject && args.unread.is_required() {
-        review::check(&proposal.id, &actions, session, context)?;
-    }
-    let ballot = args.vote.ballot()?;
-    if let Ballot::Script(text) = &ballot {
-        ballot_script::check(text, &actions, &proposal.proposer_id)?;
-    }
-    let casting = voting::cast(&proposal.id, ballot, &args.reason, session, context);
-    accept.deposit(context, casting).await
 }
 
 async fn withdraw(target: &ProposalSelector, session: &Session, context: &Context) -> Result {

@@ -146,18 +146,15 @@ fn commands_page(mut root: Command) -> String {
     text += "\n## Global options\n\n";
     options(root.get_arguments().filter(|arg| arg.is_global_set()), &mut text);
     let mut specialist = "\n## Specialist commands\n\n".to_owned();
-    let mut superseded = "\n## Superseded commands\n\n".to_owned();
     for (path, command) in subcommands_below(&root) {
         if tree::is_everyday(&path) {
             line(&mut text, format_args!("\n{} cgs {path}\n", if path.contains(' ') { "###" } else { "##" }));
             describe(command, tree::shown_options(&path), &mut text);
-        } else if let Some(new) = tree::replacement(&path) {
-            line(&mut superseded, format_args!("- `cgs {path}`: use `cgs {new}`"));
         } else {
             line(&mut specialist, format_args!("- `cgs {path}`: {}", command.get_about().cloned().unwrap_or_default()));
         }
     }
-    text + &specialist + &superseded
+    text + &specialist
 }
 
 fn line(text: &mut String, more: std::fmt::Arguments<'_>) {
@@ -271,7 +268,6 @@ mod tests {
             "\n- `--profile NAME`: Profile to use",
             "\n- `cgs contract create`: ",
             "\n- `cgs deployment spec show`: ",
-            "\n- `cgs inbox`: use `cgs status`\n",
         ] {
             assert!(page.contains(part), "{part}");
         }

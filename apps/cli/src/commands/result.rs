@@ -1,4 +1,4 @@
-//! `cgs result`: submits, reviews and opens clean room results.
+//! `cgs result`: submits, lists and opens clean room results.
 
 pub(crate) mod decrypt;
 pub(crate) mod lookup;
@@ -6,17 +6,14 @@ pub(crate) mod readers;
 pub(crate) mod run_output;
 mod submit;
 
-use std::{
-    collections::BTreeMap,
-    io::{self, IsTerminal as _},
-};
+use std::collections::BTreeMap;
 
 use client::{ChangeKind, CleanRoomResult, ResultState, ResultStep};
 use protocol::jobs::parse_document_id;
 use toolkit::{
     error::{Result, bail},
     members::MemberDirectory,
-    output::{Table, confirmation, one_line, short},
+    output::{Table, one_line, short},
 };
 use workflows::{
     decisions::Subject,
@@ -26,7 +23,7 @@ use workflows::{
 
 use crate::{
     commands::{job, question::arguments::format_values, receipt},
-    context::{Context, Results, Session},
+    context::{Context, Session},
     support::{
         dates::ChangeDates,
         history::{self, Entry, FollowOptions},
@@ -34,7 +31,7 @@ use crate::{
     },
 };
 use lookup::find;
-use readers::{explain_approval, reason_note};
+use readers::reason_note;
 pub(crate) use submit::post_to_sidecar as ask_sidecar;
 
 /// Subcommands.
@@ -56,40 +53,6 @@ pub(crate) enum ResultCommand {
     ///   cgs result show trial 5d0e1f2a3b4c5d6e
     #[command(verbatim_doc_comment)]
     Show(ShowArgs),
-    /// Review a pending result, and approve or reject it
-    ///
-    /// FILE is the encrypted file that the clean room stored. The command verifies that its content matches
-    /// what the clean room submitted. If you requested the result, or otherwise review last, you can open
-    /// it only when your approval is the only one still needed.
-    ///
-    /// Answers to queries and inline results are stored by the service, so they do not need a FILE. They
-    /// are printed unless you pass --to.
-    ///
-    /// On a terminal, the command then asks for your decision. You can also decide later.
-    ///
-    /// For a job's run, the command prints the logs, the output files and the outcome. With --to, it also
-    /// unpacks them into a new directory. A run needs a FILE only if its output is stored on the clean
-    /// room's host, or in an owner's storage that you cannot access. A private output is decrypted only for
-    /// its recipient.
-    ///
-    ///   cgs result review trial adapter.bin adapter.bin.enc --to adapter.bin
-    ///   cgs result review study readmissions-5d0e1f2a3b4c       # review an answer
-    ///   cgs result review study train-3fa9c2d1 --to review      # review a run
-    #[command(verbatim_doc_comment)]
-    Review(ReviewArgs),
-    /// Approve a result that you have reviewed
-    ///
-    /// The approval is signed with your key. Recipients can open the result once enough reviewers have
-    /// approved it.
-    ///
-    ///   cgs result approve trial adapter.bin
-    #[command(verbatim_doc_comment)]
-    Approve(ApproveArgs),
-    /// Permanently reject a result and delete its key
-    ///
-    ///   cgs result reject trial adapter.bin --reason "row 17 names a patient"
-    #[command(verbatim_doc_comment)]
-    Reject(RejectArgs),
     /// Decrypt an approved result, or print an approved answer or a run's output
     ///
     /// The name of a job or a query selects its newest approved result, in any version of the contract.
@@ -165,7 +128,6 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
             ResultCommand::Show(ShowArgs { contract, result }) => {
                 print(contract, &find(contract, result, session).await?, session, context).await
             }
-            ResultCommand::Review(args) => review(args, session, context).await,
             ResultCommand::Open(args) => {
                 let (contract, result) = lookup::find_approved(&args.contract, &args.result, session, context).await?;
                 let mut args = args.clone();
@@ -182,8 +144,6 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
                 }
                 decrypt::run_open(&args, result, false, session, context).await
             }
-            ResultCommand::Approve(args) => approve(args, session, context).await,
-            ResultCommand::Reject(args) => reject(args, session, context).await,
             ResultCommand::Follow(FollowArgs { contract, following }) => {
                 history::require_contract(contract, session).await?;
                 let steps = session.follow_result_steps(contract, following.from).await?;
@@ -198,126 +158,6 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
 /// stores its content.
 fn file_arguments(result: &CleanRoomResult) -> &'static str {
     if result.has_content || is_inline(result) { "" } else { " ENCRYPTED_FILE --to FILE" }
-}
-
-// Reviewers' signed approvals and rejections.
-
-/// Arguments of `cgs result review`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct ReviewArgs {
-    #[command(flatten)]
-    open: decrypt::OpenArgs,
-    /// Approve the result without asking
-    #[arg(long, conflicts_with = "reject")]
-    approve: bool,
-    /// Permanently reject the result for this reason, without asking
-    #[arg(long, value_name = "REASON")]
-    reject: Option<String>,
-}
-
-/// Arguments of `cgs result approve`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct ApproveArgs {
-    #[command(flatten)]
-    which: ShowArgs,
-    /// Comment to show to reviewers and recipients
-    #[arg(long, value_name = "TEXT")]
-    reason: Option<String>,
-    /// Approve the result without first reviewing it with this profile. Intended for programs that check the file
-    /// themselves
-    #[arg(long)]
-    unread: bool,
-}
-
-/// Arguments of `cgs result reject`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct RejectArgs {
-    #[command(flatten)]
-    which: ShowArgs,
-    /// Reason for the rejection. It could quote the result, so only reviewers that can read the result first
-    /// see it
-    #[arg(long, value_name = "TEXT")]
-    reason: String,
-}
-
-async fn review(args: &ReviewArgs, session: &Session, context: &Context) -> Result {
-    let contract = &args.open.contract;
-    let result = find(contract, &args.open.result, session).await?;
-    let is_decided = args.approve || args.reject.is_some();
-    let is_json = context.output.is_json();
-    // JSON output is one document, which describes the decision if there is one.
-    let results = if is_decided && is_json { Results::AsNotes } else { Results::Printed };
-    decrypt::run_open(&args.open, result.clone(), true, session, &context.for_step(&session.profile, results)).await?;
-    let has_approved = ResultVerdict::Approve.is_signed(&result, session.me());
-    if !has_approved && args.reject.is_none() {
-        explain_approval(contract, &result, session, context).await?;
-    }
-    let decision = if is_decided {
-        Some(args.approve)
-    } else if !is_json && !has_approved && io::stdout().is_terminal() && session.has_reviewed(contract, &result)? {
-        confirmation::ask_decision("\nYour decision", "approve", "reject")?
-    } else {
-        None
-    };
-    let which = ShowArgs { contract: contract.clone(), result: result.id.clone() };
-    match decision {
-        None if is_json || has_approved => Ok(()),
-        None => context.show(&(), || format!("next: {}", review_hint(contract, &which.result, context))),
-        Some(true) => approve(&ApproveArgs { which, reason: None, unread: false }, session, context).await,
-        Some(false) => {
-            let reason = match &args.reject {
-                Some(reason) => reason.clone(),
-                None => {
-                    context.note(reason_note(contract, &result, session).await?);
-                    confirmation::ask_line("Reason:")?.unwrap_or_default()
-                }
-            };
-            if reason.is_empty() {
-                bail!("nothing was signed, because a rejection needs a reason. Run the command again");
-            }
-            reject(&RejectArgs { which, reason }, session, context).await
-        }
-    }
-}
-
-fn review_hint(contract: &str, id: &str, context: &Context) -> String {
-    context.command(&review_command(Some(contract), &Subject::Result(id.to_owned())))
-}
-
-async fn approve(args: &ApproveArgs, session: &Session, context: &Context) -> Result {
-    let ShowArgs { contract, result } = &args.which;
-    let result = find(contract, result, session).await?;
-    let id = &result.id;
-    if !args.unread && !session.has_reviewed(contract, &result)? {
-        let run = Run::read(session, contract, id).await.ok().flatten();
-        let review = review_hint(contract, id, context);
-        if run.is_some() {
-            bail!(
-                "nothing was signed, because you have not reviewed the whole output of {id}. Review it first: \
-                 {review}\nIf part of the output cannot be shown, add --to DIR to unpack it.\n(programs that check \
-                 the output themselves can pass --unread)"
-            );
-        }
-        bail!(
-            "nothing was signed, because you have not reviewed {id} or the clean room has resubmitted it since your \
-             review. Review it first: {review}\n(programs that check the file themselves can pass --unread)"
-        );
-    }
-    let result = ResultVerdict::Approve.sign(session, contract, &result, args.reason.as_deref()).await?;
-    show(contract, &result, session, context).await
-}
-
-async fn reject(args: &RejectArgs, session: &Session, context: &Context) -> Result {
-    let ShowArgs { contract, result } = &args.which;
-    let result = find(contract, result, session).await?;
-    let result = ResultVerdict::Reject.sign(session, contract, &result, Some(&args.reason)).await?;
-    show(contract, &result, session, context).await
-}
-
-/// Fetches and prints a result's updated state after an approval or rejection.
-async fn show(contract: &str, decided: &CleanRoomResult, session: &Session, context: &Context) -> Result {
-    let result = session.result(contract, &decided.id).await?;
-    print(contract, &result, session, context).await
 }
 
 async fn print(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {

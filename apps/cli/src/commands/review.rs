@@ -72,7 +72,7 @@ pub(crate) struct ReviewArgs {
     /// Decide only if the item has this digest
     #[arg(long, value_name = "HEX", requires = "contract", value_parser = cli_support::arguments::hex::<64>)]
     digest: Option<String>,
-    /// Reason for the rejection, or for a proposal's approval. Only that of a result is kept out of the public ledger
+    /// Reason for the rejection, or for the approval of a proposal or a result. Only a result's is not public
     #[arg(long, value_name = "TEXT", requires = "verdict")]
     reason: Option<String>,
     /// Encrypted file of a result that the service does not store
@@ -234,7 +234,7 @@ impl<'a> Review<'a> {
             && let Ok(result) = lookup::find(contract, typed, session).await
         {
             let named = (Some(contract.clone()), Subject::Result(result.id.clone()));
-            if result::can_only_be_rejected(contract, &result, session).await? {
+            if result::can_only_be_rejected(contract, &result, self.args, session).await? {
                 return Ok(vec![named]);
             }
             if result.name.as_ref() == Some(typed) {

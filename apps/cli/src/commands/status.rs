@@ -13,11 +13,11 @@ use toolkit::{
 use workflows::tasks::{Agenda, ListedTask};
 
 use crate::{
-    commands::inbox,
     context::{Context, Session},
     support::{
         countersigning,
         hosted_rooms::HostedRooms,
+        inbox,
         next_steps::{self, Suggestion},
         restart,
         voting::carry_over,

@@ -9,14 +9,14 @@ use serde_json::{Value, json};
 use strict_input::json::unquoted;
 use toolkit::{
     error::{Result, argument},
-    files::{self, Source},
+    files::Source,
     members::MemberDirectory,
-    output::{Table, indent_continuation_lines, one_line, quoted, short},
+    output::{Table, one_line, quoted, short},
 };
 use workflows::{
     CurrentText, DraftDetails, TextKind,
     analyses::{Analysis, SQL_LABEL, SqlSource},
-    decisions::{Caller, DocumentBallot, DocumentDecision},
+    decisions::DocumentDecision,
 };
 
 use crate::{
@@ -24,9 +24,7 @@ use crate::{
     context::{Context, Session},
     support::{
         dates::ChangeDates,
-        draft::{self, AtVersion, Base, OutputFile, TextTarget},
-        review::ReviewArgs,
-        voting::YesOrNo,
+        draft::{AtVersion, Base, OutputFile, TextTarget},
     },
 };
 
@@ -125,21 +123,6 @@ pub(crate) enum UserDocumentCommand {
         #[arg(long, value_name = "WHO")]
         approver: Vec<String>,
     },
-    /// Vote on a proposed document as one of its approvers
-    ///
-    /// The document is rejected if any approver rejects it.
-    ///
-    ///   cgs user-document show sales
-    ///   cgs user-document vote sales --accept
-    #[command(verbatim_doc_comment)]
-    Vote {
-        /// Document ID
-        id: String,
-        #[command(flatten)]
-        choice: YesOrNo,
-        #[command(flatten)]
-        unread: ReviewArgs,
-    },
     /// Withdraw your proposal for a document
     ///
     ///   cgs user-document withdraw sales
@@ -232,11 +215,8 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
                     let proposal = session.propose_user_document(document, &approvers).await?;
                     print(id, &session.user_proposal(&proposal).await?, context)
                 }
-                UserDocumentCommand::Vote { id, choice, unread } => {
-                    vote(&target(id).votable(None).await?, choice, *unread, session, context).await
-                }
                 UserDocumentCommand::Withdraw { id } => {
-                    let proposal = target(id).votable(None).await?.proposal;
+                    let proposal = target(id).open_proposal().await?;
                     print(id, &session.withdraw_user_proposal(&proposal).await?, context)
                 }
             }
@@ -284,28 +264,6 @@ pub(crate) async fn show(
         text += &format!("rejected by {}{reason}", one_line(people.name(&rejection.by)));
     }
     if text.is_empty() { Ok(()) } else { context.show(&(), || format!("\n{text}")) }
-}
-
-async fn vote(now: &CurrentText, choice: &YesOrNo, unread: ReviewArgs, session: &Session, context: &Context) -> Result {
-    let Some(document) = &now.user_document else {
-        return Ok(());
-    };
-    let ballot = if choice.is_yes() {
-        let read = if unread.is_required() { draft::text(now).check(session, context) } else { Ok(()) };
-        match JobReview::of_document(document, session).await? {
-            Some(job) => job.show_before_signing(read.is_err(), session, context)?,
-            None => read?,
-        }
-        UserBallot::Accepted
-    } else {
-        UserBallot::Rejected
-    };
-    show_signed(now, session, context).await?;
-    let ballot = DocumentBallot::check(document, (ballot, None), Caller::OlderCommand, session).await?;
-    context.warn_each(ballot.warning.as_deref().map(one_line));
-    let after = ballot.sign(session).await?;
-    note_if_unsigned(&now.proposal, session, context).await;
-    print(&now.id, &after, context)
 }
 
 /// Returns the accepted user documents of a contract that the caller can read, sorted by ID.
@@ -376,40 +334,6 @@ fn parse_label(typed: &str) -> Result<(&str, &str)> {
     let parts = typed.split_once(':').filter(|(name, value)| !name.is_empty() && !value.is_empty());
     let parts = parts.filter(|(_, value)| !typed.contains(',') && !value.contains(':'));
     parts.ok_or_else(|| argument!("invalid label {typed:?}: expected NAME:VALUE, without commas"))
-}
-
-/// Identifies the document and repeats its cost and warnings before the ballot is sent. `--verbose` adds its content.
-async fn show_signed(now: &CurrentText, session: &Session, context: &Context) -> Result {
-    if !context.output.is_json() {
-        let CurrentText { id, contract, data, .. } = now;
-        let contract = contract.as_deref().unwrap_or_default();
-        let title = now.title().map(|title| format!(" ({title:?})")).unwrap_or_default();
-        let mut text = format!("you are voting on {id}{title}, which belongs to {contract}");
-        if context.verbose {
-            text += &indent_continuation_lines(&format!(":\n{}", files::display_or_location(None, data)), 2);
-        }
-        context.note(text);
-        let decision = DocumentDecision::read(session, contract, data).await?;
-        if let Some(cost) = &decision.cost {
-            context.note(format!("cost: {}", one_line(cost)));
-        }
-        let warnings = decision.warnings.into_iter().map(|(_, warning)| warning);
-        context.note_each(warnings.chain(decision.presumed_limits));
-    }
-    Ok(())
-}
-
-/// Tells a member if the service has ignored the signature on its ballot.
-async fn note_if_unsigned(proposal: &str, session: &Session, context: &Context) {
-    // The vote has been recorded, so a failure to read the signers must not fail the command.
-    if let (Some(me), Ok(signers)) = (session.me(), session.user_proposal_signers(proposal).await)
-        && !signers.iter().any(|signer| signer == me)
-    {
-        context.note(
-            "note: the service recorded your vote as unsigned. Only members can sign, and only once all nodes \
-             support signed ballots",
-        );
-    }
 }
 
 fn print(id: &str, proposal: &UserProposal, context: &Context) -> Result {

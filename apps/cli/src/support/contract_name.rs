@@ -37,15 +37,14 @@ impl Rule {
                 Self::Withdrawal
             }
             _ if is_pinned => Self::Never,
-            ("job", "show" | "approve" | "cancel" | "statement") | ("query", "show") | ("result", _) => Self::Lookup,
+            ("job", "show" | "cancel" | "statement") | ("query", "show") | ("result", _) => Self::Lookup,
             ("room", "run") => Self::Start,
             ("review", _)
             | ("job" | "query", "propose" | "run" | "try")
             | ("contract", "amend")
             | ("consent", "give")
             | ("data", "provide" | "deliver")
-            | ("software", "admit" | "restore")
-            | ("table", "carry-over") => Self::Action,
+            | ("software", "admit" | "restore") => Self::Action,
             _ => Self::Never,
         }
     }
@@ -156,7 +155,6 @@ mod tests {
                     "query run c q",
                     "review c j",
                     "software admit c",
-                    "table carry-over c",
                 ],
             ),
             (Rule::Start, &["room run c"]),
@@ -168,7 +166,6 @@ mod tests {
                     "job run c j --version 1",
                     "software restore c --digest ab",
                     "contract show c",
-                    "contract vote c",
                     "deployment spec show c",
                     "log --contract c",
                     "policy show c",

@@ -54,20 +54,6 @@ impl CheckedDeployment {
         })
     }
 
-    /// Formats the findings that cast doubt on the deployment, followed by a count of the other findings. Returns
-    /// `None` if there is nothing to warn about.
-    pub(crate) fn warning(&self) -> Option<String> {
-        let is_doubt = |level: Level| level <= Level::Unknown;
-        let others = self.findings.iter().filter(|finding| !is_doubt(finding.level)).count();
-        let has_doubt = self.findings.iter().any(|finding| is_doubt(finding.level));
-        let others = match others {
-            0 => String::new(),
-            1 => "(1 other finding)\n".to_owned(),
-            _ => format!("({others} other findings)\n"),
-        };
-        self.missing_template().or_else(|| has_doubt.then(|| self.format_findings(is_doubt) + &others))
-    }
-
     pub(crate) fn format_findings(&self, is_shown: impl Fn(Level) -> bool) -> String {
         let mut text = self.heading();
         let mut last = None;

@@ -1,5 +1,5 @@
 //! Subcommands shared by contracts and documents: editing drafts with optimistic concurrency, and the checks that
-//! precede a proposal or vote.
+//! precede a proposal.
 
 mod change;
 mod edit;
@@ -10,9 +10,9 @@ mod source;
 mod version_lookup;
 mod versions;
 
-use client::{Action, Ballot, ClientError, ContractState, TxId};
+use client::{ContractState, TxId};
 use operations::terms::purpose::PurposeChoice;
-use protocol::{JsonFields as _, terms::key};
+use protocol::terms::key;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, bail, usage},
@@ -28,12 +28,7 @@ use workflows::{
 
 use crate::{
     context::{Context, Session},
-    support::{
-        deployment_check,
-        review::{self, ReviewArgs, ReviewText},
-        terms,
-        voting::{self, Reason},
-    },
+    support::{deployment_check, review::ReviewText, terms},
 };
 pub(crate) use output_file::OutputFile;
 pub(crate) use purpose::purpose_diff;
@@ -256,7 +251,7 @@ impl<'a> TextTarget<'a> {
         match state {
             ContractState::Draft => {}
             ContractState::Proposed => bail!(
-                "{id} has already been proposed (proposal {}). To vote on it, run: cgs {noun} vote {id} --accept",
+                "{id} has already been proposed (proposal {}). To vote on it, run: cgs review",
                 short(&now.proposal)
             ),
             ContractState::Accepted => bail!("{id} is {state} and can no longer be changed{}", self.amend_hint()),
@@ -270,87 +265,13 @@ impl<'a> TextTarget<'a> {
         Ok(now)
     }
 
-    /// Returns the current text if it is open for voting and, when `wanted` is given, its proposal ID starts with
-    /// `wanted`.
-    pub(crate) async fn votable(&self, wanted: Option<&str>) -> Result<CurrentText> {
-        let now = self.fetch_current().await?;
-        let CurrentText { id, state, proposal, .. } = &now;
-        if *state != ContractState::Proposed {
+    /// Returns the ID of the text's open proposal.
+    pub(crate) async fn open_proposal(&self) -> Result<String> {
+        let CurrentText { id, state, proposal, .. } = self.fetch_current().await?;
+        if state != ContractState::Proposed {
             bail!("{id} is not open for voting (state: {state})");
         }
-        if let Some(wanted) = wanted.filter(|wanted| !proposal.starts_with(*wanted)) {
-            return Err(CliError::Conflict(format!(
-                "the current proposal for {id} is {proposal}, not {wanted}. Review it again with `cgs {} show {id}`",
-                self.kind.name()
-            )));
-        }
-        Ok(now)
-    }
-
-    /// Like [`Self::votable`], but also returns the proposal's actions. Fails if they contain anything besides this
-    /// text and, for a contract, its attestation policy.
-    pub(crate) async fn votable_actions(&self, wanted: Option<&str>) -> Result<(CurrentText, Vec<Action>)> {
-        let id = self.id;
-        let now = self.votable(wanted).await?;
-        let actions = self.session.proposal_actions(&now.proposal).await?;
-        let is_own_policy = |action: &Action| {
-            let contract = action.args.as_ref().and_then(|args| args.text("contractId"));
-            self.kind == TextKind::Contract && action.name == "set_clean_room_policy" && contract == Some(id)
-        };
-        let mut others = actions.clone();
-        others.retain(|action| !is_own_policy(action));
-        if self.proposed_text(&others).is_none() {
-            let short = short(&now.proposal);
-            bail!(
-                "the proposal for {id} also contains other actions. Review the whole proposal with `cgs review {short}`"
-            );
-        }
-        Ok((now, actions))
-    }
-
-    /// Votes on the proposal to accept this contract or document. A yes vote requires that the caller has reviewed the
-    /// text, or the whole proposal if it includes a policy.
-    pub(crate) async fn vote(
-        &self,
-        wanted: Option<&str>,
-        ballot: Ballot,
-        reason: &Reason,
-        unread: ReviewArgs,
-    ) -> Result {
-        let Self { session, context, .. } = self;
-        let (now, actions) = self.votable_actions(wanted).await?;
-        let proposal = &now.proposal;
-        if ballot == Ballot::Accept && unread.is_required() {
-            match self.proposed_text(&actions) {
-                Some(text) => text.check(session, context)?,
-                None => review::check(proposal, &actions, session, context)?,
-            }
-        }
-        let outcome = voting::cast(proposal, ballot, reason, session, context).await;
-        outcome.inspect_err(|error| self.suggest_review(error, proposal))
-    }
-
-    /// If a risk has blocked the vote, names the command that can accept it.
-    pub(crate) fn suggest_review(&self, error: &CliError, proposal: &str) {
-        if let CliError::About { source, .. } = error
-            && let ClientError::Blocked { refusal } = &**source
-        {
-            let accept = refusal.digest().map(|digest| format!(" --accept {digest}")).unwrap_or_default();
-            self.context.remark(&format!(
-                "note: this command cannot accept a risk. To do so, run: cgs review {}{accept}",
-                short(proposal)
-            ));
-        }
-    }
-
-    /// Returns the text that a proposal asks the members to accept, or `None` if the proposal also contains other
-    /// actions.
-    fn proposed_text<'t>(&self, actions: &'t [Action]) -> Option<ReviewText<'t>> {
-        let mut actions = actions.iter().filter(|action| action.name != "assert_service_identity");
-        let (Some(action), None) = (actions.next(), actions.next()) else {
-            return None;
-        };
-        ReviewText::from_action(action).filter(|text| text.noun == self.kind.name() && text.id == self.id)
+        Ok(proposal)
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) struct AcceptArgs {
 
 /// A value of `--accept`.
 #[derive(Debug, Clone)]
-pub(crate) enum Accepted {
+enum Accepted {
     /// Whatever is found under a risk's name.
     Risk(Risk),
     /// Exactly the causes with this digest.
@@ -54,12 +54,6 @@ impl std::str::FromStr for Accepted {
             None if is_digest => Ok(Self::Causes(typed.to_ascii_lowercase())),
             None => Err("expected the digest that a refusal has printed"),
         }
-    }
-}
-
-impl From<Vec<Accepted>> for AcceptArgs {
-    fn from(accept: Vec<Accepted>) -> Self {
-        Self { accept }
     }
 }
 

@@ -1,42 +1,20 @@
 //! Records which texts a profile has been shown or has written.
 //!
-//! Members sign only texts that they have reviewed, because a draft may change in the meantime and a dishonest service
+//! Members propose only texts that they have read, because a draft may change in the meantime and a dishonest service
 //! may show different texts.
 
 use client::{Action, ClientError};
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, usage},
-    output::short,
-};
+use toolkit::error::{CliError, Result, usage};
 
 use crate::{
     context::{Context, Session},
     support::terms,
 };
 
-/// The value of `ReviewText::noun` when the reviewed content is a whole proposal rather than a contract or document.
-const PROPOSAL: &str = "proposal";
-
-/// Option to vote without a review.
-#[derive(Debug, Clone, Copy, clap::Args)]
-pub(crate) struct ReviewArgs {
-    /// Skip the check that you have read the text with this profile (for scripts that verify the text themselves)
-    #[arg(long)]
-    unread: bool,
-}
-
-impl ReviewArgs {
-    /// Whether the caller must have reviewed the text before signing, which is the case unless `--unread` was given.
-    pub(crate) fn is_required(self) -> bool {
-        !self.unread
-    }
-}
-
-/// Content that must be reviewed before signing: a contract, a document with its contract ID, or all actions of a
-/// proposal.
+/// A contract, or a document with its contract ID, that must be read before it is proposed.
 pub(crate) struct ReviewText<'a> {
-    /// The command group: `contract`, `document`, `user-document` or `proposal`.
+    /// The command group: `contract`, `document` or `user-document`.
     pub(crate) noun: &'static str,
     pub(crate) id: &'a str,
     pub(crate) contract: Option<&'a str>,
@@ -52,7 +30,7 @@ const TERMS_KEY: &str = "terms of the contract";
 
 impl<'a> ReviewText<'a> {
     /// Extracts the contract or document that an action proposes, if there is one.
-    pub(crate) fn from_action(action: &'a Action) -> Option<Self> {
+    fn from_action(action: &'a Action) -> Option<Self> {
         let args = action.args.as_ref()?;
         let (noun, key) = match action.name.as_str() {
             "set_contract" => ("contract", "contractId"),
@@ -65,14 +43,9 @@ impl<'a> ReviewText<'a> {
         Some(Self { noun, id: args.get(key)?.as_str()?, contract, data: text.get("data")?, terms })
     }
 
-    /// Creates a review text that covers all actions of a proposal.
-    pub(crate) fn for_proposal(id: &'a str, actions: &'a Value) -> Self {
-        Self { noun: PROPOSAL, id, contract: None, data: actions, terms: None }
-    }
-
     /// Records that this text was shown to, or written by, the profile's user.
     pub(crate) fn record_read(&self, session: &Session, context: &Context) -> Result {
-        self.save_record("read", session, context)
+        Ok(context.profiles()?.remember(&session.profile, &self.file("read"), &self.value()?)?)
     }
 
     /// Like [`Self::record_read`], but also saves this version's text as the base for merging later changes.
@@ -82,71 +55,25 @@ impl<'a> ReviewText<'a> {
         self.record_read(session, context)
     }
 
-    /// Records that the profile created this proposal, even though it was not displayed.
-    pub(crate) fn record_made(&self, session: &Session, context: &Context) -> Result {
-        self.save_record("made", session, context)
-    }
-
-    fn save_record(&self, how: &str, session: &Session, context: &Context) -> Result {
-        Ok(context.profiles()?.remember(&session.profile, &self.file(how), &self.value()?)?)
-    }
-
     /// Checks that this text matches the text that the profile was last shown or last wrote.
     ///
     /// # Errors
     /// Returns [`CliError::Usage`] if the text was never reviewed, or [`CliError::Conflict`] if it has changed since.
     pub(crate) fn check(&self, session: &Session, context: &Context) -> Result {
         let now = self.value()?;
-        let profiles = context.profiles()?;
-        let recall = |how: &str| profiles.recall::<Value>(&session.profile, &self.file(how));
-        let read = match recall("read")? {
-            None if self.noun == PROPOSAL => recall("made")?,
-            read => read,
-        };
-        let Some(read) = read else {
-            return Err(self.unread_error(context));
+        let id = self.id;
+        let show = context.command(&format!("{} show {id}", self.noun));
+        let Some(read) = context.profiles()?.recall::<Value>(&session.profile, &self.file("read"))? else {
+            return Err(usage!("nothing was signed: you have not read {id} yet. Read it before you continue: {show}"));
         };
         if now == read {
             return Ok(());
         }
-        let id = self.name();
-        let show = self.show_command(context);
         let difference = text_diff::documents("the version you read", "the current version", &read, &now);
         Err(CliError::Conflict(format!(
             "nothing was signed: {id} has changed since you last read or edited it.\n\n{difference}\nRead it again \
              before you continue: {show}"
         )))
-    }
-
-    /// Like [`Self::check`], but accepts a review made with any of the user's profiles. This is sufficient for
-    /// proposals, because they never change.
-    fn check_any_profile(&self, session: &Session, context: &Context) -> Result {
-        let now = self.value()?;
-        let profiles = context.profiles()?;
-        for name in profiles.names()? {
-            if profiles.recall(&name, &self.file("read"))?.is_some_and(|read: Value| read == now) {
-                return Ok(());
-            }
-        }
-        self.check(session, context)
-    }
-
-    fn unread_error(&self, context: &Context) -> CliError {
-        usage!(
-            "nothing was signed: you have not read {} yet. Read it before you continue: {}\n(scripts that verify the \
-             text themselves can vote with --unread)",
-            self.name(),
-            self.show_command(context)
-        )
-    }
-
-    fn name(&self) -> String {
-        if self.noun == PROPOSAL { format!("proposal {}", short(self.id)) } else { self.id.to_owned() }
-    }
-
-    fn show_command(&self, context: &Context) -> String {
-        let id = if self.noun == PROPOSAL { short(self.id) } else { self.id };
-        context.command(&format!("{} show {id}", self.noun))
     }
 
     /// Returns the normalised value to record and compare. Numbers are written as the service writes them, for example
@@ -156,7 +83,7 @@ impl<'a> ReviewText<'a> {
             "contract" if self.terms.is_some() || self.data.get(TERMS_KEY).is_some() => {
                 json!({ TERMS_KEY: self.terms, "data": self.data })
             }
-            "contract" | PROPOSAL => self.data.clone(),
+            "contract" => self.data.clone(),
             _ => json!({ "contractId": self.contract, "data": self.data }),
         };
         let malformed = |why: serde_json::Error| ClientError::Malformed { what: "the text", why: why.to_string() };
@@ -192,45 +119,10 @@ fn record_file_name(how: &str, noun: &str, id: &str) -> String {
     super::records::record_file(how, &format!("{noun} {id}"))
 }
 
-/// Records that the profile's user has been shown a proposal, with the texts that it contains.
-pub(crate) fn record_proposal(id: &str, actions: &[Action], session: &Session, context: &Context) -> Result {
-    ReviewText::for_proposal(id, &json!(actions)).record_read(session, context)?;
+/// Records that the profile's user has been shown the texts in a proposal.
+pub(crate) fn record_proposal(actions: &[Action], session: &Session, context: &Context) -> Result {
     let mut texts = actions.iter().filter_map(ReviewText::from_action);
     texts.try_for_each(|text| text.record_read(session, context))
-}
-
-/// Returns an error if a proposal contains text that the profile has not reviewed. A contract or document can be
-/// reviewed with its own `show` command, whereas other texts are reviewed as part of the proposal.
-pub(crate) fn check(id: &str, actions: &[Action], session: &Session, context: &Context) -> Result {
-    if let [action] = actions
-        && let Some(text) = ReviewText::from_action(action)
-    {
-        return text.check(session, context);
-    }
-    let whole = json!(actions);
-    let whole = ReviewText::for_proposal(id, &whole);
-    if actions.iter().any(|action| ReviewText::from_action(action).is_some() || action.name == "set_constitution") {
-        whole.check(session, context)
-    } else if actions.iter().any(has_text) {
-        whole.check_any_profile(session, context)
-    } else {
-        Ok(())
-    }
-}
-
-/// Whether an action contains text that must be reviewed, other than a contract, a document or a constitution.
-fn has_text(action: &Action) -> bool {
-    match action.name.as_str() {
-        "set_deployment_spec" | "set_deployment_info" | "set_clean_room_policy" | "extend_contract" => true,
-        // The join policy is a program that decides which nodes can receive the service keys.
-        "set_node_join_policy" => true,
-        // This action needs a review if it includes the container policy of the nodes to be trusted.
-        "add_snp_host_data" => {
-            let policy = action.args.as_ref().and_then(|args| args.get("security_policy")?.as_str());
-            policy.is_some_and(|policy| !policy.is_empty())
-        }
-        _ => false,
-    }
 }
 
 #[cfg(test)]
@@ -257,16 +149,5 @@ mod tests {
         let hidden = of("set_member_document", json!({"documentId": "d", "document": {"data": one.2}})).unwrap();
         assert_ne!(one, hidden, "one that looks like it, and belongs to none");
         assert_eq!(of("remove_member", json!({"member_id": "m"})), None);
-    }
-
-    #[test]
-    fn templates_and_policies_require_review_unlike_settings() {
-        let has = |name: &str, args: Value| has_text(&Action::new(name, args));
-        for name in ["set_deployment_spec", "set_deployment_info", "set_clean_room_policy"] {
-            assert!(has(name, json!({})), "{name}");
-        }
-        assert!(has("add_snp_host_data", json!({"security_policy": "package policy"})));
-        assert!(!has("add_snp_host_data", json!({"security_policy": ""})));
-        assert!(!has("set_member", json!({"cert": "PEM"})) && !has("trigger_snapshot", json!({})));
     }
 }

@@ -14,7 +14,7 @@ use toolkit::{
 };
 use workflows::{
     Phrase,
-    decisions::{Caller, Content, OwnFiles, ProposalDecision, Section, Viewer},
+    decisions::{Content, OwnFiles, ProposalDecision, Section, Viewer},
 };
 
 use crate::{
@@ -22,40 +22,10 @@ use crate::{
     support::{deployment_check::CheckedDeployment, gate, review, service_key},
 };
 pub(crate) use proposing::{
-    ProposalOutcome, ProposeOptions, finish, not_recorded_error, print_findings, propose, propose_action,
-    propose_with_personal_data, submit_planned, warn_of_conflicts,
+    ProposalOutcome, ProposeOptions, finish, print_findings, propose, propose_action, propose_with_personal_data,
+    submit_planned, warn_of_conflicts,
 };
-pub(crate) use sections::{format_sections, format_terms, note_changes, summarise_changes};
-
-/// The vote of a member or approver: yes or no.
-#[derive(Debug, clap::Args)]
-#[group(required = true, multiple = false)]
-pub(crate) struct YesOrNo {
-    /// Vote yes
-    #[arg(long)]
-    accept: bool,
-    /// Vote no
-    #[arg(long)]
-    reject: bool,
-}
-
-impl YesOrNo {
-    pub(crate) fn ballot(&self) -> Ballot {
-        if self.is_yes() { Ballot::Accept } else { Ballot::Reject }
-    }
-
-    pub(crate) fn is_yes(&self) -> bool {
-        self.accept && !self.reject
-    }
-}
-
-/// The reason for a vote, which is signed with the ballot.
-#[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct Reason {
-    /// Reason for your vote, as a single line that anyone can read
-    #[arg(long = "reason", value_name = "TEXT")]
-    pub(crate) text: Option<String>,
-}
+pub(crate) use sections::{format_sections, format_terms, note_changes};
 
 pub(crate) fn viewer<'a>(people: &'a MemberDirectory, constitution: &str, session: &'a Session) -> Viewer<'a> {
     Viewer {
@@ -119,12 +89,10 @@ impl LoadedProposal {
         &self,
         ballot: Ballot,
         reason: Option<&str>,
-        caller: Caller,
         session: &Session,
         context: &Context,
     ) -> Result {
-        let ballot = self.decision.ballot(ballot, reason, caller, session)?;
-        context.warn_each(&ballot.warning);
+        let ballot = self.decision.ballot(ballot, reason)?;
         let details = &self.decision.details;
         let actions = &details.actions;
         let after =
@@ -137,33 +105,4 @@ impl LoadedProposal {
         node_changes::wait_if_accepted(&outcome.proposal, actions, session, context.reporter()).await?;
         outcome.check()
     }
-}
-
-/// Votes for a command that has not shown the proposal. Repeats its consequences and warnings, but not what the voter
-/// must have read before, unless the output is verbose.
-pub(crate) async fn cast(id: &str, ballot: Ballot, reason: &Reason, session: &Session, context: &Context) -> Result {
-    let proposal = LoadedProposal::load(id, OwnFiles::default(), session).await?;
-    if !context.output.is_json() {
-        context.note(format!("voting on the request to {}", one_line(&proposal.decision.request.to_string())));
-    }
-    if !matches!(ballot, Ballot::Reject) {
-        let is_brief = |section: &Section| {
-            let is_long = matches!(
-                section.content,
-                Content::Text(_)
-                    | Content::Rules(_)
-                    | Content::Policy(_)
-                    | Content::Records(_)
-                    | Content::Deployment(..)
-            );
-            context.verbose || !(is_long || section.is_detail)
-        };
-        let text = proposal.text(is_brief, session, context);
-        if !text.is_empty() {
-            context.note(text.trim());
-        }
-        proposal.warn(context);
-        context.note_each(proposal.deployments().filter_map(|checked| checked.warning()));
-    }
-    proposal.vote(ballot, reason.text.as_deref(), Caller::OlderCommand, session, context).await
 }

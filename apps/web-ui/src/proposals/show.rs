@@ -8,7 +8,7 @@ use client::Ballot;
 use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::json;
-use workflows::decisions::{CARRY_OVER_NOTE, Caller, CarryOffer, ProposalDecision, ProposalDetails};
+use workflows::decisions::{CARRY_OVER_NOTE, CarryOffer, ProposalDecision, ProposalDetails};
 
 use super::{
     carry_over,
@@ -162,12 +162,7 @@ pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given)
         (Ballot::Reject, VoteRisks::default())
     };
     let checked = validation_error(details, &given, &reason).map_or(Ok(()), Err).and_then(|()| {
-        let ballot = decision.ballot(
-            ballot,
-            Some(reason.as_str()).filter(|reason| !reason.is_empty()),
-            Caller::Review,
-            visit.service(),
-        );
+        let ballot = decision.ballot(ballot, Some(reason.as_str()).filter(|reason| !reason.is_empty()));
         Ok((ballot.map_err(|why| text_diff::sentence(&why.to_string()))?, risks.acceptance(&given.accept)?))
     });
     let chosen = carry_over::chosen(&given.others);

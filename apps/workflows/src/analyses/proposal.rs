@@ -4,7 +4,7 @@ use client::{Approver, ClientError, ContractState, Service, UserBallot, UserDocu
 
 use super::{Analysis, SqlSource};
 use crate::{
-    decisions::{Caller, DocumentBallot, SignError},
+    decisions::{DocumentBallot, SignError},
     tables::find_document,
 };
 
@@ -108,7 +108,7 @@ impl NewAnalysis {
         if document.state != ContractState::Proposed || !approvers.any(|approver| me == Some(&approver.id)) {
             return Ok(document.state == ContractState::Accepted);
         }
-        let ballot = DocumentBallot::check(&document, (UserBallot::Accepted, None), Caller::Review, service).await?;
+        let ballot = DocumentBallot::check(&document, (UserBallot::Accepted, None), service).await?;
         Ok(ballot.sign(service).await?.state == "Accepted")
     }
 

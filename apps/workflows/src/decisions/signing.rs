@@ -27,23 +27,12 @@ pub enum SignError {
     Client(#[from] ClientError),
 }
 
-/// The kind of command or page that asks for a signature.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Caller {
-    /// `cgs review` or the web UI.
-    Review,
-    /// A command that scripts used before a check existed. Unless the profile is strict, that check only warns (D117).
-    OlderCommand,
-}
-
 /// A ballot on a proposal that has passed its checks.
 #[derive(Debug)]
 pub struct ProposalBallot {
     proposal: String,
     ballot: Ballot,
     reason: Option<String>,
-    /// The check that only an older command passes.
-    pub warning: Option<String>,
 }
 
 /// A ballot on a job, a query or another user document that has passed its checks.
@@ -53,22 +42,10 @@ pub struct DocumentBallot {
     job: Option<JobVersion>,
     ballot: UserBallot,
     reason: Option<String>,
-    /// The check that only an older command passes.
-    pub warning: Option<String>,
-}
-
-impl Caller {
-    /// Fails with the `obstacle`, or returns it as a warning if this caller is exempt.
-    pub fn overcome(self, obstacle: Option<String>, service: &Service) -> Result<Option<String>, SignError> {
-        match obstacle {
-            Some(why) if self == Self::Review || service.is_strict()? => Err(SignError::Invalid(why)),
-            obstacle => Ok(obstacle),
-        }
-    }
 }
 
 impl ProposalDecision {
-    /// Returns why `cgs review` and the web UI would not sign an approval.
+    /// Returns why an approval would not be signed.
     pub fn obstacle(&self) -> Option<String> {
         self.contradiction().or(self.withheld.clone()).or(self.copy_obstacle.clone())
     }
@@ -80,38 +57,26 @@ impl ProposalDecision {
             .or_else(|| crate::unverified_value_message(&self.details.personal))
     }
 
-    /// Checks a ballot on exactly this proposal. A script counts as an approval.
-    pub fn ballot(
-        &self,
-        ballot: Ballot,
-        reason: Option<&str>,
-        caller: Caller,
-        service: &Service,
-    ) -> Result<ProposalBallot, SignError> {
+    /// Checks a ballot on exactly this proposal.
+    pub fn ballot(&self, ballot: Ballot, reason: Option<&str>) -> Result<ProposalBallot, SignError> {
         if let Some(contract) = self.sealed_contract.as_ref().filter(|_| reason.is_some()) {
             let why = format!(
                 "the reason for a vote is public, so it could reveal the sealed text of {contract}. Vote without a reason"
             );
             return Err(SignError::Invalid(why));
         }
-        let mut warning = None;
         if !matches!(ballot, Ballot::Reject) {
             self.contradiction().map_or(Ok(()), |why| Err(SignError::NotAsExpected(why)))?;
-            warning = caller.overcome(self.obstacle(), service)?;
+            self.obstacle().map_or(Ok(()), |why| Err(SignError::Invalid(why)))?;
         }
-        Ok(ProposalBallot {
-            proposal: self.details.proposal.id.clone(),
-            ballot,
-            reason: reason.map(str::to_owned),
-            warning,
-        })
+        Ok(ProposalBallot { proposal: self.details.proposal.id.clone(), ballot, reason: reason.map(str::to_owned) })
     }
 }
 
 impl ProposalBallot {
     /// Creates the approval of actions that the caller has composed itself, and so needs no description of.
     pub fn for_own_actions(proposal: &str, reason: Option<&str>) -> Self {
-        Self { proposal: proposal.to_owned(), ballot: Ballot::Accept, reason: reason.map(str::to_owned), warning: None }
+        Self { proposal: proposal.to_owned(), ballot: Ballot::Accept, reason: reason.map(str::to_owned) }
     }
 
     pub async fn sign(&self, service: &Service) -> client::Result<Proposal> {
@@ -127,30 +92,23 @@ impl DocumentBallot {
     pub async fn check(
         document: &UserDocument,
         (ballot, reason): (UserBallot, Option<&str>),
-        caller: Caller,
         service: &Service,
     ) -> Result<Self, SignError> {
         if reason.is_some() && !(ballot == UserBallot::Rejected && takes_reason(&document.data)) {
             return Err(SignError::Invalid("only the rejection of a job or a query can have a reason".into()));
         }
         let job = JobVersion::from_document(service, document.clone()).await?;
-        let is_unverified = ballot == UserBallot::Accepted && job.is_none() && is_job(&document.data);
-        let obstacle = is_unverified.then(|| {
-            format!("this version of cgs cannot verify the job in {}, which would read raw rows", document.id)
-        });
-        let warning = caller.overcome(obstacle, service)?;
-        Ok(Self { document: document.clone(), job, ballot, reason: reason.map(str::to_owned), warning })
+        if ballot == UserBallot::Accepted && job.is_none() && is_job(&document.data) {
+            let why =
+                format!("this version of cgs cannot verify the job in {}, which would read raw rows", document.id);
+            return Err(SignError::Invalid(why));
+        }
+        Ok(Self { document: document.clone(), job, ballot, reason: reason.map(str::to_owned) })
     }
 
     /// Creates a ballot on a job that has already been verified.
     pub fn on_job(job: &JobVersion, ballot: UserBallot, reason: Option<&str>) -> Self {
-        Self {
-            document: job.document.clone(),
-            job: Some(job.clone()),
-            ballot,
-            reason: reason.map(str::to_owned),
-            warning: None,
-        }
+        Self { document: job.document.clone(), job: Some(job.clone()), ballot, reason: reason.map(str::to_owned) }
     }
 
     pub async fn sign(&self, service: &Service) -> client::Result<UserProposal> {
@@ -198,7 +156,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::decisions::details::tests::{as_member, details};
+    use crate::decisions::details::tests::details;
 
     fn decision() -> ProposalDecision {
         ProposalDecision {
@@ -235,18 +193,7 @@ mod tests {
     #[test]
     fn vote_on_sealed_text_cannot_give_reason() {
         let decision = ProposalDecision { sealed_contract: Some("trial".into()), ..decision() };
-        let is_refused = |reason| {
-            as_member("ada", |viewer| {
-                decision.ballot(Ballot::Reject, reason, Caller::OlderCommand, viewer.service).is_err()
-            })
-        };
+        let is_refused = |reason| decision.ballot(Ballot::Reject, reason).is_err();
         assert!(is_refused(Some("since § 3 …")) && !is_refused(None));
-    }
-
-    #[test]
-    fn only_an_older_command_is_merely_warned() {
-        let overcome =
-            |caller: Caller| as_member("ada", |viewer| caller.overcome(Some("why".into()), viewer.service).ok());
-        assert_eq!((overcome(Caller::Review), overcome(Caller::OlderCommand)), (None, Some(Some("why".into()))));
     }
 }

@@ -391,7 +391,7 @@ fn explain_lost_key(error: ClientError, contract: &str, id: &str) -> ClientError
         what: "key for this result",
         why: format!(
             "{id} was encrypted for a signing key that this profile does not have. If that key is lost, the result \
-             must be rejected and run again. To reject it, run `cgs result reject {contract} {id} --reason TEXT`"
+             must be rejected and run again. To reject it, run `cgs review {contract} {id} --reject`"
         ),
     })
 }
@@ -411,7 +411,7 @@ mod tests {
     #[test]
     fn result_for_a_lost_key_must_be_rejected_and_run_again() {
         let said = explain_lost_key(CryptoError::Decryption.into(), "study", "r").to_string();
-        assert!(said.contains("run again") && said.contains("cgs result reject study r"), "{said}");
+        assert!(said.contains("run again") && said.contains("cgs review study r --reject"), "{said}");
         let other = explain_lost_key(ClientError::NoIdentity, "study", "r");
         assert!(matches!(other, ClientError::NoIdentity));
     }

@@ -151,7 +151,7 @@ def archive_fields(archive: Content | FilePath | None) -> dict[str, str]:
     with Source(archive).open() as file:
         content = file.read(MAX_ARCHIVE_BYTES + 1)
     if len(content) > MAX_ARCHIVE_BYTES:
-        raise ValueError("the agent reads outputs of at most 32 MiB. Use `cgs result review` or `cgs result open`")
+        raise ValueError("the agent reads outputs of at most 32 MiB. Use `cgs review` or `cgs result open`")
     return {"archive": base64.b64encode(content).decode()}
 
 

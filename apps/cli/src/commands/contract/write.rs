@@ -16,7 +16,7 @@ use toolkit::{
 };
 use workflows::{
     DraftDetails, TextKind,
-    decisions::{Caller, SignedFile},
+    decisions::SignedFile,
     policy_change::PolicyChange,
     terms::extension::{ContractExtension, LargerBudget, NewPartyId},
 };
@@ -119,10 +119,9 @@ async fn submit(args: &ProposeArgs, session: &Session, context: &Context) -> Res
     }
     // Another member may have written the draft.
     let file = SignedFile::in_data(&contract.data).filter(|_| args.proposing.votes() && !args.preset.has_file());
-    let missing = file.map(|file| {
-        format!("{}. Propose without --vote, and then run `cgs review --copy FILE`", file.describe_missing())
-    });
-    context.warn_each(Caller::OlderCommand.overcome(missing, session)?);
+    if let Some(file) = file {
+        bail!("{}. Propose without --vote, and then run `cgs review --copy FILE`", file.describe_missing());
+    }
     if !policy.is_empty() && contract.terms.is_none() {
         bail!(
             "{id} has no terms, so it must be accepted before its attestation policy can be proposed. Once it is \

@@ -35,7 +35,7 @@ pub(super) fn first_steps(contract: &str, data: &[OwnedArgument<PathBuf>], profi
         format!("export CGS_PROFILE_DIR={}", shell_path(profiles)),
         format!("cgs --profile {author} job propose {contract} script.py{}", inputs.collect::<String>()),
     ];
-    steps.extend(owners.iter().map(|owner| format!("cgs --profile {owner} job approve {contract} script")));
+    steps.extend(owners.iter().map(|owner| format!("cgs --profile {owner} review {contract} script")));
     steps.push(format!("cgs --profile {author} job run {contract} script --wait"));
     format!(
         "The job runner serves the contract {contract}. To run a file script.py as a job, enter these commands in \
@@ -57,8 +57,8 @@ mod tests {
             commands,
             [
                 "birch job propose trial script.py --input birch/claims --input ada/patients --input birch/costs",
-                "ada job approve trial script",
-                "birch job approve trial script",
+                "ada review trial script",
+                "birch review trial script",
                 "birch job run trial script --wait",
             ]
         );

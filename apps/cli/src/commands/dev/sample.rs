@@ -12,7 +12,7 @@ use tabular::Table;
 use toolkit::error::{CliError, Result};
 use web_ui::SampleAnalysis;
 use workflows::{
-    decisions::{Caller, DocumentBallot},
+    decisions::DocumentBallot,
     tables::{NewTable, write_and_propose},
 };
 
@@ -110,10 +110,7 @@ async fn approve_analysis(owners: [&Party; 2]) -> Result {
     write_and_propose(ANALYSIS, &draft, author).await?;
     let document = author.user_document(ANALYSIS).await?;
     for Party { service, .. } in owners {
-        DocumentBallot::check(&document, (UserBallot::Accepted, None), Caller::Review, service)
-            .await?
-            .sign(service)
-            .await?;
+        DocumentBallot::check(&document, (UserBallot::Accepted, None), service).await?.sign(service).await?;
     }
     Ok(())
 }

@@ -1,53 +1,21 @@
 //! Shows a job to the owners of its inputs, and signs their decisions.
-//!
-//! An owner signs only a version that its profile has been shown, because any party can propose another version under
-//! the same name at any time.
 
 use client::{UserBallot, UserDocument};
 use serde_json::{Value, json};
 use toolkit::{
-    error::{CliError, Result, bail},
+    error::{CliError, Result},
     files,
     members::MemberDirectory,
-    output::{confirmation, one_line, visible},
+    output::one_line,
 };
 use workflows::decisions::DocumentBallot;
 use workflows::jobs::{
-    ApprovalFacts, Baseline, Catalogue, FileChangeKind, JobVersion, NewJob, VersionState, changed_facts, changed_files,
+    ApprovalFacts, Baseline, Catalogue, FileChangeKind, JobVersion, NewJob, changed_facts, changed_files,
     visible_script,
 };
 
 use super::{options::JobName, text};
-use crate::support::records;
-use crate::{
-    context::{Context, Session},
-    support::review::ReviewArgs,
-};
-
-/// Approve or reject a job that reads your data
-///
-/// Shows the job as `cgs job show` does, and signs exactly that version with your key. The job can run
-/// once the owner of every input has approved it. A job reads raw rows, so read all of the script.
-///
-/// If you have not read this version with `cgs job show`, the command asks for confirmation. Without a
-/// terminal, it signs nothing unless you pass --unread.
-///
-///   cgs job approve study train
-///   cgs job approve study train --version 2 --reject --reason "line 12 prints rows"
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct ApproveArgs {
-    #[command(flatten)]
-    job: JobName,
-    /// Reject this version instead of approving it
-    #[arg(long)]
-    reject: bool,
-    /// Tell the author why you reject the job; the text is public in the ledger
-    #[arg(long, value_name = "TEXT", requires = "reject")]
-    reason: Option<String>,
-    #[command(flatten)]
-    unread: ReviewArgs,
-}
+use crate::context::{Context, Session};
 
 /// A version of a job, with everything that an owner must see before it signs.
 pub(crate) struct JobReview {
@@ -62,32 +30,6 @@ pub(super) async fn show(job: &JobName, context: &Context) -> Result {
         .online(async |session| {
             let review = JobReview::fetch(job, session).await?;
             review.show(session, context)
-        })
-        .await
-}
-
-pub(super) async fn approve(args: &ApproveArgs, context: &Context) -> Result {
-    context
-        .online(async |session| {
-            let review = JobReview::fetch(&args.job, session).await?;
-            let JobReview { version, people, .. } = &review;
-            // In every other case, `decide` signs no approval: it refuses, or reports the earlier approval.
-            let can_sign = |me| version.definition.job.owners().contains(me) && !version.is_signed_by(me);
-            if !args.reject && version.state == VersionState::Proposed && session.me().is_some_and(can_sign) {
-                if args.job.version.is_none() && args.unread.is_required() {
-                    require_read_last(version, session, context)?;
-                }
-                review.show_before_signing(args.unread.is_required(), session, context)?;
-            }
-            let (ballot, done) = match args.reject {
-                true => (UserBallot::Rejected, "rejected"),
-                false => (UserBallot::Accepted, "approved"),
-            };
-            let after = &decide(version, ballot, args.reason.as_deref(), session).await?;
-            context.show(&after.to_json(), || {
-                let next = text::next_step(after, session.me(), people, context);
-                format!("you {done} {}\n{next}", text::label(version))
-            })
         })
         .await
 }
@@ -136,59 +78,6 @@ pub(crate) async fn propose_and_decide(
     Ok(format!("Next, {}", text::what_follows(&after, session.me(), &people, context)))
 }
 
-/// Records that the profile's user has been shown this version, or has written it.
-pub(super) fn record_read(version: &JobVersion, session: &Session, context: &Context) -> Result {
-    let profiles = context.profiles()?;
-    profiles.remember(&session.profile, &last_read_file(version), &version.number)?;
-    Ok(profiles.remember(&session.profile, &record_file(version), &version.digest)?)
-}
-
-/// Fails if the user has read this version and then another one, which is probably the one that they mean.
-fn require_read_last(version: &JobVersion, session: &Session, context: &Context) -> Result {
-    let profiles = context.profiles()?;
-    let read: Option<String> = profiles.recall(&session.profile, &record_file(version))?;
-    let last: Option<u32> = profiles.recall(&session.profile, &last_read_file(version))?;
-    match last {
-        Some(last) if last != version.number && read.is_some() => Err(CliError::Conflict(format!(
-            "nothing was signed: this command would approve {}, but you last read version {last}. Choose one with \
-             --version",
-            text::label(version)
-        ))),
-        _ => Ok(()),
-    }
-}
-
-/// Fails unless the user has read this version before, or confirms it on the terminal.
-fn require_read(version: &JobVersion, session: &Session, context: &Context) -> Result {
-    let read: Option<String> = context.profiles()?.recall(&session.profile, &record_file(version))?;
-    if read.as_ref() == Some(&version.digest) {
-        return Ok(());
-    }
-    let job = text::label(version);
-    let confirmed =
-        if context.output.is_json() { None } else { confirmation::ask(&format!("sign your approval of {job}?"))? };
-    let show = context.command(&text::command("show", version));
-    match confirmed {
-        Some(true) => Ok(()),
-        Some(false) => bail!("nothing was signed"),
-        None if read.is_some() => Err(CliError::Conflict(format!(
-            "nothing was signed: {job} has changed since you read it. Read it again before you continue: {show}"
-        ))),
-        None => bail!(
-            "nothing was signed: you have not read {job} yet. Read it before you continue: {show}\n(scripts that \
-             verify the job themselves can approve it with --unread)"
-        ),
-    }
-}
-
-fn record_file(version: &JobVersion) -> String {
-    records::record_file("read-job", &version.document.id)
-}
-
-fn last_read_file(version: &JobVersion) -> String {
-    records::record_file("last-read-job", &format!("{}.{}", version.contract, version.name))
-}
-
 impl JobReview {
     async fn fetch(job: &JobName, session: &Session) -> Result<Self> {
         let catalogue = Catalogue::read(session, &job.contract).await?;
@@ -223,8 +112,8 @@ impl JobReview {
         &self.version
     }
 
-    /// Prints the code, the changes and the facts, and records that the user has read the job.
-    pub(crate) fn show_for_decision(&self, session: &Session, context: &Context) -> Result {
+    /// Prints the code, the changes and the facts.
+    pub(crate) fn show_for_decision(&self, context: &Context) -> Result {
         context.show(&(), || {
             let code = text::brief_code(&text::label(&self.version), &self.version.definition);
             let changes = self.baseline.as_ref().map(|baseline| self.changes(baseline));
@@ -232,8 +121,7 @@ impl JobReview {
             code + &changes.unwrap_or_default()
                 + &title.unwrap_or_default()
                 + &text::decision_facts(&self.facts, &self.version.definition, context)
-        })?;
-        record_read(&self.version, session, context)
+        })
     }
 
     /// Signs a decision, and returns what follows.
@@ -248,25 +136,12 @@ impl JobReview {
         Ok(format!("Next, {}", text::what_follows(&after, session.me(), &self.people, context)))
     }
 
-    /// Prints the job and the next step, and records that the user has read the job.
+    /// Prints the job and the next step.
     pub(crate) fn show(&self, session: &Session, context: &Context) -> Result {
         context.show(&self.to_json(), || {
             let next = text::next_step(&self.version, session.me(), &self.people, context);
             format!("{}\n{next}", self.to_text())
-        })?;
-        record_read(&self.version, session, context)
-    }
-
-    /// Prints the job unless the output is JSON. If `must_have_read`, fails unless the user has read the job before or
-    /// confirms it now.
-    pub(crate) fn show_before_signing(&self, must_have_read: bool, session: &Session, context: &Context) -> Result {
-        if !context.output.is_json() {
-            context.output.line(visible(&self.to_text()))?;
-        }
-        if must_have_read {
-            require_read(&self.version, session, context)?;
-        }
-        Ok(())
+        })
     }
 
     fn to_json(&self) -> Value {

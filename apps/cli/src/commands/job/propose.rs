@@ -139,10 +139,6 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
             let facts = ApprovalFacts::of_definition(session, &args.contract, &job.definition, people.names()).await?;
             let proposed = job.propose(session).await?;
             let version = &proposed.version;
-            // The author has read its own script, but not one that another party has put in its place.
-            if version.definition == job.definition {
-                approval::record_read(version, session, context)?;
-            }
             // The author has asked for later versions itself.
             let mut chosen = facts.clone();
             chosen

@@ -129,7 +129,7 @@ pub(crate) async fn describe(
             Err(why) => context.note(format!("warning: could not check who could then decrypt your secrets: {why}")),
         }
     }
-    review::record_proposal(&proposal.id, &details.actions, session, context)
+    review::record_proposal(&details.actions, session, context)
 }
 
 async fn vote(session: &Session, proposal: &Proposal, member: &str) -> Result<Option<String>> {

@@ -23,14 +23,12 @@ pub(crate) struct ProposalSelector {
     /// Proposal ID (at least 4 digits), or the name of the contract, document or member that an open proposal concerns
     /// [default: the only proposal waiting for you]
     #[arg(value_name = "ID")]
-    pub(super) id: Option<String>,
+    id: Option<String>,
 }
 
 /// The proposals that a command chooses from if no ID is given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum DefaultSelection {
-    /// Proposals that await the caller's vote.
-    AwaitingVote,
     /// Proposals that await the caller's vote or, if there are none, all open proposals.
     Open,
     /// The caller's own open proposals.
@@ -101,7 +99,7 @@ async fn find_default(default: DefaultSelection, session: &Session, context: &Co
         let inbox = if session.me().is_some() { session.inbox().await?.items } else { Vec::new() };
         let awaits =
             |proposal: &Proposal| inbox.iter().any(|item| item.kind == InboxKind::Proposal && item.id == proposal.id);
-        if default == DefaultSelection::AwaitingVote || open.iter().any(awaits) {
+        if open.iter().any(awaits) {
             open.retain(awaits);
             ("no proposals are waiting for your vote", "your vote is needed on")
         } else {
@@ -205,10 +203,10 @@ mod tests {
             let words = typed.split(' ').map(str::to_owned).collect();
             with_id(words, given, "4f2a91c07d55").join(" ")
         };
-        assert_eq!(command("proposal vote --accept", None), "proposal vote --accept 4f2a91c07d55");
+        assert_eq!(command("proposal show --details", None), "proposal show --details 4f2a91c07d55");
         assert_eq!(
-            command("--profile trial proposal vote trial --reason trial", Some("trial")),
-            "--profile trial proposal vote 4f2a91c07d55 --reason trial"
+            command("--profile trial proposal show trial --profile-dir trial", Some("trial")),
+            "--profile trial proposal show 4f2a91c07d55 --profile-dir trial"
         );
     }
 

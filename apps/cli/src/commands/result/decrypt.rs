@@ -41,7 +41,7 @@ pub(crate) struct OpenArgs {
     /// Spreadsheet to create from the answer to a query: FILE.xlsx or FILE.csv
     #[arg(long, value_name = "FILE", conflicts_with_all = ["file", "to"])]
     export: Option<answer::ExportFile>,
-    /// Export only the columns that the query asks for and their margins of error, once the answer is approved
+    /// Export only the columns that the query asks for and their margins of error
     #[arg(long, requires = "export")]
     plain: bool,
 }

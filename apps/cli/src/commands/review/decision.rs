@@ -5,7 +5,7 @@ use toolkit::{
     error::{Result, bail},
     output::confirmation,
 };
-use workflows::decisions::{Caller, CarryOffer, OwnFiles, Subject};
+use workflows::decisions::{CarryOffer, OwnFiles, Subject};
 
 use super::{
     Item, Review, carry_over::CarriedItem, document::ProposedDocument, proposal, result::PendingResult,
@@ -199,8 +199,8 @@ impl Decision {
     pub(super) async fn sign(&self, verdict: &Verdict, session: &Session, context: &Context) -> Result {
         let reason = verdict.reason();
         let is_recorded = match self {
-            Self::Proposal(..) => true,
-            Self::Document(_) | Self::Result(_) => !verdict.is_approval(),
+            Self::Proposal(..) | Self::Result(_) => true,
+            Self::Document(_) => !verdict.is_approval(),
             Self::CarryOver(_) | Self::Upgrade(_) => false,
         };
         if reason.is_some() && !is_recorded {
@@ -209,7 +209,7 @@ impl Decision {
         let next = match self {
             Self::Proposal(proposal, _) => {
                 let ballot = if verdict.is_approval() { Ballot::Accept } else { Ballot::Reject };
-                return Box::pin(proposal.vote(ballot, reason, Caller::Review, session, context)).await;
+                return Box::pin(proposal.vote(ballot, reason, session, context)).await;
             }
             Self::Upgrade(upgrade) if verdict.is_approval() => {
                 return Box::pin(upgrade.approve(session, context)).await;

@@ -7,9 +7,8 @@ use toolkit::{
     output::{Table, one_line, quoted},
 };
 use workflows::{
-    TextKind,
     analyses::{Analysis, SqlSource},
-    decisions::{Caller, DocumentBallot, DocumentDecision, Subject, document_digest, takes_reason},
+    decisions::{DocumentBallot, DocumentDecision, Subject, document_digest, takes_reason},
     jobs::{is_job, list_members},
 };
 
@@ -19,7 +18,6 @@ use crate::{
         job::{approval::JobReview, text},
     },
     context::{Context, Session},
-    support::review::ReviewText,
 };
 
 pub(super) struct ProposedDocument {
@@ -82,9 +80,9 @@ impl ProposedDocument {
 
     /// Prints the document, and returns whether it can be approved.
     pub(super) async fn show(&self, session: &Session, context: &Context) -> Result<bool> {
-        let UserDocument { id, contract_id, data, labels, .. } = &self.document;
+        let UserDocument { data, labels, .. } = &self.document;
         let decision = match &self.content {
-            Content::Job(job) => return job.show_for_decision(session, context).map(|()| true),
+            Content::Job(job) => return job.show_for_decision(context).map(|()| true),
             Content::Other(decision, _) => decision,
         };
         let sql = SqlSource::from_labels(labels.as_ref());
@@ -96,10 +94,7 @@ impl ProposedDocument {
         context.show(&(), || {
             format!("{sql}{}approvers: {}", format_document(data, decision, &self.names), one_line(&approvers))
         })?;
-        ReviewText { noun: TextKind::UserDocument.name(), id, contract: Some(contract_id), data, terms: None }
-            .record_read(session, context)?;
-        let approval =
-            DocumentBallot::check(&self.document, (UserBallot::Accepted, None), Caller::Review, session).await;
+        let approval = DocumentBallot::check(&self.document, (UserBallot::Accepted, None), session).await;
         Ok(approval
             .inspect_err(|why| context.note(format!("error: you cannot approve this document, because {why}")))
             .is_ok())
@@ -117,8 +112,7 @@ impl ProposedDocument {
             return job.sign(ballot, reason, session, context).await;
         }
         let document = &self.document;
-        let after =
-            DocumentBallot::check(document, (ballot, reason), Caller::Review, session).await?.sign(session).await?;
+        let after = DocumentBallot::check(document, (ballot, reason), session).await?.sign(session).await?;
         let approvers = document.approvers.iter().flatten().map(|approver| approver.id.as_str());
         let missing: Vec<&str> =
             approvers.filter(|id| after.ballots.iter().all(|vote| vote.approver_id != *id)).collect();

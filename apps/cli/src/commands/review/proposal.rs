@@ -17,7 +17,7 @@ pub(super) async fn show(proposal: &LoadedProposal, session: &Session, context: 
         context.show(&(), || proposal.text(|section| !section.is_detail, session, context))?;
         proposal.warn(context);
         gate::record_shown(&decision.findings, context)?;
-        review::record_proposal(&decision.details.proposal.id, &decision.details.actions, session, context)?;
+        review::record_proposal(&decision.details.actions, session, context)?;
     }
     let Some(why) = decision.obstacle() else { return Ok(true) };
     let advice = if decision.needs_copy { ". Pass it with --copy FILE" } else { "" };

@@ -26,9 +26,15 @@ pub(super) struct PendingResult {
     result: CleanRoomResult,
 }
 
-/// Returns whether the caller reviews a result that is pending but closed. It is no task, but can be selected by name.
-pub(super) async fn can_only_be_rejected(contract: &str, result: &CleanRoomResult, session: &Session) -> Result<bool> {
-    if result.closed.is_none() || result.state != ResultState::Pending {
+/// Returns whether the caller reviews a pending result that is closed, or that it wants to reject out of turn. Neither is
+/// a task, but both can be selected by name.
+pub(super) async fn can_only_be_rejected(
+    contract: &str,
+    result: &CleanRoomResult,
+    args: &ReviewArgs,
+    session: &Session,
+) -> Result<bool> {
+    if result.state != ResultState::Pending || result.closed.is_none() && !args.reject {
         return Ok(false);
     }
     let (terms, _) = readers::terms_and_names(contract, session).await?;

@@ -15,7 +15,7 @@ use workflows::{
 use super::{carry_over, note_changes};
 use crate::{
     context::{Context, Session},
-    support::{gate, personal_data::PublishPersonalDataArgs, review::ReviewText},
+    support::{gate, personal_data::PublishPersonalDataArgs},
 };
 
 /// A proposal's state after a request, and the members that have yet to vote.
@@ -91,9 +91,6 @@ pub(crate) async fn print_findings(actions: &[Action], session: &Session, contex
 pub(crate) async fn submit_planned(session: &Session, context: &Context, actions: &[Action]) -> Result<Proposal> {
     let private = PrivateActions::new(&Box::pin(as_whole_policy(actions, session)).await?)?;
     let made = session.propose_privately(&private).await?;
-    if let Err(why) = ReviewText::for_proposal(&made.id, &json!(private.actions())).record_made(session, context) {
-        context.note(not_recorded_error(&why));
-    }
     Ok(made)
 }
 
@@ -114,7 +111,7 @@ pub(crate) async fn propose_with_personal_data(
     finish(made, &actions, proposing, session, context).await
 }
 
-/// Records a newly created proposal as read, votes for it if `proposing` requests that, and prints the outcome. If the
+/// Votes for a new proposal if `proposing` requests that, and prints the outcome. If the
 /// proposal is accepted and changes the cluster's nodes, waits until that change is complete.
 pub(crate) async fn finish(
     made: Proposal,
@@ -123,19 +120,12 @@ pub(crate) async fn finish(
     session: &Session,
     context: &Context,
 ) -> Result {
-    let recorded = ReviewText::for_proposal(&made.id, &json!(signed)).record_made(session, context);
     let outcome = proposing.vote_if_asked(session, made, signed).await?;
     outcome.print(context)?;
     if proposing.vote && context.is_interactive() {
         Box::pin(carry_over::ask_proposer(&outcome.proposal.id, signed, session, context)).await?;
     }
-    node_changes::wait_if_accepted(&outcome.proposal, signed, session, context.reporter()).await?;
-    recorded.map_err(|why| not_recorded_error(&why))
-}
-
-/// Returns the error for a proposal that was created but could not be recorded in the profile.
-pub(crate) fn not_recorded_error(why: &CliError) -> CliError {
-    CliError::done(format!("the proposal was created, but could not be recorded in your profile: {why}"), why)
+    node_changes::wait_if_accepted(&outcome.proposal, signed, session, context.reporter()).await
 }
 
 impl ProposeOptions {

@@ -88,22 +88,6 @@ pub(crate) async fn note_changes(actions: &[Action], session: &Session, context:
     Ok(())
 }
 
-/// Returns one line for each newcomer, and for each text or set of terms that a replacement changes.
-pub(crate) fn summarise_changes(section: &Section) -> Option<String> {
-    let title = section.title.replacen('C', "c", 1);
-    match &section.content {
-        Content::Description(newcomer) => newcomer.facts.iter().find_map(|(_, value)| match value {
-            SignedValue::Code(code) => Some(format!("compare the code {code} with the new member by telephone")),
-            _ => None,
-        }),
-        Content::TermChanges(changes) => {
-            Some(format!("{title}: {}", changes.iter().map(|change| &change.label).join(", ")))
-        }
-        Content::TextChanges(_) => Some(title),
-        _ => None,
-    }
-}
-
 /// Formats a proposed contract's purpose and terms.
 pub(crate) fn format_terms(text: &ProposedText, people: &MemberDirectory) -> String {
     let mut table = Table::pairs();

@@ -1,64 +1,16 @@
-use client::{Inbox, InboxItem, InboxKind, Names, with_shared_reads};
+//! The items that need a member's attention, as `cgs status` lists them.
+
+use client::{Inbox, InboxItem, InboxKind};
 use crypto::shell_word;
 use serde_json::{Value, json};
 use toolkit::{
-    error::Result,
-    output::{one_line, short},
+    output::one_line,
     time_format::{format_minute, timestamp},
 };
-use workflows::{
-    check::{Severity, check_actions},
-    decisions::{Subject, describe_changes},
-    deployments::needs_image,
-    jobs::describe_runs,
-    tasks::is_notice,
-};
+use workflows::{decisions::Subject, deployments::needs_image, jobs::describe_runs, tasks::is_notice};
 
-use crate::{
-    context::{Context, Session},
-    support::{next_steps, voting},
-};
-
-/// List proposals, results and other items that need your attention
-///
-/// Shows pending proposals, clean room results, invitations and restarts, newest first. Each item is
-/// followed by the commands to run next. Times come from the service's clock.
-///
-/// The text output also lists members that have not joined, and your next step and blocked runs in the
-/// ten most recent contracts. To see these for any contract, also as JSON, run `cgs status CONTRACT`.
-///
-///   cgs inbox
-///   cgs inbox --output json
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct InboxArgs {}
-
-pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
-    context
-        .online(async |session| {
-            let reading = async {
-                tokio::join!(
-                    Box::pin(read(session, usize::MAX)),
-                    Box::pin(next_steps::agenda(session, context)),
-                    session.members()
-                )
-            };
-            let (inbox, agenda, members) = with_shared_reads(reading).await;
-            let inbox = inbox?;
-            let value: Vec<Value> = inbox.items.iter().map(|item| item_json(item, context)).collect();
-            let reminders =
-                next_steps::reminders(&agenda, &inbox, &Names::new(&members.unwrap_or_default()), session, context);
-            context.show(&value, || match inbox.items.as_slice() {
-                [] if reminders.is_empty() => "your inbox is empty".into(),
-                _ => text(&inbox, usize::MAX, context) + &reminders,
-            })?;
-            for item in &inbox.items {
-                warn_about(item, session, context).await?;
-            }
-            Ok(())
-        })
-        .await
-}
+use super::next_steps;
+use crate::context::{Context, Session};
 
 /// Reads the caller's inbox, and describes the `most` items that [`text`] prints. With a limit, it omits older results.
 pub(crate) async fn read(session: &Session, most: usize) -> client::Result<Inbox> {
@@ -81,25 +33,6 @@ pub(crate) async fn read(session: &Session, most: usize) -> client::Result<Inbox
         }
     }
     Ok(inbox)
-}
-
-/// Prints notes and warnings about an inbox item's effects that its summary does not mention.
-async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> Result {
-    if item.kind == InboxKind::ServiceCertificate {
-        context.remark(&format!("note: {}", workflows::PODS_AFTER_RENEWAL));
-    }
-    if item.kind != InboxKind::Proposal {
-        return Ok(());
-    }
-    let actions = session.proposal_actions(&item.id).await?;
-    for summary in describe_changes(&actions, session).await?.iter().filter_map(voting::summarise_changes) {
-        context.note(format!("note: proposal {}: {}", short(&item.id), one_line(&summary)));
-    }
-    let findings = check_actions(&actions, session).await?;
-    for finding in findings.iter().filter(|finding| finding.severity != Severity::Note && !finding.is_implied) {
-        context.note(format!("warning: proposal {}: {}", short(&item.id), finding.text));
-    }
-    Ok(())
 }
 
 /// Converts an inbox item to JSON, including the suggested next commands.
@@ -210,7 +143,6 @@ fn hints(item: &InboxItem, context: &Context) -> Vec<String> {
 /// Returns the commands for an inbox item that need no terminal, which the JSON output lists.
 fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
     let show = item.command();
-    let other = |from: &str, to: &str| show.replacen(from, to, 1);
     let words = match item.kind {
         InboxKind::SpareKeyInProfile => Vec::new(),
         InboxKind::Pause => vec![format!("{show} --keep"), format!("{show} --yes")],
@@ -218,10 +150,10 @@ fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
         InboxKind::Recovery | InboxKind::Date | InboxKind::RecoveryKey => vec![show, "service acknowledge".into()],
         InboxKind::Rollback => vec![show, "member confirm".into()],
         InboxKind::Rules => vec![show, "constitution propose --vote".into()],
-        InboxKind::Invitation => vec![other("show", "accept")],
-        InboxKind::UserDocument if item.job().is_some() => vec![show.clone(), other("show", "approve")],
+        InboxKind::Invitation => vec![show.replacen("show", "accept", 1)],
         InboxKind::Proposal | InboxKind::UserDocument => {
-            vec![show.clone(), format!("{} --accept", other("show", "vote"))]
+            let review = |subject| next_steps::review_command(item.contract.as_deref(), &subject);
+            [show].into_iter().chain(Subject::of_item(item).map(review)).collect()
         }
         _ => vec![show],
     };
