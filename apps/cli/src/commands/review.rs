@@ -88,6 +88,9 @@ pub(crate) struct ReviewArgs {
     risks: AcceptArgs,
     #[command(flatten, next_help_heading = "Images and upgrades")]
     upgrade: UpgradeArgs,
+    /// Whether another command has started the review, which then shows only tasks.
+    #[arg(skip)]
+    is_continuation: bool,
 }
 
 /// A subject with its contract.
@@ -145,6 +148,7 @@ pub(crate) async fn continue_with(item: Option<(&str, &str)>, session: &Session,
     let args = ReviewArgs {
         contract: item.map(|(contract, _)| contract.to_owned()),
         item: item.map(|(_, item)| item.to_owned()),
+        is_continuation: true,
         ..ReviewArgs::default()
     };
     let review = Review::new(&args, Results::AsNotes, session, context);
@@ -234,7 +238,7 @@ impl<'a> Review<'a> {
             && let Ok(result) = lookup::find(contract, typed, session).await
         {
             let named = (Some(contract.clone()), Subject::Result(result.id.clone()));
-            if result::can_only_be_rejected(contract, &result, self.args, session).await? {
+            if result::can_be_selected(contract, &result, self.args, session).await? {
                 return Ok(vec![named]);
             }
             if result.name.as_ref() == Some(typed) {

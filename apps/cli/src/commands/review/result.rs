@@ -26,15 +26,16 @@ pub(super) struct PendingResult {
     result: CleanRoomResult,
 }
 
-/// Returns whether the caller reviews a pending result that is closed, or that it wants to reject out of turn. Neither is
-/// a task, but both can be selected by name.
-pub(super) async fn can_only_be_rejected(
+/// Returns whether the caller can select a result by name although it is no task: a pending result that is closed, or
+/// for which it is not the reviewer's turn. The reviewer can still reject it.
+pub(super) async fn can_be_selected(
     contract: &str,
     result: &CleanRoomResult,
     args: &ReviewArgs,
     session: &Session,
 ) -> Result<bool> {
-    if result.state != ResultState::Pending || result.closed.is_none() && !args.reject {
+    let is_done = result.closed.is_none() && !args.reject && ResultVerdict::Approve.is_signed(result, session.me());
+    if result.state != ResultState::Pending || is_done || args.is_continuation {
         return Ok(false);
     }
     let (terms, _) = readers::terms_and_names(contract, session).await?;
