@@ -26,9 +26,9 @@ from common import REPOSITORY, argument_parser
 sys.path.insert(0, str(REPOSITORY / "packages/answers/src"))
 
 from answers.database import Database
-from answers.people_2.answer import GaussianMechanism
-from answers.people_2.language import LANGUAGE_3, parse
-from answers.people_2.queries import exact
+from answers.people_3.answer import GaussianMechanism
+from answers.people_3.language import parse
+from answers.people_3.queries import exact
 from answers.tables import Table
 
 PEOPLE, MOST_ROWS, MOST_AMOUNT = 5000, 10, 100
@@ -74,7 +74,7 @@ def error(draw: Callable[[], float], truth: float, draws: int) -> str:
 
 def engine(database: Database, table: Table, line: str, rho: float, *, can_replace: bool) -> Callable[[], float]:
     """Returns a function that draws one figure. Unless `can_replace`, neighbours only add or remove a person."""
-    plan = parse(f"people in claims\n{line}", {}, {"claims": table}, LANGUAGE_3)
+    plan = parse(f"people in claims\n{line}", {}, {"claims": table})
     mechanism = GaussianMechanism(plan, Decimal(f"{rho:.9f}"), 10)
     if not can_replace:
         pairs = zip(plan.measures, mechanism.noise.measures, strict=True)

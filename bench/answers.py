@@ -26,8 +26,8 @@ from common import REPOSITORY, argument_parser
 sys.path.insert(0, str(REPOSITORY / "packages/answers/src"))
 
 from answers.database import Database
-from answers.language import parse
-from answers.queries import counts
+from answers.people_3.language import parse
+from answers.people_3.queries import exact
 from answers.rows import HOUR_STEP
 from answers.tables import Dates, Table
 
@@ -128,7 +128,7 @@ def with_answers(settings: Settings) -> Measured:
                     database.load(table, rows, uses_sha256=settings.uses_sha256)
 
         plan = parse(QUESTION, {}, tables)
-        return measure(settings, load, lambda: sum(group.people for group in counts(database, plan)))
+        return measure(settings, load, lambda: exact(database, plan).people)
 
 
 def with_duckdb(settings: Settings) -> Measured:

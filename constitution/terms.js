@@ -212,25 +212,32 @@ function checkBudgets(budgets, parties) {
 }
 
 // Spending carries over to a budget of the same name, even across a version of the contract that omits the budget. Its unit
-// therefore cannot change: epsilon 8 reread as rho 8 would permit epsilon 27.8.
+// therefore cannot change, except from epsilon to rho, for which the service converts what was spent.
 function checkUnitsKept(budgets, replaces) {
   let contractId = replaces;
   for (let depth = 0; isGiven(contractId) && depth < MOST_RENEWALS; depth += 1) {
     const previous = termsInForce(contractId);
     for (const [at, budget] of budgets.entries()) {
       const known = previous?.budgets?.find(({ name }) => name === budget.name);
-      checkSameUnit(budget, known ?? budget, `terms.budgets[${at}]`);
+      if (known !== undefined && !movesToRho(known, budget)) {
+        checkSameUnit(budget, known, `terms.budgets[${at}]`);
+      }
     }
     contractId = previous?.replaces;
   }
+}
+
+// The service looks for this function's name before it accepts such a draft.
+function movesToRho(known, budget) {
+  return !isGiven(known.unit) && budget.unit === "rho";
 }
 
 function checkSameUnit(budget, known, field) {
   const unit = isGiven(known.unit) ? `the unit ${known.unit}` : "no unit (epsilon)";
   check(
     (budget.unit ?? null) === (known.unit ?? null),
-    `${field}.unit: budget '${known.name}' has ${unit}, and a budget's unit cannot change. Keep the unit, or add a budget ` +
-      "with another name in a new version of the contract",
+    `${field}.unit: budget '${known.name}' has ${unit}. Keep the unit. Only a contract that replaces this one can change it, ` +
+      "and only from epsilon to rho",
   );
 }
 

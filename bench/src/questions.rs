@@ -114,7 +114,7 @@ impl<'a> Study<'a> {
         let mut samples = Vec::new();
         for _ in 0..SAMPLES {
             let (id, body) = self.sign_question()?;
-            let poll = milliseconds(self.as_room.post_json(&path("questions"), &self.poll)).await?;
+            let poll = milliseconds(self.as_room.post_json(&path("questions?languages=people_3"), &self.poll)).await?;
             let ask = milliseconds(self.ask(&id, &body)).await?;
             self.answer_and_approve(&id).await?;
             samples.push([ask, poll, milliseconds(self.as_member.get(&path(&format!("questions/{id}")))).await?]);

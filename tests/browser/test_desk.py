@@ -152,7 +152,7 @@ def test_a_table_is_signed_by_two_people_and_restored_by_consent(people: People)
     The file is uploaded only once both have signed, and a failed upload is repeated without choosing the file again.
     """
     lea, lou, me, name = people.lea, people.lou, "ada-hospital", "Ada Hospital"
-    terms = ["--party", name, "--budget", "privacy: 8", "--reviewer", name, "--recipient", name]
+    terms = ["--party", name, "--budget", "privacy: rho 1", "--reviewer", name, "--recipient", name]
     people.consortium.cgs(me, "contract", "create", "wards", "--file", "-", "--text", *terms, stdin="1. Purpose.\n")
     people.consortium.cgs(me, "contract", "propose", "wards", "--vote")
     file = people.consortium.directory.parent / "export.csv"
@@ -214,8 +214,6 @@ def check_analysis_needs_two_people(people: People) -> None:
     eve.get_by_text("Examples for these tables").click(timeout=30_000)
     eve.get_by_role("link", name="People in patients by ward").click(timeout=30_000)
     expect(eve.get_by_role("heading", level=1)).to_have_text("People in patients by ward", timeout=30_000)
-    eve.get_by_text("SQL is not available in this contract").click(timeout=30_000)
-    expect(eve.get_by_text("SQL requires tables whose privacy budget is measured in rho")).to_be_visible()
     expect(eve.get_by_role("button", name="Sign:")).to_be_hidden()
     eve.get_by_role("button", name="Save as a draft").click(timeout=30_000)
     eve.wait_for_url(re.compile("/ui/user-documents/"), timeout=30_000)
@@ -224,7 +222,7 @@ def check_analysis_needs_two_people(people: People) -> None:
     people.lea.get_by_role("button", name=re.compile("^Sign: .*propose")).click()
     expect(people.lea.get_by_text("once a second person has reviewed")).to_be_visible()
     people.lou.goto(people.lea.url)
-    for words in ("People in patients by ward", "Count people in patients, by patients.ward.", "uses epsilon 0.5 of"):
+    for words in ("People in patients by ward", "0.02 of"):
         expect(people.lou.get_by_role("main")).to_contain_text(words)
     people.lou.get_by_text("Confirm", exact=True).click()
     people.lou.get_by_role("button", name=re.compile("^Sign: ")).click()

@@ -9,7 +9,7 @@ from machines import Guest, Service, build_room_disk, manifest
 
 PEOPLE = 600
 ANALYSIS = {
-    "language": "people_1",
+    "language": "people_3",
     "text": "people in patients\nby patients.ward",
     "smallestGroup": 10,
     "amounts": {"privacy of people": "4"},
@@ -20,7 +20,7 @@ def set_up_study(service: Service) -> Service:
     """Sets up the contract `study` with a table, an analysis and the clean room image's policy."""
     directory = service.directory
     (directory / "study.json").write_text('{"purpose": "testing"}')
-    terms = ["--party", "ada", "--reviewer", "ada", "--recipient", "ada", "--budget", "privacy of people: 8"]
+    terms = ["--party", "ada", "--reviewer", "ada", "--recipient", "ada", "--budget", "privacy of people: rho 8"]
     service.cgs("contract create study --file study.json", *terms)
     service.cgs("contract propose study --vote")
     service.cgs("deployment guest --policy policy.json", manifest("clean-room"), *service.binding())
@@ -52,7 +52,8 @@ def assert_clean_room_answers(study: Service, directory: Path) -> None:
         room.power_off()
     assert "\x1b" not in room.console().partition("cgs-init: ")[2]
     assert [release["kind"] for release in study.json("key-release list study")].count("secret") == 1
-    groups = study.json("query run study wards --wait")["answer"]["groups"]
-    counts = {group["group"][0]: group["people"] for group in groups if "people" in group}
+    answer = study.json("query run study wards --wait")["answer"]
+    groups = zip(answer["by"][0]["labels"], answer["measures"][0]["values"], strict=True)
+    counts = {label: people for label, people in groups if people is not None}
     # The margin of error is one person.
     assert counts == pytest.approx({"heart": PEOPLE * 2 / 3, "lungs": PEOPLE / 3}, abs=15)

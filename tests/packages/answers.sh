@@ -1,6 +1,6 @@
 #!/bin/bash
 # Runs inside `cgs dev --answers`: first the queries under the contract `sample`, and then checks of tables and
-# `people_1` questions under the empty contract `trial`.
+# queries under the empty contract `trial`.
 set -eu
 ada() { cgs --profile ada "$@"; }
 birch() { cgs --profile birch "$@"; }
@@ -50,15 +50,13 @@ cgs table describe export --person email --data ada/export >export.json
 cgs data encrypt export/ --table export.json --key ada.key
 test "$(cgs data decrypt export.age --key ada.key --to - | grep -c north)" = 30
 
-birch query try trial costs.sql 2>&1 | grep 'SQL requires tables whose privacy budget is measured in rho'
-
 cat >cost.json <<'JSON'
 {"analysis": {
-  "language": "people_1",
+  "language": "people_3",
   "text": "people in stays and claims\nwith stays.Geburtstag $born to 1989-12-31\nby stays.Station\nsum total claims.amount 0 to 1000",
   "parameters": {"born": {"type": "date", "least": "1940-01-01", "most": "1980-01-01"}},
   "smallestGroup": 10,
-  "amounts": {"privacy of people": "2"}
+  "amounts": {"privacy of people": "0.2"}
 }}
 JSON
 ada user-document create trial.cost --contract trial --file cost.json
@@ -97,4 +95,4 @@ for number in $(seq 1 18); do
     curl --silent --fail --noproxy '*' -X PUT -H content-type:application/json --data @large.json "$CGS_AGENT_URL/userdocuments/large$number"
 done
 birch query run trial cost born=1940-01-01 2>&1 | grep 'consent for the table stays has been withdrawn'
-birch user-document show trial.cost | grep 'In each row, claims.amount is capped'
+birch user-document show trial.cost | grep 'Values of claims.amount outside 0 to'

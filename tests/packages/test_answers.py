@@ -19,7 +19,7 @@ TABLE = {
     "columns": {"ward": {"type": "text", "choices": ["heart", "lungs"]}},
 }
 ANALYSIS = {
-    "language": "people_1",
+    "language": "people_3",
     "text": "people in patients\nby patients.ward",
     "smallestGroup": 10,
     "amounts": {"privacy of people": "10"},
@@ -82,7 +82,7 @@ def test_a_faulty_room_charges_once_and_answers_once(installed: tools.Installed,
     (tmp_path / "patients.tsv").write_text("person\tward\n" + rows)
     (tmp_path / "trial.patients.json").write_text(json.dumps({"table": TABLE}))
     (tmp_path / "wards.json").write_text(json.dumps({"analysis": ANALYSIS}))
-    budget = "privacy of people: 200; only approved analyses"
+    budget = "privacy of people: rho 200; only approved analyses"
     with tools.trial(["--data", "ada/patients=patients.tsv", "--budget", budget], tmp_path) as trial:
         tools.run(["bash", "-c", AGREEMENT], tmp_path, trial.settings)
         trial.hide_governance(tmp_path)
@@ -96,10 +96,10 @@ def test_a_faulty_room_charges_once_and_answers_once(installed: tools.Installed,
     failed = ["code", "data", "kill", "rows", "time"]
     assert found["charged"] == sorted(found["answers"]) == [*killed, *failed]
     for question in killed:
-        heart, lungs = found["answers"][question]["groups"]
-        # The noise is wider once in 10^9 tests.
-        assert abs(heart["people"] - 600) < 5
-        assert abs(lungs["people"] - 300) < 5
+        heart, lungs, *_ = found["answers"][question]["measures"][0]["values"]
+        # The noise reaches 5 in fewer than one of 10^9 tests.
+        assert abs(heart - 600) < 5
+        assert abs(lungs - 300) < 5
     for question in failed:
         assert found["answers"][question]["failure"]
         # Asked, begun with its charge, and answered with its result.
@@ -142,25 +142,26 @@ def test_two_parties_ask_and_read_an_answer(tmp_path: Path) -> None:
     # Nobody is in the group "other", which every proposed description has.
     assert not re.search(r"(Herz|Lunge) +too few to show", said), said
     answer = json.loads((tmp_path / "answer.json").read_text())["answer"]
-    assert answer["by"] == ["stays.Station"]
-    groups = {group["group"][0]: group for group in answer["groups"]}
-    # Each person has two claims, of 199.5 on average. One in a million answers has more than five times the noise that
-    # 95 of 100 numbers keep.
+    [by] = answer["by"]
+    assert by["heading"] == "stays.Station"
+    counts, sums, _ = answer["measures"]
+    # Each person has two claims, of 199.5 on average. Gaussian noise exceeds three times its margin in fewer than one
+    # of 10^8 answers.
     for ward, people in (("Herz", 400), ("Lunge", 200)):
-        assert abs(groups[ward]["people"] - people) < 5 * answer["peopleWithin"], said
-        assert abs(groups[ward]["sum"] - people * 399) < 5 * answer["sumWithin"], said
-    assert answer["peopleWithin"] == 6
-    assert answer["sumWithin"] == 4100
-    assert answer["sumBounds"] == {"least": 0, "most": 1000}
+        group = by["labels"].index(ward)
+        assert abs(counts["values"][group] - people) < 3 * counts["within"], said
+        assert abs(sums["values"][group] - people * 399) < 3 * sums["within"], said
+    assert (counts["within"], sums["within"], sums["bounds"]) == (7, 5900, {"least": 0, "most": 1000})
     assert "Query: trial.cost born=1940-01-01" in said
-    # The approvers are warned, and so is the reader of the answer.
-    assert "a person above the upper bound counts as the upper bound" in said
-    unwrapped = said.replace("\n    ", " ")
-    assert "a person above 1000 counts as 1000" in unwrapped
     amount = json.loads((tmp_path / "claims.json").read_text())["table"]["columns"]["amount"]
     assert answer["rowBounds"] == {"claims.amount": {"least": 0, "most": amount["most"]}}
     assert answer["rowLimits"] == {"claims": 1000}
-    row_note = f"In each row, claims.amount is capped to the range 0 to {amount['most']}."
-    assert re.search(rf"limits: .*\n +{row_note}", said), said
-    assert f"\n{row_note} The clean room uses at most 1000 rows per person in claims." in unwrapped
+    # Both approvers are warned, and so is the reader of the answer.
+    unwrapped = " ".join(said.split())
+    for loss in (
+        "A value of total claims.amount outside 0 to 1000 counts as the nearest end.",
+        f"Values of claims.amount outside 0 to {amount['most']} count as the nearest end.",
+        "Of each person in claims, at most 1000 rows can be used.",
+    ):
+        assert unwrapped.count(loss) >= 3, said
     assert not list(files.iterdir()), "cgs dev has left files"

@@ -23,10 +23,10 @@ from cgs import CleanRoom, Member
 
 ada = Member()
 ages = {"type": "integer", "least": 50, "most": 90}
-people = {"language": "people_2", "text": "people", "parameters": {"age": ages}, "amounts": {"privacy": "0.25"}}
+people = {"language": "people_3", "text": "people", "parameters": {"age": ages}, "amounts": {"privacy": "0.25"}}
 ada.decide(ada.propose_analysis("trial", "people", people), accept=True)
 ada.ask("trial", "people", {"age": 60})
-for question in CleanRoom().questions(languages=["people_2"]):
+for question in CleanRoom().questions(languages=["people_3"]):
     assert not question.is_begun
     question.begin()
     os._exit(0)
@@ -39,8 +39,8 @@ import { CleanRoom, Member } from "cgs";
 
 const room = new CleanRoom();
 assert.equal((await room.budgets())[0].unit, "rho");
-assert.ok((await room.questions({ wait: 0 }).next()).done, "only a workload that lists people_2 gets the question");
-for await (const question of room.questions({ wait: 0, languages: ["people_1", "people_2"] })) {
+assert.ok((await room.questions({ wait: 0 }).next()).done, "only a workload that lists people_3 gets the question");
+for await (const question of room.questions({ wait: 0, languages: ["sql", "people_3"] })) {
   assert.ok(question.isBegun);
   const { text, parameters, left } = await question.begin();
   await question.answer({ text, ...parameters, left });

@@ -99,9 +99,25 @@ export class Charges {
 
   // That of the latest contract which has one, since it includes those that were replaced.
   #sumBefore(contract, name, state) {
-    const sums = lineageOf(contract, state).map((id) => this.#sums.get(sumKey(id, name)));
-    return sums.find((sum) => sum !== undefined) ?? 0n;
+    const latest = lineageOf(contract, state).find((id) => this.#sums.has(sumKey(id, name)));
+    if (latest === undefined) {
+      return 0n;
+    }
+    const sum = this.#sums.get(sumKey(latest, name));
+    const unitIn = (id) => termsRecord(state, id)?.terms?.budgets?.find((one) => one.name === name)?.unit;
+    return movesToRho(unitIn(latest), unitIn(contract)) ? asRho(sum) : sum;
   }
+}
+
+function movesToRho(previous, unit) {
+  return (previous ?? null) === null && unit === "rho";
+}
+
+// Charges that add up to epsilon satisfy zCDP with the smaller of epsilon and epsilon² / 2, rounded up.
+function asRho(epsilon) {
+  const two = 2000n * THOUSANDTH;
+  const half = (epsilon * epsilon + two - 1n) / two;
+  return half < epsilon ? half : epsilon;
 }
 
 // An amount is a whole number of thousandths, or a text such as "0.000001" where these are too coarse.
@@ -147,11 +163,13 @@ export function successorsOf(contract, state) {
   return ids;
 }
 
-// Spending carries over by name, so a budget must have the same unit in every version of its contract.
+// Spending carries over by name, so a budget must have the same unit in every version of its contract. From format level
+// 9, it can move from epsilon to rho.
 function hasChangedUnit(contract, { name, unit }, state) {
   const budgetsOf = (id) => termsRecord(state, id)?.terms?.budgets ?? [];
   const versions = lineageOf(contract, state).flatMap(budgetsOf);
-  return versions.some((other) => other.name === name && (other.unit ?? null) !== (unit ?? null));
+  const mayFollow = (previous) => (previous ?? null) === (unit ?? null) || (movesToRho(previous, unit) && formatLevel(state) >= 9);
+  return versions.some((other) => other.name === name && !mayFollow(other.unit));
 }
 
 // The languages that charge rho, each with the format level from which the service enforces that. people_1 charges epsilon.
@@ -211,6 +229,9 @@ function faultOfRun(contract, record, { terms, formerParties }, state) {
   const fault = faultOfValues(analysis, record);
   if (fault !== undefined) {
     return fault;
+  }
+  if (["people_1", "people_2"].includes(analysis.language) && formatLevel(state) >= 9) {
+    return `the language ${analysis.language} can no longer run`;
   }
   const job = jobOf(document);
   if ((analysis.askers !== undefined || job !== undefined) && record.question === undefined) {

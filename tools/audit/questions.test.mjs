@@ -117,4 +117,23 @@ test("each language charges its own unit, and a budget keeps its unit", () => {
   assert.equal(faultOf("people_3") + faultOf("people_3", "rho", "rho", 5), "");
   assert.match(faultOf("people_3", undefined, undefined, 5), /people_3 cannot charge the unit/);
   assert.match(faultOf("people_2", "rho"), /has another unit/);
+  assert.equal(faultOf("people_3", "rho", undefined, 9), "");
+  assert.match(faultOf("sql", undefined, "rho", 9), /has another unit/);
+  assert.match(faultOf("people_1", undefined, undefined, 9), /can no longer run/);
+  assert.match(faultOf("people_2", "rho", "rho", 9), /can no longer run/);
+});
+
+test("a budget that moves to rho counts the spent epsilon", () => {
+  for (const [epsilon, rho] of [[1000, "0.500"], [8000, "8.000"]]) {
+    const state = new State();
+    state.apply(1, tablesOf([
+      [CONTRACT_TERMS, "trial", { terms: { budgets: [{ name: "privacy", most: epsilon }] } }],
+      [CONTRACT_TERMS, "next", { terms: { replaces: "trial", budgets: [{ name: "privacy", most: 9000, unit: "rho" }] } }],
+    ]));
+    const total = [BUDGETS, '\0\0\0\x05trial["budget","privacy"]', { spent: epsilon }];
+    const tables = tablesOf([charge({ amounts: { privacy: epsilon }, left: { privacy: 0 } }), total]);
+    const charges = new Charges();
+    charges.check({ tables }, state, reportTo(assert.fail));
+    assert.equal(charges.budgets(state).find(({ contract }) => contract === "next").spent, rho);
+  }
 });

@@ -193,9 +193,8 @@ const SUITES: &[Suite] = &[
         "answers",
         PYTHON,
         &[
-            ("test_d58_results_are_exact_and_neighbours_are_within_the_sensitivity", Seeds(400)),
             ("test_neighbours_are_within_the_charge_for_every_operation", Seeds(30)),
-            ("test_people_2_work_does_not_depend_on_a_person_with_many_rows", ALL_CASES),
+            ("test_work_does_not_depend_on_a_person_with_many_rows", ALL_CASES),
             ("test_random_analyses_equal_the_oracle", Seeds(100)),
         ],
     ),

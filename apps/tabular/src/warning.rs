@@ -96,12 +96,6 @@ pub enum TableWarning {
          zone, such as Europe/Berlin."
     )]
     MidnightElsewhere { column: String },
-    /// The proposed description omits settings that the contract's query engine would reject.
-    #[display(
-        "Times of day and open periods are not proposed, because the service or this contract's query engine does not \
-         support them yet. After an upgrade, you can add them in a wider version."
-    )]
-    OlderEngine,
     /// A column's numbers have different currency symbols.
     #[display(
         "Column {column:?}: the values have different currency symbols, but are not converted. Export all amounts in \

@@ -1,6 +1,6 @@
 //! Writing an analysis for the query engine. The command line and the web UI both use this implementation.
 //!
-//! 1. [`AvailableTables`] holds a contract's table descriptions, and knows which language each table requires.
+//! 1. [`AvailableTables`] holds a contract's table descriptions.
 //! 2. An [`SqlQuery`] becomes a [`Translation`] into the query language.
 //! 3. [`AvailableTables::compose`] turns a [`Draft`] into an [`Analysis`], with its pinned descriptions and charges.
 //! 4. [`Accuracy`] and [`DryRun`] say what the analysis counts, or what is wrong with it.
@@ -25,10 +25,10 @@ mod tests;
 
 pub use accuracy::Accuracy;
 pub use analysis::{Analysis, MAX_TITLE_CHARS, clean_title};
-pub use draft::{DEFAULT_SMALLEST_GROUP, Draft, default_amount};
+pub use draft::{DEFAULT_AMOUNT, DEFAULT_SMALLEST_GROUP, Draft};
 pub use dry_run::{AnalysisMistake, DryRun, engine_request};
 pub use parameters::{ValueRange, parse_parameters};
 pub use proposal::NewAnalysis;
 pub use sql::{Bound, BoundKind, SqlQuery, Translation, is_sql};
 pub use sql_source::{CheckedSql, SQL_LABEL, SqlSource};
-pub use tables::{AvailableTables, DescribedTable, as_pinned, supports_people_3};
+pub use tables::{AvailableTables, DescribedTable, as_pinned};

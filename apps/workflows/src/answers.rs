@@ -6,9 +6,9 @@ mod figure;
 mod layout;
 mod listing;
 mod losses;
+mod measures;
 mod notes;
 mod people_1;
-mod people_2;
 mod report;
 mod rounding;
 mod text;
@@ -27,9 +27,9 @@ pub use figure::Figure;
 pub use layout::CrossTable;
 pub use losses::{Caveat, LOSSES_NOTE};
 pub(crate) use losses::{Loss, WITHOUT_PERSON_NOTE, footnotes};
+pub use measures::Measures;
 pub use notes::{EngineNote, NOISE_NOTE, RowLimits, SumBounds, clamping_warning, describe_margins};
 pub use people_1::{Counts, FUNNEL_NOTE, Group};
-pub use people_2::Measures;
 pub use report::{
     COUNT_TOO_HIGH, Cell, Column, Estimate, Grouping, GroupingKind, PROBABLY_TOO_HIGH, Quantile, QuantileBand, Report,
     Row, TOO_FEW, TOO_UNCERTAIN, Uncertainty,
@@ -49,7 +49,7 @@ pub enum Answer {
     },
     /// The result of a `people_2` or `people_3` analysis.
     Measures(Measures),
-    /// The result of a `people_1` analysis.
+    /// The stored result of a `people_1` analysis.
     Counts(Box<Counts>),
 }
 

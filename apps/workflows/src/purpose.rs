@@ -28,6 +28,8 @@ pub enum MissingTerm {
     Results,
     /// A budget that queries can charge.
     Budget,
+    /// The unit of a budget, because queries charge only rho.
+    Unit,
 }
 
 /// A contract's text and purpose, as far as the caller can read them.
@@ -73,6 +75,9 @@ impl Purpose {
         }
         if self == Self::Queries && terms.budgets.is_empty() {
             return Err(MissingTerm::Budget);
+        }
+        if self == Self::Queries && terms.budgets.iter().any(|budget| budget.unit.is_none()) {
+            return Err(MissingTerm::Unit);
         }
         Ok(())
     }
@@ -120,11 +125,13 @@ mod tests {
     #[test]
     fn jobs_need_reviewers_and_queries_also_need_a_budget() {
         let results = json!({"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "ada", "idType": "member"}]});
-        let budgets = json!([{"name": "people", "most": 1000}]);
+        let budgets = json!([{"name": "people", "most": 1000, "unit": "rho"}]);
+        let in_epsilon = json!([{"name": "people", "most": 1000}]);
         for (terms, jobs, queries) in [
             (None, Err(MissingTerm::Results), Err(MissingTerm::Results)),
             (Some(json!({ "budgets": budgets })), Err(MissingTerm::Results), Err(MissingTerm::Results)),
             (Some(json!({ "results": results })), Ok(()), Err(MissingTerm::Budget)),
+            (Some(json!({ "results": results, "budgets": in_epsilon })), Ok(()), Err(MissingTerm::Unit)),
             (Some(json!({ "results": results, "budgets": budgets })), Ok(()), Ok(())),
         ] {
             let found = Purpose::ALL.map(|purpose| purpose.check_terms(terms.as_ref()));

@@ -188,8 +188,8 @@ pub struct Budget {
     /// up.
     #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
     pub exact_most: Option<ExactAmount>,
-    /// The unit of the amounts. A privacy budget without a unit is measured in epsilon. A budget keeps its unit in all
-    /// versions of a contract.
+    /// The unit of the amounts. A privacy budget without a unit is measured in epsilon. A later version of a contract
+    /// can move it to rho, and no other change of unit is allowed.
     pub unit: Option<BudgetUnit>,
     /// The percentage spent at which the budget's owners are warned.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 100)))]

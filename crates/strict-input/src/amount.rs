@@ -78,6 +78,13 @@ impl Amount {
         Self(self.0.saturating_sub(other.0))
     }
 
+    /// Returns half the square of this amount, rounded up and saturating at [`Self::MAX`].
+    #[must_use]
+    pub fn half_square(self) -> Self {
+        let half = u128::from(self.0).pow(2).div_ceil(u128::from(2000 * THOUSANDTH));
+        u64::try_from(half).map_or(Self::MAX, |half| Self(half).min(Self::MAX))
+    }
+
     /// Returns whether this amount is at least `percent` percent of `whole`.
     pub fn is_at_least_percent_of(self, whole: Self, percent: u64) -> bool {
         u128::from(self.0) * 100 >= u128::from(whole.0) * u128::from(percent)
@@ -125,6 +132,14 @@ impl<'de> Deserialize<'de> for Amount {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn half_square_rounds_up_and_saturates() {
+        for (amount, half) in [("0", "0"), ("0.5", "0.125"), ("8", "32"), ("0.000000001", "0.000000001")] {
+            assert_eq!(Amount::parse(amount).map(Amount::half_square), Amount::parse(half));
+        }
+        assert_eq!(Amount::MAX.half_square(), Amount::MAX);
+    }
 
     #[test]
     fn amounts_are_exact_and_serialise_canonically() {

@@ -1,4 +1,4 @@
-"""Tables and analyses that the tests of `people_2` answers share."""
+"""Tables and analyses that the tests of answers share."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ import io
 from typing import TYPE_CHECKING, Any
 
 from answers.approved import Approved
-from answers.people_2.answer import GaussianMechanism
-from answers.people_2.plan import Plan
+from answers.people_3.answer import GaussianMechanism
+from answers.people_3.plan import Plan
 from answers.tables import Table
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ TABLES = {name: Table.of(name, description) for name, description in DESCRIPTION
 
 def analysis(text: str, rho: str = "0.02", **parameters: Any) -> dict[str, Any]:
     amounts = {"privacy": rho}
-    return {"language": "people_2", "text": text, "amounts": amounts, "smallestGroup": 10, "parameters": parameters}
+    return {"language": "people_3", "text": text, "amounts": amounts, "smallestGroup": 10, "parameters": parameters}
 
 
 def request(text: str, rho: str = "0.02", **parameters: Any) -> dict[str, Any]:
@@ -70,8 +70,6 @@ def request(text: str, rho: str = "0.02", **parameters: Any) -> dict[str, Any]:
 
 def prepared(text: str, rho: str = "0.02") -> tuple[Plan, GaussianMechanism]:
     approved = Approved.of(analysis(text, rho), {}, TABLES)
-    assert isinstance(approved.plan, Plan)
-    assert isinstance(approved.mechanism, GaussianMechanism)
     return approved.plan, approved.mechanism
 
 

@@ -19,8 +19,8 @@ from cgs import CleanRoom, Member, Refused
 from cgs.transport import Endpoint
 
 from answers import room as rooms
-from answers.compute import exact_result
 from answers.database import Database, RowsError
+from answers.people_3.queries import exact
 
 send = Endpoint._once
 
@@ -72,8 +72,8 @@ def failures() -> dict[str, AbstractContextManager[Any]]:
     return {
         "rows": patch.object(Database, "load", fail(RowsError("Line 7 has too many tabs."))),
         "data": patch.object(Database, "load", fail(damaged)),
-        "time": patch.object(rooms, "exact_result", partial(exact_result, seconds=0)),
-        "code": patch.object(rooms, "exact_result", fail(ZeroDivisionError("a row"))),
+        "time": patch.object(rooms, "exact", partial(exact, seconds=0)),
+        "code": patch.object(rooms, "exact", fail(ZeroDivisionError("a row"))),
         "kill": patch.object(rooms, "MOST_ATTEMPTS", 0),
     }
 

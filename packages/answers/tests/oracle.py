@@ -121,7 +121,6 @@ class Window:
 class Analysis:
     """The text of an analysis, and the meaning of its lines."""
 
-    language: str
     lines: list[str] = field(default_factory=list)
     subsets: dict[str, str] = field(default_factory=dict)
     conditions: list[Expression] = field(default_factory=list)
@@ -174,7 +173,7 @@ class Person:
             conditions = [condition for condition in self.analysis.conditions if condition.source == source]
             rows = self.whole.rows(parent) if parent else self.tables[source]
             rows = [row for row in rows if all(one.of(self.whole, row) for one in conditions)]
-            is_single = source == "patients" and self.analysis.language == "people_3"
+            is_single = source == "patients"
             self.passing[source] = [row] if is_single and (row := self.one_of(rows, source)) else rows
         if not self.cell:
             return self.passing[source]
@@ -186,8 +185,8 @@ class Person:
         return [one for one in found if one is not None]
 
     def moment(self, row: Row, column: str) -> Moment:
-        """Returns a date with its time, which `people_2` ignores."""
-        return row[column], row.get(f"{column}.time") if self.analysis.language == "people_3" else None
+        """Returns a date with its time."""
+        return row[column], row.get(f"{column}.time")
 
     def outermost(self, rows: Sequence[Row], column: str, pick: str) -> list[Row]:
         """Returns the rows that tie for `first` or `last`. A known date or time wins over a missing one."""
@@ -212,17 +211,14 @@ class Person:
         source = value.source or ""
         order = ORDER.get(self.analysis.table(source), "")
         rows = self.rows(source)
-        if self.analysis.language == "people_3" and pick in ("first", "last"):
+        if pick in ("first", "last"):
             row = self.one_of(self.outermost(rows, order, pick), (source, pick))
             return row and value.of(self.whole, row)
         values = self.values(value)
-        if pick in ("first", "last"):
-            rows = [row for row in rows if row[order] and value.of(self.whole, row) is not None]
-            values = [value.of(self.whole, row) for row in self.outermost(rows, order, pick)]
         if pick in ("total", "count distinct"):
             return sum(values) if pick == "total" else len(set(values))
         rank = value.type.choices.index if value.type.choices else None
-        return (max if pick in ("last", "most") else min)(values, key=rank, default=None)
+        return (max if pick == "most" else min)(values, key=rank, default=None)
 
     def reduced_time(self, pick: str, value: Expression) -> Any:
         """Returns the time of the date that `reduced` returns."""

@@ -15,17 +15,15 @@ from oracle import COLUMNS, ORDER, Analysis, Expression, Grouping, Measure, Pers
 from oracle_expressions import ARITHMETIC, COMPARISONS, DATE_PARTS, DeadEndError, Expressions, window_text
 from oracle_rows import TABLES, random_value
 
-from answers.people_2.language import Plan, RefusedError, parse
+from answers.people_3.language import Plan, RefusedError, parse
 
 PICKS = [rf"(?<!after )(?<!before )\b{pick} " for pick in ("first", "last", "least", "most", "total")]
-SHARED = {
+OPERATIONS = {
     *PICKS,
     *(r"^people in .* or ", r"^people in .* not ", r"^\w+ is \w+ with", "days from", "age at", r"count \w+\.\w+ \d"),
     *(rf"with .* days \w+ {pick}" for pick in ("any", "first", "last")),
     *("overlaps any", "^then .* first", "^then .* any", r"^by [a-z]+$", "^by each", "in powers of two"),
     *(r"^count \w+ up to", "^sum", "^mean each"),
-}
-ADDED = {
     *(rf" {word} (?!\d+ days)" for word in (*ARITHMETIC, *COMPARISONS, "divided by")),
     *(f"{word} of " for word in (*DATE_PARTS, "hour")),
     *("is missing", "is not missing", "or more", "or less", r"below \d", r"above \d", r"\) or \(", r"\) and \("),
@@ -37,8 +35,7 @@ ADDED = {
     # An open period, and the order of two rows on the same day.
     *(r"overlaps any \S+ to", r"(stays.start|drugs.day) 0 to \d+ days \w+ (\w+ )?(stays.start|drugs.day)"),
 }
-OPERATIONS = {"people_2": SHARED, "people_3": SHARED | ADDED}
-"""For each language, a pattern for the text of each operation."""
+"""A pattern for the text of each operation."""
 NAMES = {
     "month": "January February March April May June July August September October November December",
     "weekday": "Monday Tuesday Wednesday Thursday Friday Saturday Sunday",
@@ -52,17 +49,17 @@ def operations(analysis: Analysis, among: set[str]) -> set[str]:
     return {pattern for pattern in among if re.search(pattern, analysis.text, re.MULTILINE)}
 
 
-def analyses_with(missing: set[str], language: str, random: Random) -> Iterator[tuple[Analysis, Plan]]:
+def analyses_with(missing: set[str], random: Random) -> Iterator[tuple[Analysis, Plan]]:
     """Yields accepted analyses that use operations in `missing`, until the caller has removed all of them."""
     for _ in range(MOST_ATTEMPTS):
         if not missing:
             return
         # Random lines can contradict each other, or have no effect.
         with suppress(DeadEndError, RefusedError):
-            analysis = Writer(random, language).write()
+            analysis = Writer(random).write()
             # Running an analysis costs far more than writing one, so each must cover a good share.
             if len(analysis.text) <= LONGEST_TEXT and len(operations(analysis, missing)) > len(missing) // 6:
-                plan = parse(analysis.text, {}, TABLES, language)
+                plan = parse(analysis.text, {}, TABLES)
                 if plan.size <= 2000:
                     yield analysis, plan
     raise AssertionError(f"no accepted analysis covers {sorted(missing)}")
@@ -71,9 +68,9 @@ def analyses_with(missing: set[str], language: str, random: Random) -> Iterator[
 class Writer:
     """Writes one analysis, which the engine may refuse."""
 
-    def __init__(self, random: Random, language: str) -> None:
+    def __init__(self, random: Random) -> None:
         self._random = random
-        self._analysis = Analysis(language, most_cells=random.choice([1, 2, 3, 50, 50, 50]))
+        self._analysis = Analysis(most_cells=random.choice([1, 2, 3, 50, 50, 50]))
         tables = [*random.sample(list(ORDER), random.choice([1, 2, 2])), random.choice(list(COLUMNS))]
         self._sources = list(dict.fromkeys(["patients"] * random.randrange(2) + tables))
         self._people = Expressions(random, self._analysis, self._sources)
@@ -116,7 +113,7 @@ class Writer:
         self._analysis.conditions.append(condition)
 
     def _report(self, line: str) -> None:
-        has_label = self._people.is_new and self._random.random() < 0.1
+        has_label = self._random.random() < 0.1
         self._analysis.lines.append(line + f' as "Up to {len(self._analysis.lines)}" in "€"' * has_label)
 
     def _select(self) -> str:
@@ -139,16 +136,16 @@ class Writer:
             name = random.choice(self._sources)
             presence = Expression("", lambda person, _: f"in {name}" if person.rows(name) else f"not in {name}")
             return Grouping(name, (presence,))
-        if form in (1, 9) and writer.is_new:
+        if form in (1, 9):
             return self._shared()
-        if form == 2 and writer.is_new:
+        if form == 2:
             part = writer.date_part()
             names = NAMES.get(part.text.split()[0], "").split()
             return Grouping(part.text, (mapped(part, lambda number: names[number - 1]) if names else part,))
         value = writer.value()
         if value.type.kind == "number":
             return self._bands(value)
-        if value.type.kind == "date" and writer.is_new and form < 6:
+        if value.type.kind == "date" and form < 6:
             return self._at(value)
         return Grouping(value.text, (value,)) if value.type.choices else self._periods(value)
 
@@ -174,7 +171,7 @@ class Writer:
         form = random.randrange(6)
         if form == 0:
             return Grouping(f"{value.text} in powers of two", (value,), lambda start: int(start).bit_count() == 1)
-        if form < 3 and self._people.is_new:
+        if form < 3:
             return self._at(value)
         width = round((edges[-1] - edges[0]) / 4, value.type.decimals) or Decimal(1)
         origin = random.choice([0, edges[0], edges[0]])
@@ -188,7 +185,7 @@ class Writer:
         if form == 0:
             source = self._random.choice(self._sources)
             return Measure(f"count {source} up to {most_rows}", Expression("", lambda *_: 1, source), None, most_rows)
-        if form in (1, 6) and self._people.is_new:
+        if form in (1, 6):
             condition = self._people.about(self._random.choice([None, self._people.other()])).condition()
             met = mapped(condition, lambda is_met: is_met or None)
             if met.source and form == 1:

@@ -49,11 +49,6 @@ class Expressions:
     source: str | None = None
     depth: int = 2
 
-    @property
-    def is_new(self) -> bool:
-        """Whether the syntax of `people_3` is available."""
-        return self.analysis.language == "people_3"
-
     def about(self, source: str | None) -> Expressions:
         """Returns a writer for another source."""
         return replace(self, source=source)
@@ -79,7 +74,7 @@ class Expressions:
         """Returns `T.COLUMN`."""
         column = COLUMNS[self.analysis.table(source)][name]
         value = Expression(f"{source}.{name}", lambda _, row: row[name], source, column)
-        ends = {None: date.max, ">": column.most} if self.is_new else {}
+        ends = {None: date.max, ">": column.most}
         return replace(
             value,
             time=lambda _, row: row.get(f"{name}.time"),
@@ -88,7 +83,7 @@ class Expressions:
         )
 
     def _operand(self, value: Expression) -> str:
-        return f"({value.text})" if self.is_new and " " in value.text else value.text
+        return f"({value.text})" if " " in value.text else value.text
 
     def value(self, kind: str = "") -> Expression:
         """Returns a row value of the source, or a person value."""
@@ -104,11 +99,11 @@ class Expressions:
                     inner._quotient,
                     inner.date_part,
                     inner._hour,
-                ] * self.is_new
-            forms += [inner._shifted] * (self.is_new and kind == "date")
-            forms += [inner._choice, inner._nearest if self.source else self._stored] * self.is_new
+                ]
+            forms += [inner._shifted] * (kind == "date")
+            forms += [inner._choice, inner._nearest if self.source else self._stored]
         value: Expression = self.choose(forms)(kind)
-        if self.is_new and self.random.random() < 0.1:
+        if self.random.random() < 0.1:
             name = f"v{len(self.analysis.lines)}"
             self.analysis.lines.append(f"let {name} be {value.text}")
             return replace(value, text=name)
@@ -140,7 +135,7 @@ class Expressions:
 
     def _companion(self, kind: str) -> Expression:
         """Returns a second argument, which can also be a constant or a person value."""
-        if self.is_new and self.random.random() < 0.3:
+        if self.random.random() < 0.3:
             numbers = Type(-3, 9, self.random.randrange(2))
             column = {"number": numbers, "date": DAY, "text": Type(choices=(self.choose(CLASSES),))}[kind]
             constant = random_value(self.random, column)
@@ -226,7 +221,7 @@ class Expressions:
 
             return Expression(f"count {window.other}.{window.other_column} {seen_from_row(window)}", of, self.source)
         source = self.other()
-        if self.is_new and self.random.random() < 0.6:
+        if self.random.random() < 0.6:
             return replace(self.reduced("count distinct", self.about(source).value()), type=Type(0, 3))
         return Expression(f"count {source}", lambda person, _: len(person.rows(source)))
 
@@ -244,7 +239,7 @@ class Expressions:
             return self._listed(self._stored(self.choose(KINDS)))
         if self.source and self.others and self._names(self.source, "date"):
             forms += [self._within, self._within, self._overlap]
-        if self.is_new and self.depth > 0:
+        if self.depth > 0:
             inner = replace(self, depth=self.depth - 1)
             forms += [inner._compound, inner._compound, inner._two_values, inner._two_dates]
             forms += [inner._overlap_with_dates] * bool(self.source)
@@ -260,7 +255,7 @@ class Expressions:
 
     def _comparison(self) -> Expression:
         value = self.value()
-        if not self.is_new or self.random.random() < 0.75:
+        if self.random.random() < 0.75:
             return self._listed(value)
         is_negated = self.random.random() < 0.5
         text = f"{self._operand(value)} is {'not ' * is_negated}missing"
@@ -290,7 +285,7 @@ class Expressions:
         one, other = (random_value(self.random, column) for _ in range(2))
         if column.choices or one == other:
             return written(one), lambda value: value == one
-        if self.is_new and self.random.random() < 0.6:
+        if self.random.random() < 0.6:
             text, compare = self.choose(list(OPEN_RANGES.items()))
             return text.format(one), lambda value: compare(value, one)
         least, most = sorted([one, other])

@@ -8,48 +8,36 @@ import sys
 from pathlib import Path
 from typing import Any
 
+import descriptions
 import examples
-import model
 import pytest
 
 import answers
 from answers.accuracy import accuracy_of
-from answers.answer import FIGURES
 from answers.try_out import answer_to
 
-TABLES = {**model.DESCRIPTIONS, "visits": {**model.DESCRIPTIONS["visits"], "budget": "visitors"}}
+TABLES = {**descriptions.DESCRIPTIONS, "visits": {**descriptions.DESCRIPTIONS["visits"], "budget": "visitors"}}
 
 
 def request(text: str, **parameters: Any) -> dict[str, Any]:
     amounts = {"privacy": "0.5", "visitors": "0.25", "euros": "5", "hours": "0.001"}
-    analysis = {"language": "people_1", "text": text, "amounts": amounts, "smallestGroup": 10, "parameters": parameters}
+    analysis = {"language": "people_3", "text": text, "amounts": amounts, "smallestGroup": 10, "parameters": parameters}
     return {"tables": TABLES, "analysis": analysis}
 
 
 @pytest.mark.parametrize(
     ("text", "people_within"),
     [
-        ("people in patients", 12),
-        ("people in patients and visits", 24),
-        ("people in patients\nthen claims within 30 days", 16),
-        ("people in claims\nsum total claims.amount 0 to 20000", 24),
+        ("people in patients", 2),
+        ("people in patients and visits", 3),
+        ("people in patients\nthen claims 0 to 30 days after first patients.admitted", 4),
+        ("people in claims\nsum total claims.amount 0 to 20000", 3),
     ],
 )
 def test_the_figures_are_those_of_the_answer(text: str, people_within: int) -> None:
-    figures = accuracy_of(request(text))
-    assert figures == {name: value for name, value in answer_to(request(text)).items() if name in FIGURES}
-    assert figures["peopleWithin"] == people_within
-    assert figures.get("windowsOpenAt") == ("first" if "then" in text else None)
-
-
-def test_a_sum_with_decimals_is_in_the_unit_of_its_column() -> None:
-    analysis = {**examples.analysis("people in patients\nsum patients.hba1c 0 to 20", "0.5"), "language": "people_1"}
-    answer = answer_to({"tables": examples.DESCRIPTIONS, "analysis": analysis})
-    [group] = answer["groups"]
-    assert (answer["sumDecimals"], answer["sumBounds"], answer["sumWithin"]) == (2, {"least": 0, "most": 20}, 331)
-    assert all(type(number) is int for number in (group["sum"], answer["sumWithin"], *answer["sumBounds"].values()))
-    assert 9.7 < group["meanLow"] < group["mean"] < group["meanHigh"] < 10.3
-    assert group["mean"] == pytest.approx(group["sum"] / group["people"], abs=1e-3)
+    figures, answer = accuracy_of(request(text)), answer_to(request(text))
+    assert figures["peopleWithin"] == answer["measures"][0]["within"] == people_within
+    assert figures["smallestShown"] == answer["smallestShown"]
 
 
 def test_a_figure_that_depends_on_the_asker_is_not_given() -> None:
@@ -57,13 +45,13 @@ def test_a_figure_that_depends_on_the_asker_is_not_given() -> None:
         group = {"type": "text", "choices": choices}
         return accuracy_of(request("people in patients\nby $group", group=group))["peopleWithin"]
 
-    assert by("nothing", "patients.ward", "claims") == 12
+    assert by("nothing", "patients.ward", "claims") == 3
     assert by("patients.ward", "visits") is None
     number = {"type": "integer", "least": 40, "most": 70}
     chosen = accuracy_of(request("people in claims\nsum total claims.amount 0 to $most", most=number))
-    assert (chosen["peopleWithin"], chosen["sumWithin"], chosen["sumBounds"]) == (24, None, None)
+    assert (chosen["peopleWithin"], chosen["measures"]) == (None, None)
     fixed = accuracy_of(request("people in patients\nwith patients.age $age\nsum patients.age 0 to 60", age=number))
-    assert fixed["sumBounds"] == {"least": 35, "most": 60}
+    assert examples.measure(fixed, "sum")["bounds"] == {"least": 35, "most": 60}
 
 
 WIDE = {"type": "integer", "least": 0, "most": 100_000}
@@ -72,13 +60,13 @@ WIDE = {"type": "integer", "least": 0, "most": 100_000}
 @pytest.mark.parametrize(
     ("lines", "people_within"),
     [
-        ("by patients.age each $a", 12),
-        ("with patients.age $a", 12),
-        ("with patients.ward $ward", 12),
-        ("by total claims.amount each 1 to $a", 12),
-        ("by total claims.amount each $a to 500\nby patients.age each 1", 12),
-        ("by patients.age each $a\nsum total claims.amount $a to $b", 24),
-        ("$by patients.age each $a", 12),
+        ("by patients.age each $a", 3),
+        ("with patients.age $a", None),
+        ("with patients.ward $ward", 2),
+        ("by total claims.amount each 1 to $a", 3),
+        ("by total claims.amount each $a to 500\nby patients.age each 1", 3),
+        ("by patients.age each $a\nsum total claims.amount $a to $b", None),
+        ("$by patients.age each $a", None),
         # Only a few values work, and none of them is tried.
         ("sum patients.age $a to $b\nby total claims.amount each 1 to $b\nby patients.age each 2", None),
     ],
@@ -99,6 +87,8 @@ def test_an_analysis_that_is_refused_for_all_values_has_no_figures(text: str) ->
     ("changes", "text"),
     [
         ({"language": "sql"}, "The language 'sql' is not supported."),
+        ({"language": "people_1"}, "The language 'people_1' is not supported."),
+        ({"language": "people_2"}, "The language 'people_2' is not supported."),
         ({"amounts": {"privacy": "0"}}, "The analysis does not charge the budget 'privacy'"),
     ],
 )
@@ -109,14 +99,12 @@ def test_an_unknown_language_and_a_free_analysis_are_refused(changes: dict[str, 
 
 def test_a_comparison_that_takes_too_long_gives_no_figures(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("answers.accuracy.MOST_SECONDS", -1)
-    assert accuracy_of(request("people in patients")) == {"peopleWithin": None, "smallestShown": None}
+    figures = accuracy_of(request("people in patients"))
+    assert (figures["peopleWithin"], figures["smallestShown"]) == (None, None)
 
 
-@pytest.mark.parametrize(
-    ("asked", "figures"),
-    [(request("people in patients"), (12, 35)), (examples.request("people in patients"), (10, 26))],
-)
-def test_the_command_needs_no_libraries(asked: dict[str, Any], figures: tuple[int, int]) -> None:
+def test_the_command_needs_no_libraries() -> None:
+    asked = examples.request("people in patients")
     # With -S, Python finds no installed packages.
     ran = subprocess.run(
         [sys.executable, "-B", "-S", "-m", "answers", "accuracy"],
@@ -126,12 +114,11 @@ def test_the_command_needs_no_libraries(asked: dict[str, Any], figures: tuple[in
         check=True,
     )
     printed = json.loads(ran.stdout)
-    assert (printed["peopleWithin"], printed["smallestShown"]) == figures
+    assert (printed["peopleWithin"], printed["smallestShown"]) == (10, 26)
 
 
 def test_a_refusal_can_depend_on_a_parameter_in_a_let_line() -> None:
     text = "people in claims\nlet x be count claims times $n\nlet y be x\nsum y 0 to 9"
     for start, is_refused in (("", False), ("by claims.unknown\n", True)):
         asked = request(text.replace("sum", f"{start}sum"), n={"type": "integer", "least": 0, "most": 9})
-        asked["analysis"]["language"] = "people_3"
         assert ("refused" in accuracy_of(asked)) == is_refused

@@ -1,11 +1,11 @@
-"""The plain sentences that approvers read about a `people_2` or `people_3` analysis."""
+"""The plain sentences that approvers read about an analysis."""
 
 from __future__ import annotations
 
 import pytest
 
-from answers.people_2.explanation import explain
-from answers.people_2.language import parse
+from answers.people_3.explanation import explain
+from answers.people_3.language import parse
 from answers.tables import Table
 
 DAY = {"type": "date", "least": "2025-01-01", "most": "2025-12-31"}
@@ -18,7 +18,7 @@ COLUMNS: dict[str, tuple[object, dict[str, object]]] = {
             "region": {"type": "text", "choices": [f"r{number}" for number in range(20)]},
         },
     ),
-    "stays": ({"several": "start"}, {"start": DAY, "end": DAY}),
+    "stays": ({"several": "start"}, {"start": DAY, "end": {**DAY, "openEnded": True}}),
     "cover": ({"several": "start"}, {"start": DAY, "end": {**DAY, "openEnded": True}}),
     "claims": (
         {"several": "day"},
@@ -102,8 +102,10 @@ TABLES = {
                 "birth), in 3 bands.",
                 "Counts the rows of stays in which the number of days from stays.start to stays.end is known, at most "
                 "10 per person and group.",
-                "Adds up the number of days from stays.start to stays.end, counting each row as 0 to 60.",
+                "Adds up the number of days from stays.start to stays.end, counting each row as 0 to 60. Divides "
+                "this sum by the number of these rows to give the mean.",
                 "Estimates the quantiles at 50% from the bands of age at least stays.start born patients.born.",
+                "A period with an empty end is still open.",
             ],
         ),
     ],
@@ -121,7 +123,7 @@ def test_long_list_of_values_is_shortened() -> None:
 def explained(lines: str) -> str:
     subset = "drugs is claims with claims.kind drug; " if "drugs" in lines else ""
     text = f"{subset}people in patients; {lines}".replace("; ", "\n")
-    return " ".join(explain(parse(text, {}, TABLES, "people_3")))
+    return " ".join(explain(parse(text, {}, TABLES)))
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The noise of `people_2` costs at most the charge, and its margins and intervals cover the true values."""
+"""The noise costs at most the charge, and its margins and intervals cover the true values."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ import opendp.prelude as dp
 import pytest
 from examples import measure, prepared
 
-from answers.people_2 import intervals
-from answers.people_2.answer import GaussianMechanism
-from answers.people_2.noise import Release, with_noise
-from answers.people_2.plan import Exact, Grouping
+from answers.people_3 import intervals
+from answers.people_3.answer import GaussianMechanism
+from answers.people_3.noise import Release, with_noise
+from answers.people_3.plan import Exact, Grouping
 
 DRAWS = 10_000
 LEAST_COVERAGE = 0.937

@@ -20,9 +20,9 @@ from oracle_expressions import Expressions, nearest, window_text, within
 from oracle_rows import TABLES, Rows, load, random_person
 
 from answers.database import Database
-from answers.people_2.language import parse
-from answers.people_2.plan import Exact, Plan, Sum
-from answers.people_2.queries import exact
+from answers.people_3.language import parse
+from answers.people_3.plan import Exact, Plan, Sum
+from answers.people_3.queries import exact
 
 FIRST = int(os.environ.get("FROM", "0"))
 SEEDS = range(FIRST, FIRST + int(os.environ.get("SEEDS", "1")))
@@ -124,16 +124,15 @@ def test_random_analyses_equal_the_oracle(seed: int, tmp_path: Path) -> None:
     people = [random_person(random, person, has_ties=person < PEOPLE_WITH_TIES) for person in range(PEOPLE)]
     with Database(tmp_path, memory=1 << 28, threads=1) as database:
         load(database, people, random)
-        for language, wanted in OPERATIONS.items():
-            missing = set(wanted)
-            for analysis, plan in analyses_with(missing, language, random):
-                if compare(analysis, plan, exact(database, plan, key=random.randbytes(16)), people):
-                    missing -= operations(analysis, missing)
+        missing = set(OPERATIONS)
+        for analysis, plan in analyses_with(missing, random):
+            if compare(analysis, plan, exact(database, plan, key=random.randbytes(16)), people):
+                missing -= operations(analysis, missing)
 
 
 def same_day_analysis(sign: int) -> Analysis:
     """Returns an analysis with every operation that compares times, in one direction."""
-    analysis = Analysis("people_3", conditions=[Expression("", lambda person, _: person.rows("drugs"))])
+    analysis = Analysis(conditions=[Expression("", lambda person, _: person.rows("drugs"))])
     window = Window("stays", "start", 0, 1, sign, "drugs", "day")
     for pick in ("any", "first", "last"):
         met = mapped(within(window, pick), lambda is_met: is_met or None)
@@ -158,5 +157,5 @@ def test_times_of_day_decide_as_in_the_oracle(tmp_path: Path) -> None:
     with Database(tmp_path, memory=1 << 28, threads=1) as database:
         load(database, people, random)
         for analysis in map(same_day_analysis, (1, -1)):
-            plan = parse(analysis.text, {}, TABLES, analysis.language)
+            plan = parse(analysis.text, {}, TABLES)
             assert compare(analysis, plan, exact(database, plan), people)

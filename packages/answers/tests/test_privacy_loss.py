@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from itertools import product
 from statistics import fmean, pvariance
 from typing import TYPE_CHECKING, Any
@@ -11,9 +10,8 @@ import pytest
 from cgs import CleanRoom
 from cgs.testing import FakeCleanRoom
 
-from answers import noise
 from answers import room as rooms
-from answers.people_2 import noise as gaussian
+from answers.people_3 import noise as gaussian
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -23,8 +21,6 @@ REGIONS = [f"r{number}" for number in range(500)]
 TEXT = "people in claims\nby least claims.region\nby patients"
 INSURED = 61
 PATIENTS = 30
-TOLERANCE = 0.3
-"""More than five standard errors of the estimate (0.051), so that less than one run in a million fails."""
 
 
 def described(data: str, columns: dict[str, object]) -> dict[str, object]:
@@ -40,14 +36,14 @@ def rows(people_per_region: int, each: int = 1) -> bytes:
 def answers(
     analysis: dict[str, object], patients: int, folder: Path, questions: int, claims_each: int = 1
 ) -> list[Any]:
-    """Returns the answers of a room to an analysis that charges 1, in the unit of its language."""
+    """Returns the answers of a room to an analysis that charges rho 1."""
     tables = {
         "patients": described("ada/patients", {}),
         "claims": {**described("birch/claims", {"region": {"type": "text", "choices": REGIONS}}), "rows": "several"},
     }
     analyses = {"overlap": {**analysis, "amounts": {"privacy": "1"}, "smallestGroup": 1}}
     data = {"ada/patients": rows(patients), "birch/claims": rows(INSURED, claims_each)}
-    units = {"privacy": "rho"} if analysis["language"] == "people_2" else {}
+    units = {"privacy": "rho"}
     budgets = {"privacy": "20"}
     with FakeCleanRoom(data=data, budgets=budgets, budget_units=units, tables=tables, analyses=analyses) as fake:
         ids = [fake.ask("overlap") for _ in range(questions)]
@@ -60,32 +56,9 @@ def answers(
         return [fake.answers[id] for id in ids]
 
 
-def events(patients: int, folder: Path, questions: int) -> int:
-    """Counts how often both numbers of a region suggest that one more insured person is a patient."""
-    found = answers({"language": "people_1", "text": TEXT}, patients, folder, questions)
-    numbers = [group.get("people", 0) for answer in found for group in answer["groups"]]
-    pairs = zip(numbers[::2], numbers[1::2], strict=True)
-    return sum(inside > PATIENTS and outside < INSURED - PATIENTS for inside, outside in pairs)
-
-
-def measured_loss(folder: Path, questions: int) -> float:
-    return math.log(events(PATIENTS + 1, folder, questions) / events(PATIENTS, folder, questions))
-
-
 @pytest.fixture(autouse=True)
 def without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rooms, "until_moment", lambda *_: 0)
-
-
-def test_d58_the_privacy_loss_equals_the_charge(tmp_path: Path) -> None:
-    assert measured_loss(tmp_path, 6) == pytest.approx(1, abs=TOLERANCE)
-
-
-def test_d58_half_the_noise_doubles_the_privacy_loss(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with_noise = noise.with_noise
-    monkeypatch.setattr(noise, "with_noise", lambda numbers, scale: with_noise(numbers, scale / 2))
-    # With two questions, the standard error is 0.12. The estimate is skewed upwards.
-    assert 1 + TOLERANCE < measured_loss(tmp_path, 2) < 3
 
 
 def measured_rho(folder: Path, questions: int) -> float:
@@ -94,7 +67,7 @@ def measured_rho(folder: Path, questions: int) -> float:
     This is the exact loss of Gaussian noise. The count of people whom the bound cut, which has the remaining tenth of
     the charge, is the same on both inputs.
     """
-    analysis: dict[str, object] = {"language": "people_2", "text": f"{TEXT}\ncount claims up to 2"}
+    analysis: dict[str, object] = {"language": "people_3", "text": f"{TEXT}\ncount claims up to 2"}
     inputs = [answers(analysis, patients, folder, questions, claims_each=2) for patients in (PATIENTS, PATIENTS + 1)]
     loss = 0.0
     for index, side in product(range(2), repeat=2):
@@ -104,12 +77,12 @@ def measured_rho(folder: Path, questions: int) -> float:
     return loss
 
 
-def test_the_rho_of_the_room_is_within_the_charge(tmp_path: Path) -> None:
+def test_d58_the_rho_of_the_room_is_within_the_charge(tmp_path: Path) -> None:
     # The standard error is 0.029, so 0.17 is exceeded less than once in 10^8 runs.
     assert measured_rho(tmp_path, 10) == pytest.approx(0.9, abs=0.17)
 
 
-def test_half_the_gaussian_noise_exceeds_the_charge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_d58_half_the_gaussian_noise_exceeds_the_charge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with_noise = gaussian.with_noise
     monkeypatch.setattr(gaussian, "with_noise", lambda numbers, scale: with_noise(numbers, scale / 2))
     # With two questions, the standard error is 0.14.

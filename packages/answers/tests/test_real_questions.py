@@ -1,4 +1,4 @@
-"""Questions from public query libraries, asked in `people_2` on synthetic tables and compared with plain SQL in SQLite.
+"""Questions from public query libraries, asked on synthetic tables and compared with plain SQL in SQLite.
 
 The questions are paraphrased from the examples of AWS Clean Rooms, Snowflake, Ads Data Hub, Amazon Marketing Cloud,
 OHDSI and OpenSAFELY. The SQL has no bounds, so each analysis must also report that its bounds cut nobody.
@@ -14,17 +14,18 @@ from random import Random
 from typing import Any
 
 import pytest
-from random_people_2 import Row, description, load, random_cell, table_of
+from random_tables import Row, description, load, random_cell, table_of
 
 from answers.database import Database
-from answers.people_2.language import parse
-from answers.people_2.queries import exact
+from answers.people_3.language import parse
+from answers.people_3.queries import exact
 from answers.tables import Table
 
 PEOPLE = 200
 YEAR = {"type": "date", "least": "2025-01-01", "most": "2025-12-31"}
 YEARS = {"type": "date", "least": "2023-01-01", "most": "2025-12-31"}
 BY_DAY = {"several": "day"}
+OPEN = {"openEnded": True}
 BY_START = {"several": "start"}
 
 
@@ -70,13 +71,15 @@ TABLES = dict(
             year=number(1990, 2012),
             born={"type": "date", "least": "1990-01-01", "most": "2012-12-31"},
         ),
-        described("drugs", BY_START, start=YEARS, end=YEARS, drug=text("a", "b", "c"), copay=number(0, 20, decimals=2)),
+        described(
+            "drugs", BY_START, start=YEARS, end=YEARS | OPEN, drug=text("a", "b", "c"), copay=number(0, 20, decimals=2)
+        ),
         described("conditions", BY_DAY, day=YEARS, code=text("hip fracture", "asthma", "infarction")),
         described("stays", BY_START, start=YEARS, end=YEARS),
         described("observed", BY_START, start=YEARS, end=YEARS),
         described("deaths", "one", day=YEARS),
         described("tests", BY_DAY, day=YEAR, code=text("HbA1c", "sodium")),
-        described("registered", BY_START, start=YEAR, end=YEAR, practice=text("north", "south")),
+        described("registered", BY_START, start=YEAR, end=YEAR | OPEN, practice=text("north", "south")),
     ]
 )
 LONGEST = {"drugs": 300, "stays": 40, "observed": 1000}

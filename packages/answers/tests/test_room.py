@@ -27,7 +27,7 @@ TABLE = {
     "columns": {"ward": {"type": "text", "choices": ["heart", "lungs", "brain"]}},
 }
 ANALYSIS = {
-    "language": "people_1",
+    "language": "people_3",
     "text": "people in patients\nby patients.ward",
     "amounts": {"privacy of people": "10"},
     "smallestGroup": 10,
@@ -51,10 +51,16 @@ def contract(**changes: Any) -> FakeCleanRoom:
     about: dict[str, Any] = {
         "data": {"ada/patients": rows(400, 300)},
         "budgets": {"privacy of people": "40"},
+        "budget_units": {"privacy of people": "rho"},
         "tables": {"patients": TABLE},
         "analyses": {"wards": ANALYSIS},
     }
     return FakeCleanRoom(**{**about, **changes})
+
+
+def people(answer: dict[str, Any]) -> list[Any]:
+    """Returns the number of people in each group."""
+    return list(answer["measures"][0]["values"])
 
 
 def run(folder: Path) -> None:
@@ -71,14 +77,12 @@ def test_a_question_has_one_charge_and_one_answer(tmp_path: Path) -> None:
         id = fake.ask("wards")
         run(tmp_path)
         answer = fake.answers[id]
-        assert answer["by"] == ["patients.ward"]
-        heart, lungs, brain = answer["groups"]
-        # The noise is wider once in 10^9 tests.
-        assert abs(heart["people"] - 400) < 5
-        assert abs(lungs["people"] - 300) < 5
-        assert brain == {"group": ["brain"]}
+        [by] = answer["by"]
+        assert (by["heading"], by["labels"][:3]) == ("patients.ward", ["heart", "lungs", "brain"])
+        # The noise reaches 5 in fewer than one of 10^9 tests.
+        assert people(answer)[:3] == [pytest.approx(400, abs=4), pytest.approx(300, abs=4), None]
         ready, opened = fake.events
-        languages = ["people_1", "people_2", "people_3"]
+        languages = ["people_3"]
         assert ready == {"ready": "answers", "version": "0.1.3", "languages": languages, "features": ["show"]}
         assert opened["table"] == "patients"
         assert fake.releases == ["ada/patients"]
@@ -97,7 +101,8 @@ def test_a_question_has_one_charge_and_one_answer(tmp_path: Path) -> None:
     ],
 )
 def test_what_cannot_be_begun_is_free(changes: dict[str, Any], code: str, tmp_path: Path) -> None:
-    with contract(**changes, budgets={"privacy of people": "20", "time": "0.01"}) as fake:
+    units = {"privacy of people": "rho", "time": "rho"}
+    with contract(**changes, budgets={"privacy of people": "20", "time": "0.01"}, budget_units=units) as fake:
         id = fake.ask("wards")
         run(tmp_path)
         assert fake.failures == {id: code}
@@ -113,11 +118,11 @@ def test_a_question_in_another_language_is_left_to_other_workloads(tmp_path: Pat
         assert [question.id for question in CleanRoom().questions(wait=0)] == [id]
 
 
-def test_both_languages_are_answered_on_their_own_budgets(tmp_path: Path) -> None:
+def test_tables_are_answered_on_their_own_budgets(tmp_path: Path) -> None:
     hashed = hashlib.sha256(b"7@a.example").hexdigest()
     emails = {**TABLE, "budget": "rho", "person": {"column": "person", "kind": "email"}}
     hashes = {**emails, "data": "ada/hashes", "person": {"column": "person", "kind": "email-sha256"}, "columns": {}}
-    second = {**ANALYSIS, "language": "people_2", "amounts": {"rho": "1000"}, "smallestGroup": 1}
+    second = {**ANALYSIS, "amounts": {"rho": "1000"}, "smallestGroup": 1}
     with contract(
         data={
             "ada/patients": rows(400, 300),
@@ -132,27 +137,23 @@ def test_both_languages_are_answered_on_their_own_budgets(tmp_path: Path) -> Non
             "joined": {**second, "text": "people in emails and hashes"},
         },
         budgets={"privacy of people": "10", "rho": "2000"},
-        budget_units={"rho": "rho"},
+        budget_units={"privacy of people": "rho", "rho": "rho"},
     ) as fake:
         ids = [fake.ask(name) for name in ("wards", "alone", "joined")]
         run(tmp_path)
         wards, alone, joined = (fake.answers[id] for id in ids)
-        assert abs(wards["groups"][0]["people"] - 400) < 5
+        assert abs(people(wards)[0] - 400) < 5
         # At this rho, the probability of any noise is e^-500.
         assert [answer["measures"][0]["values"] for answer in (alone, joined)] == [[2], [1]]
         assert [budget.left for budget in CleanRoom().budgets()] == [0, 0]
 
 
-@pytest.mark.parametrize(("language", "unit", "listed"), [("people_1", None, "rho"), ("people_2", "rho", None)])
-def test_the_room_refuses_a_budget_in_the_wrong_unit(
-    language: str, unit: str | None, listed: str | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    units = {"privacy of people": unit} if unit else {}
-    with contract(analyses={"wards": {**ANALYSIS, "language": language}}, budget_units=units) as fake:
+def test_the_room_refuses_a_budget_in_the_wrong_unit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with contract() as fake:
         id = fake.ask("wards")
         # The service refuses such an analysis too, so only the room sees the other unit.
         budgets = CleanRoom.budgets
-        monkeypatch.setattr(CleanRoom, "budgets", lambda room: [replace(one, unit=listed) for one in budgets(room)])
+        monkeypatch.setattr(CleanRoom, "budgets", lambda room: [replace(one, unit=None) for one in budgets(room)])
         run(tmp_path)
         assert (fake.failures, fake.answers) == ({id: "BudgetNotCharged"}, {})
         assert CleanRoom().budgets()[0].left == 40
@@ -168,7 +169,7 @@ def test_a_paid_question_whose_data_stays_away_fails_with_the_usual_length(
         answered = fake.ask("wards")
         run(tmp_path)
         id = fake.ask("wards")
-        next(iter(CleanRoom().questions(wait=0))).begin()
+        next(iter(CleanRoom().questions(wait=0, languages=["people_3"]))).begin()
         monkeypatch.setattr(CleanRoom, "open", lose_file)
         for _ in range(rooms.MOST_ATTEMPTS + 1):
             assert id not in fake.answers
@@ -190,7 +191,7 @@ def test_the_text_of_an_unknown_fault_stays_in_the_room(tmp_path: Path, monkeypa
     def fail(*_: object) -> None:
         raise ZeroDivisionError("a row of ada")
 
-    monkeypatch.setattr(rooms, "exact_result", fail)
+    monkeypatch.setattr(rooms, "exact", fail)
     with contract() as fake:
         id = fake.ask("wards")
         run(tmp_path)
@@ -221,20 +222,20 @@ def test_failures_are_as_long_as_numbers(wards: int, tmp_path: Path, monkeypatch
     with contract(tables={"patients": {**TABLE, "columns": columns}}) as fake:
         answered = fake.ask("wards")
         run(tmp_path)
-        monkeypatch.setattr(rooms, "exact_result", None)
+        monkeypatch.setattr(rooms, "exact", None)
         failed = fake.ask("wards")
         run(tmp_path)
         assert "failure" in fake.answers[failed]
         lengths = [len(encoded(fake.answers[id])) for id in (answered, failed)]
         assert lengths[0] == lengths[1]
-        assert (lengths[0] > 1024) == (wards == 60)
+        assert (lengths[0] > 2048) == (wards == 60)
 
 
 def test_a_question_that_stops_the_room_is_given_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def stop(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(rooms, "exact_result", stop)
+    monkeypatch.setattr(rooms, "exact", stop)
     with contract() as fake:
         id = fake.ask("wards")
         for _ in range(rooms.MOST_ATTEMPTS):
@@ -269,8 +270,8 @@ def test_data_are_read_again_only_if_they_are_new(tmp_path: Path, monkeypatch: p
         room.run(wait=0)
         room.close()
         assert loads == ["patients", "patients"]
-        assert fake.answers[first]["groups"][1]["people"] < 320
-        assert fake.answers[last]["groups"][1]["people"] > 880
+        assert people(fake.answers[first])[1] < 320
+        assert people(fake.answers[last])[1] > 880
 
 
 def test_rows_of_other_tables_are_forgotten_if_the_disk_is_short(
@@ -287,7 +288,7 @@ def test_rows_of_other_tables_are_forgotten_if_the_disk_is_short(
         id = fake.ask("guests")
         room.run(wait=0)
         assert list(room._loaded) == ["guests"]
-        assert abs(fake.answers[id]["groups"][0]["people"] - 700) < 5
+        assert abs(people(fake.answers[id])[0] - 700) < 5
         room.close()
 
 
@@ -312,7 +313,7 @@ def test_a_question_outlasts_withdrawn_consent(tmp_path: Path, monkeypatch: pyte
             run(tmp_path)
         assert (fake.answers, fake.failures) == ({}, {})
         run(tmp_path)
-        assert abs(fake.answers[id]["groups"][0]["people"] - 400) < 5
+        assert abs(people(fake.answers[id])[0] - 400) < 5
         assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000"]
 
 
@@ -327,7 +328,7 @@ def test_a_question_outlasts_a_server_error(tmp_path: Path, monkeypatch: pytest.
             run(tmp_path)
         assert (fake.answers, fake.failures) == ({}, {})
         run(tmp_path)
-        assert "groups" in fake.answers[id]
+        assert "measures" in fake.answers[id]
 
 
 def test_a_question_waits_for_a_release_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -342,7 +343,7 @@ def test_a_question_waits_for_a_release_limit(tmp_path: Path, monkeypatch: pytes
         assert (fake.answers, fake.failures, fake.events[-1]["code"]) == ({}, {}, "LimitReached")
         assert "key release limit" in fake.events[-1]["message"]
         run(tmp_path)
-        assert "groups" in fake.answers[id]
+        assert "measures" in fake.answers[id]
 
 
 @pytest.mark.parametrize(
@@ -382,7 +383,7 @@ def test_a_question_waits_for_an_owners_service(
         assert attempt(rooms.MOST_ATTEMPTS + 1, CleanRoom, "open") == "30.000"
         room.run(wait=0)
         room.close()
-        assert abs(fake.answers[id]["groups"][0]["people"] - 400) < 5
+        assert abs(people(fake.answers[id])[0] - 400) < 5
         assert str(CleanRoom().budgets()[0].left) == "30.000"
 
 
@@ -437,4 +438,4 @@ def test_a_query_outlasts_a_recovery(tmp_path: Path, monkeypatch: pytest.MonkeyP
                 run(tmp_path)
             assert (fake.answers, fake.failures) == ({}, {})
         run(tmp_path)
-        assert "groups" in fake.answers[id]
+        assert "measures" in fake.answers[id]

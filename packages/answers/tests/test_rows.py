@@ -16,8 +16,8 @@ import pytest
 
 from answers import database as database_module
 from answers.database import Database, QueryError, RowsError
-from answers.language import parse
-from answers.queries import counts
+from answers.people_3.language import parse
+from answers.people_3.queries import exact
 from answers.rows import HOUR_STEP
 from answers.tables import Table, TableRefusedError
 
@@ -42,9 +42,9 @@ def database(tmp_path: Path) -> Iterator[Database]:
 
 
 def answer(database: Database, text: str, *tables: Table) -> list[tuple[int, ...]]:
+    """Returns the measures of each group."""
     plan = parse(text, {}, {table.name: table for table in tables})
-    found = counts(database, plan)
-    return [(one.people, plan.sum.true_sum(one.sum or 0, one.people)) if plan.sum else (one.people,) for one in found]
+    return list(zip(*exact(database, plan).measures, strict=True))
 
 
 def test_values_that_do_not_fit_count_nowhere(database: Database) -> None:
@@ -63,9 +63,10 @@ def test_values_that_do_not_fit_count_nowhere(database: Database) -> None:
     ]
     database.load(table, io.BytesIO(("\n".join(rows) + "\n").encode()))
     assert answer(database, "people in claims", table) == [(7,)]
-    assert answer(database, "people in claims\nby first claims.day", table) == [(1,), *[(0,)] * 11]
-    assert answer(database, "people in claims\nby least claims.place", table) == [(1,), (1,), (1,)]
-    assert answer(database, "people in claims\nsum most claims.amount 0 to 9007199254740991", table) == [(1, 2**53 - 1)]
+    assert answer(database, "people in claims\nby first claims.day", table) == [(1,), *[(0,)] * 11, (6,)]
+    assert answer(database, "people in claims\nby least claims.place", table) == [(1,), (1,), (1,), (4,)]
+    assert answer(database, "people in claims\nwith claims.amount 9007199254740991", table) == [(1,)]
+    assert answer(database, "people in claims\nwith claims.amount is not missing", table) == [(1,)]
 
 
 def test_a_person_is_the_same_in_all_tables_however_it_is_written(database: Database) -> None:
@@ -119,7 +120,7 @@ def test_rows_can_come_in_small_pieces(database: Database) -> None:
     lines = b"".join(b"p%d@x\t2025-01-31\t\t%d\n" % (number % 500, number) for number in range(2000))
     database.load(table, Trickle(b"who\tday\tplace\tamount\n" + lines))  # type: ignore[arg-type]
     total = sum(range(2000))
-    assert answer(database, "people in claims\nsum total claims.amount 0 to 100000", table) == [(500, total)]
+    assert answer(database, "people in claims\nsum total claims.amount -100000 to 100000", table) == [(500, total)]
 
 
 def test_a_question_beyond_its_time_or_memory_has_no_answer(tmp_path: Path) -> None:
@@ -131,10 +132,10 @@ def test_a_question_beyond_its_time_or_memory_has_no_answer(tmp_path: Path) -> N
         database.load(table, io.BytesIO(f"who\tday\tplace\tamount\n{lines}".encode()))
         began = time.monotonic()
         with pytest.raises(QueryError, match="timed out"):
-            counts(database, plan, seconds=0.001)
+            exact(database, plan, seconds=0.001)
         assert time.monotonic() - began < 5
         # The next one is not interrupted.
-        assert counts(database, plan)[0].people == 200_000
+        assert exact(database, plan).measures[0][0] == 200_000
 
 
 def test_rows_can_be_loaded_again_after_a_full_disk(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,16 +16,15 @@ from random import Random
 import oracle_rows
 import pytest
 from oracle_analyses import OPERATIONS, analyses_with, operations
-from random_people_2 import TABLES, Row, Rows, load, person_rows
+from random_tables import TABLES, Row, Rows, load, person_rows
 
 from answers.database import Database
-from answers.noise import TooWideError
-from answers.people_2 import query
-from answers.people_2.answer import GaussianMechanism
-from answers.people_2.language import Plan, parse
-from answers.people_2.noise import Noise, squared_sensitivity
-from answers.people_2.plan import Count, Exact, Measure, Sum
-from answers.people_2.queries import exact
+from answers.people_3 import query
+from answers.people_3.answer import GaussianMechanism
+from answers.people_3.language import Plan, parse
+from answers.people_3.noise import Noise, TooWideError, squared_sensitivity
+from answers.people_3.plan import Count, Exact, Measure, Sum
+from answers.people_3.queries import exact
 
 ROUNDS = int(os.environ.get("SEEDS", "1"))
 """Rounds, each with its own tables and analyses. `cargo xtask seeds` runs more."""
@@ -95,26 +94,25 @@ def test_neighbours_are_within_the_charge_for_every_operation(
         for people in neighbours(random):
             inputs.append(stack.enter_context(Database(tmp_path_factory.mktemp("rows"), memory=1 << 28, threads=1)))
             oracle_rows.load(inputs[-1], people, random)
-        for language, wanted in OPERATIONS.items():
-            missing = set(wanted)
-            for analysis, plan in analyses_with(missing, language, random):
-                try:
-                    Noise(plan, Decimal(1))
-                except TooWideError:
-                    continue
-                alone = exact(inputs[0], plan, key=KEY)
-                if not alone.people:
-                    continue
-                without, added, changed = (exact(database, plan, key=KEY) for database in inputs[1:])
-                # A contribution depends neither on other people nor on the order of the rows.
-                assert numbers(added) == [*map(add, numbers(without), numbers(alone))], analysis.text
-                for result in (added, changed):
-                    assert set(map(sub, result.measures[0], without.measures[0])) <= {0, 1}, analysis.text
-                for pair in combinations([without, added, changed], 2):
-                    assert all(distance <= bound for distance, bound in distances(plan, *pair)), analysis.text
-                    assert privacy_loss(plan, *pair) <= 1, analysis.text
-                missing -= operations(analysis, missing)
-                covered |= node_types(plan.query)
+        missing = set(OPERATIONS)
+        for analysis, plan in analyses_with(missing, random):
+            try:
+                Noise(plan, Decimal(1))
+            except TooWideError:
+                continue
+            alone = exact(inputs[0], plan, key=KEY)
+            if not alone.people:
+                continue
+            without, added, changed = (exact(database, plan, key=KEY) for database in inputs[1:])
+            # A contribution depends neither on other people nor on the order of the rows.
+            assert numbers(added) == [*map(add, numbers(without), numbers(alone))], analysis.text
+            for result in (added, changed):
+                assert set(map(sub, result.measures[0], without.measures[0])) <= {0, 1}, analysis.text
+            for pair in combinations([without, added, changed], 2):
+                assert all(distance <= bound for distance, bound in distances(plan, *pair)), analysis.text
+                assert privacy_loss(plan, *pair) <= 1, analysis.text
+            missing -= operations(analysis, missing)
+            covered |= node_types(plan.query)
     # A new kind of value, condition or grouping fails this test until the random analyses use it.
     assert {kind for kind in vars(query).values() if is_dataclass(kind)} <= covered
 
@@ -184,7 +182,7 @@ def test_show_lines_stay_within_the_charge_and_read_only_noisy_numbers(
         show lower of "A" and higher of "N" and 0 as "B"
         show groups with "N" 1 or more and ("S" above "N" or "B" not equals 2)
         show groups by "A" descending, "Kind" alphabetically, first 2 after 1"""
-    plan = parse(text, {}, TABLES, "people_3")
+    plan = parse(text, {}, TABLES)
     others = [{**row, "who": who} for who in range(1, 300) for row in claims("drug", "care", "device")]
     results = []
     for own in ([], claims("drug", "care", each=4), claims("device", "", amount=-5, each=9)):
@@ -200,18 +198,17 @@ def test_show_lines_stay_within_the_charge_and_read_only_noisy_numbers(
 
 
 @pytest.mark.parametrize(
-    ("language", "lines"),
+    "lines",
     [
-        ("people_2", "some is stays\nby each stays.kind"),
-        ("people_2", "some is stays with age at stays.start born patients.born 1\nby each stays.kind"),
-        ("people_3", "some is stays\nby each stays.kind"),
-        ("people_3", "some is claims\nby each stays.kind and some.kind"),
+        "some is stays with age at stays.start born patients.born 1\nby each stays.kind",
+        "some is stays\nby each stays.kind",
+        "some is claims\nby each stays.kind and some.kind",
     ],
 )
-def test_a_person_without_divided_rows_has_one_cell(language: str, lines: str, database: Database) -> None:
+def test_a_person_without_divided_rows_has_one_cell(lines: str, database: Database) -> None:
     """Joining a person value to the rows of a source adds an empty row for a person who has none."""
     days = "stays.start", "some.day" if "claims" in lines else "some.start"
     means = "".join(f"\nmean each age at {day} born patients.born 0 to 5, up to 1" for day in days)
-    plan = parse(f"people in patients\n{lines}, up to 2{means}", {}, TABLES, language)
+    plan = parse(f"people in patients\n{lines}, up to 2{means}", {}, TABLES)
     load(database, {"patients": person_rows(TABLES["patients"], 0, 1, Random(0)), "stays": [], "claims": []})
     assert sum(exact(database, plan).measures[0]) == 1

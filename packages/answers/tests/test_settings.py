@@ -35,13 +35,13 @@ CHANGES: list[tuple[dict[str, Any], dict[str, Any], str]] = [
 ]
 
 
-def in_people_3(text: str) -> dict[str, Any]:
-    return analysis(text.replace("; ", "\n")) | {"language": "people_3"}
+def analysis_of(text: str) -> dict[str, Any]:
+    return analysis(text.replace("; ", "\n"))
 
 
 def losses(text: str, **tables: dict[str, Any]) -> list[str]:
     """Returns the losses of the first measure, which the approval and the answer must share."""
-    asked = {"tables": tables, "analysis": in_people_3(text)}
+    asked = {"tables": tables, "analysis": analysis_of(text)}
     answer = answer_to(asked)
     assert answer["losses"] == accuracy_of(asked)["losses"]
     assert encoded(answer)
@@ -97,27 +97,27 @@ def test_matching_rules_are_listed(kind: str, matching: dict[str, Any], words: s
 
 def test_approved_analysis_lists_the_settings_of_a_wider_version() -> None:
     first, wider = (Table.of("t", table(x=NUMBER | {"missing": [code]})) for code in ("8", "9"))
-    approved = Approved.of(in_people_3("people in t; by t.x each 1"), {}, {"t": clamped_within(first, wider)})
+    approved = Approved.of(analysis_of("people in t; by t.x each 1"), {}, {"t": clamped_within(first, wider)})
     assert [one["code"] for one in approved.mechanism.accuracy()["losses"]].count("MissingCodes") == 2
 
 
 def test_approved_analysis_at_the_size_limit_loses_only_the_settings(monkeypatch: pytest.MonkeyPatch) -> None:
     def approve() -> Approved:
         text = 'people in t; by t.x each 1; count people as "N"; show groups by "N"'
-        return Approved.of(in_people_3(text), {}, {"t": Table.of("t", table(x=NUMBER | {"missing": ["9"]}))})
+        return Approved.of(analysis_of(text), {}, {"t": Table.of("t", table(x=NUMBER | {"missing": ["9"]}))})
 
-    monkeypatch.setattr("answers.people_2.answer.MOST_BYTES", approve().length - 1)
+    monkeypatch.setattr("answers.people_3.answer.MOST_BYTES", approve().length - 1)
     codes = [one["code"] for one in approve().mechanism.accuracy()["losses"]]
     assert codes == ["Range", "RepeatedPerson", "WithoutPerson"]
 
 
-def with_zones(language: str, lines: str, zone: dict[str, str]) -> dict[str, Any]:
+def with_zones(lines: str, zone: dict[str, str]) -> dict[str, Any]:
     """Returns the figures of an analysis in which the orders are in UTC, and the calls in `zone`."""
     tables = {
         "orders": described("ada/orders", {"several": "day"}, day=TIME | UTC, due=DAY | zone, n=NUMBER),
         "calls": described("birch/calls", {"several": "day"}, day=TIME | zone, end=DAY | zone | {"openEnded": True}),
     }
-    figures = accuracy_of({"tables": tables, "analysis": in_people_3(lines) | {"language": language}})
+    figures = accuracy_of({"tables": tables, "analysis": analysis_of(lines)})
     assert "refused" not in figures
     return figures
 
@@ -145,15 +145,7 @@ def with_zones(language: str, lines: str, zone: dict[str, str]) -> dict[str, Any
 def test_d170_comparison_with_a_column_without_a_zone_is_marked(lines: str, is_compared: bool) -> None:
     people = "people in orders" + " and calls" * ("then calls" not in lines)
     for zone, is_mixed in (({}, is_compared), (UTC, False)):
-        figures = with_zones("people_3", f"{people}; {lines}", zone)
+        figures = with_zones(f"{people}; {lines}", zone)
         texts = [one["text"] for one in figures["losses"] if one["code"] == "MixedZones"]
         assert bool(texts) == is_mixed == ("time zones differ" in figures["measures"][0].get("qualifier", ""))
         assert all("(no time zone)" in text and "orders.day (“UTC”)" in text for text in texts)
-
-
-@pytest.mark.parametrize(("language", "field"), [("people_1", "notes"), ("people_2", "losses")])
-@pytest.mark.parametrize("zone", [{}, UTC, {"timeZone": "Asia/Tokyo"}])
-def test_older_languages_report_mixed_zones(language: str, field: str, zone: dict[str, str]) -> None:
-    window = "within 7 days" if language == "people_1" else "1 to 7 days after any orders"
-    figures = with_zones(language, f"people in orders; then calls {window}", zone)
-    assert ("MixedZones" in [one["code"] for one in figures.get(field, ())]) == (zone != UTC)

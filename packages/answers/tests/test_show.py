@@ -14,9 +14,9 @@ from examples import DESCRIPTIONS, TABLES, analysis
 from answers.accuracy import accuracy_of
 from answers.approved import Approved
 from answers.figures import encoded
-from answers.people_2 import formulas
-from answers.people_2.answer import GaussianMechanism
-from answers.people_2.plan import Exact, Plan, Sum
+from answers.people_3 import formulas
+from answers.people_3.answer import GaussianMechanism
+from answers.people_3.plan import Exact, Plan, Sum
 from answers.words import RefusedError
 
 MEASURES = """people in patients
@@ -45,7 +45,7 @@ ANSWERS = 500
 
 
 def prepared(lines: str, rho: str = "0.05") -> tuple[Plan, GaussianMechanism]:
-    approved = Approved.of(analysis(MEASURES + lines, rho) | {"language": "people_3"}, {}, TABLES)
+    approved = Approved.of(analysis(MEASURES + lines, rho), {}, TABLES)
     assert isinstance(approved.plan, Plan)
     assert isinstance(approved.mechanism, GaussianMechanism)
     return approved.plan, approved.mechanism
@@ -174,7 +174,7 @@ def test_interval_of_a_total_allows_for_figures_that_are_hidden_in_shown_groups(
 def test_time_grows_linearly_with_the_groups(figure: str) -> None:
     text = f"""people in wide\nby wide.a\nby wide.b\nby if (count wide 1 or more) then "x" else "x" as "All"
 show groups by {figure} divided by total "People", first 3"""
-    approved = Approved.of(analysis(text) | {"language": "people_3"}, {}, TABLES)
+    approved = Approved.of(analysis(text), {}, TABLES)
     start = time.process_time()
     answer = approved.mechanism.answer_from(Exact((tuple(range(1000, 11_000)),), (), 0))
     assert time.process_time() - start < 5
@@ -183,7 +183,7 @@ show groups by {figure} divided by total "People", first 3"""
 
 def test_calculated_column_inherits_losses_and_keeps_its_place() -> None:
     text = f'people in patients\nshow "Claimed" divided by total "Claimed" as "Share"\n{MEASURES.split(chr(10), 1)[1]}'
-    figures = accuracy_of({"tables": DESCRIPTIONS, "analysis": analysis(text) | {"language": "people_3"}})
+    figures = accuracy_of({"tables": DESCRIPTIONS, "analysis": analysis(text)})
     columns = {one["label"]: one for one in figures["measures"]}
     share, claimed = ({figures["losses"][n]["code"] for n in columns[name]["losses"]} for name in ("Share", "Claimed"))
     assert share == {*claimed, "HiddenGroups"}
@@ -217,10 +217,8 @@ def test_mistakes_are_refused(lines: str, reason: str) -> None:
         prepared(lines)
 
 
-def test_show_can_still_name_a_subset_and_is_not_in_people_2() -> None:
+def test_show_can_still_name_a_subset() -> None:
     assert "show" in prepared("show is claims\ncount show up to 2")[0].query.sources
-    with pytest.raises(RefusedError, match="change the language to people_3"):
-        Approved.of(analysis("people in patients\nshow groups first 1"), {}, TABLES)
 
 
 @pytest.mark.parametrize("dividend", ['"People"', 'square root of ("People" times "People")'])

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from cgs import CleanRoom, Consent
 from cgs.testing import FakeCleanRoom
+from examples import measure
 
 from answers import room as rooms
 from answers.agreed import digest
@@ -40,10 +41,11 @@ def without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def contract(second: dict[str, Any], pinned: dict[str, Any]) -> FakeCleanRoom:
     """Returns a clean room with two versions of a table, an analysis without a pin and an analysis with one."""
-    analysis = {"language": "people_1", "text": "people in patients\nby patients.ward", "amounts": {"privacy": "10"}}
+    analysis = {"language": "people_3", "text": "people in patients\nby patients.ward", "amounts": {"privacy": "10"}}
     return FakeCleanRoom(
         data={"ada/patients": ROWS, "birch/claims": ROWS},
         budgets={"privacy": "40"},
+        budget_units={"privacy": "rho"},
         tables={"patients": FIRST, "patients.v2": second},
         analyses={"old": analysis, "new": {**analysis, "tables": {"patients": digest(pinned)}}},
     )
@@ -58,6 +60,12 @@ def run(folder: Path) -> None:
         room.close()
 
 
+def rounded_counts(answer: dict[str, Any]) -> dict[str, int]:
+    """Returns the people in each group that is shown, to the nearest hundred."""
+    groups = zip(answer["by"][0]["labels"], answer["measures"][0]["values"], strict=True)
+    return {label: round(people, -2) for label, people in groups if people is not None}
+
+
 def test_digests_match_the_vectors_of_the_rust_clients() -> None:
     vectors = json.loads(Path(__file__).with_name("digests.json").read_text())
     assert vectors
@@ -69,7 +77,7 @@ def test_each_analysis_keeps_its_groups_on_the_wider_file(tmp_path: Path) -> Non
         ids = [fake.ask("old"), fake.ask("new")]
         run(tmp_path)
         # The noise reaches 50 with a probability below 10^-100.
-        old, new = ({one["group"][0]: round(one["people"], -2) for one in fake.answers[id]["groups"]} for id in ids)
+        old, new = (rounded_counts(fake.answers[id]) for id in ids)
         assert old == {"heart": 400, "other": 500}
         assert new == {"heart": 400, "other": 200, "lungs": 300}
         assert [event["table"] for event in fake.events if "file" in event] == ["patients"]
@@ -105,15 +113,19 @@ def test_withdrawing_the_table_stops_its_wider_version(tmp_path: Path, monkeypat
 def test_numbers_beyond_the_pinned_range_are_clamped_and_reported(tmp_path: Path) -> None:
     narrow = {**WIDER, "columns": {"age": {"type": "integer", "least": 0, "most": 40}}}
     analysis = {
-        "language": "people_1",
+        "language": "people_3",
         "text": "people in patients\nsum patients.age 0 to 40",
         "amounts": {"privacy": "40"},
     }
     tables = {"patients": narrow, "patients.v2": WIDER}
     with FakeCleanRoom(
-        data={"ada/patients": ROWS}, budgets={"privacy": "40"}, tables=tables, analyses={"old": analysis}
+        data={"ada/patients": ROWS},
+        budgets={"privacy": "40"},
+        budget_units={"privacy": "rho"},
+        tables=tables,
+        analyses={"old": analysis},
     ) as fake:
         id = fake.ask("old")
         run(tmp_path)
-        assert round(fake.answers[id]["groups"][0]["sum"], -3) == 900 * 40
+        assert round(measure(fake.answers[id], "sum")["values"][0], -3) == 900 * 40
         assert fake.answers[id]["rowBounds"] == {"patients.age": {"least": 0, "most": 40}}

@@ -11,10 +11,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from answers.database import Database
-from answers.language import parse
-from answers.people_2 import language as language_2
-from answers.people_2 import statement as statement_2
-from answers.statement import is_among, statement
+from answers.people_3.language import parse
+from answers.people_3.numbers import is_among
+from answers.people_3.statement import statement
 from answers.tables import Table, TableRefusedError
 
 if TYPE_CHECKING:
@@ -76,10 +75,10 @@ def processed_rows(operator: dict[str, Any]) -> list[int]:
 @pytest.mark.parametrize(
     "text",
     [
-        "people in patients\nthen claims within 30 days",
+        "people in patients\nthen claims 0 to 30 days after first patients",
         "people in patients and claims\nsum total claims.amount 0 to 9",
         # With these filters, the one person decides whether a side of a join is empty.
-        "people in patients\nwith patients.amount 99\nthen claims within 30 days",
+        "people in patients\nwith patients.amount 99\nthen claims 0 to 30 days after first patients",
         "people in patients and claims\nwith patients.amount 99\nby first claims.day",
     ],
 )
@@ -94,39 +93,37 @@ def test_the_work_does_not_depend_on_one_person(text: str, database: Database) -
     for lines in (patients, [*patients, "x\t99\t2025-03-01"]):
         load(database, tables["patients"], lines)
         stored = {name: database.stored(table) for name, table in tables.items()}
-        [(_, profile)] = database.select(f"EXPLAIN (ANALYZE, FORMAT JSON) {statement(plan, stored)}", 5)
+        [(_, profile)] = database.select(f"EXPLAIN (ANALYZE, FORMAT JSON) {statement(plan, stored, bytes(16))}", 5)
         work.append(processed_rows(json.loads(profile)["operator"][0]))
     absent, present = work
     assert max(absent) in range(3000 + 1000, 20_000), "the claims are read, without those beyond the cap"
     assert abs(sum(present) - sum(absent)) <= 2 * len(present)
 
 
-PEOPLE_2 = [
+ANALYSES = [
     "people in patients\nwith patients.amount 99\nthen claims 0 to 30 days after any patients",
     "people in patients and claims\nwith patients.amount 99\nby each claims.day, up to 3\ncount claims up to 9",
     "people in claims and not patients\nwith claims 0 to 9 days after first patients\nsum total claims.amount 0 to 9",
     "people in patients\nby each claims.day, up to 2\nthen claims 1 to 30 days after first patients",
-]
-PEOPLE_3 = [
     "people in patients\nwith patients.amount 99\nsum last nearest patients.amount 0 to 9 days before claims 0 to 9",
     "people in claims\nwith claims.amount 2 or count patients 1 or more\nsum count distinct claims.day 0 to 9",
     "people in patients or claims\nby each patients.day and claims.day, up to 2\ncount people with patients.amount 99",
 ]
 
 
-def test_people_2_work_does_not_depend_on_a_person_with_many_rows(database: Database) -> None:
+def test_work_does_not_depend_on_a_person_with_many_rows(database: Database) -> None:
     """One person has 20,000 claims, or eight million under `cargo xtask seeds`, and is a patient or not."""
     tables = {name: described(name) for name in ("patients", "claims")}
     many = 8_000_000 if "SEEDS" in os.environ else 20_000
     load(database, tables["claims"], [f"p{n}\t1\t2025-03-05" for n in range(3000)] + ["x\t1\t2025-03-05"] * many)
     patients = [f"p{number}\t1\t2025-03-01" for number in range(500)]
-    work: dict[str, list[list[int]]] = {text: [] for text in PEOPLE_2 + PEOPLE_3}
+    work: dict[str, list[list[int]]] = {text: [] for text in ANALYSES}
     for lines in (patients, [*patients, "x\t99\t2025-03-01"]):
         load(database, tables["patients"], lines)
         stored = {name: database.stored(table) for name, table in tables.items()}
         for text, found in work.items():
-            plan = language_2.parse(text, {}, tables, "people_3" if text in PEOPLE_3 else "people_2")
-            written = statement_2.statement(plan, stored, b"key")
+            plan = parse(text, {}, tables)
+            written = statement(plan, stored, b"key")
             [(_, profile)] = database.select(f"EXPLAIN (ANALYZE, FORMAT JSON) {written}", 60)
             found.append(processed_rows(json.loads(profile)["operator"][0]))
     for text, (absent, present) in work.items():
@@ -137,11 +134,11 @@ def test_people_2_work_does_not_depend_on_a_person_with_many_rows(database: Data
 
 def test_the_query_plan_does_not_depend_on_the_largest_value(database: Database) -> None:
     table = described("claims")
-    plan = language_2.parse("people in claims\nwith claims.amount 90 to 99", {}, {"claims": table})
+    plan = parse("people in claims\nwith claims.amount 90 to 99", {}, {"claims": table})
     found = []
     for amount in (1, 99):
         load(database, table, ["y\t1\t2025-01-01", f"x\t{amount}\t2025-01-01"])
-        written = statement_2.statement(plan, {"claims": database.stored(table)}, b"key")
+        written = statement(plan, {"claims": database.stored(table)}, b"key")
         [(_, operators)] = database.select(f"EXPLAIN (FORMAT JSON) {written}", 5)
         found.append(operators.replace(database.stored(table).name, "claims"))
     assert found[0] == found[1]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from answers.people_2.explanation import explain
+from answers.people_3.explanation import explain
 from sample_tables import TABLES
 
 from cgs_sql.translation import Translation

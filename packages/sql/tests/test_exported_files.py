@@ -19,8 +19,8 @@ from random import Random
 import duckdb
 import pytest
 from answers.database import Database
-from answers.people_2.losses import Losses
-from answers.people_2.queries import KEY_BYTES, exact
+from answers.people_3.losses import Losses
+from answers.people_3.queries import KEY_BYTES, exact
 from answers.tables import Table
 from exported_files import QUIRKS, STYLES, Row, save, true_rows
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from answers.people_2 import language
+from answers.people_3 import language
 from sample_tables import DESCRIPTIONS, TABLES, table, text
 
 from cgs_sql.translation import Translation, respond
@@ -81,5 +81,5 @@ def test_median_follows_from_the_suggested_bands() -> None:
     of_people = of_rows.replace("amount", "age").replace("claims", "patients")
     for sql, line, bounds in ((of_rows, rows_line, {"groups": "5", "count": "5"}), (of_people, people_line, {})):
         translated = respond({"tables": DESCRIPTIONS, "sql": sql, "bounds": bounds})["text"]
-        quantiles = language.parse(f"{translated}\n{line}", {}, TABLES, "people_3").quantiles
+        quantiles = language.parse(f"{translated}\n{line}", {}, TABLES).quantiles
         assert quantiles and list(quantiles.percents) == [50]

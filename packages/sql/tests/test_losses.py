@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from answers.database import Database
-from answers.people_2 import losses
-from answers.people_2.queries import KEY_BYTES, exact
+from answers.people_3 import losses
+from answers.people_3.queries import KEY_BYTES, exact
 from answers.tables import Table
 from sample_tables import MOMENT, TABLES, table
 

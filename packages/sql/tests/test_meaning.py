@@ -6,9 +6,9 @@ from dataclasses import replace
 from decimal import Decimal
 
 import pytest
-from answers.people_2.answer import GaussianMechanism
-from answers.people_2.formulas import Figure
-from answers.people_2.losses import Losses
+from answers.people_3.answer import GaussianMechanism
+from answers.people_3.formulas import Figure
+from answers.people_3.losses import Losses
 from sample_tables import TABLES
 
 from cgs_sql.bounds import Bounds

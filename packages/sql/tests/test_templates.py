@@ -7,8 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from answers import language as people_1
-from answers.people_2 import language as people_2
+from answers.people_3.language import parse
 from answers.tables import Table
 
 from cgs_sql.translation import respond
@@ -27,7 +26,4 @@ def test_template_is_accepted(case: dict[str, Any], query: str) -> None:
         bounds = {bound["name"]: "0..100" if bound["kind"] == "range" else "3" for bound in response["bounds"]}
         query = respond(request | {"bounds": bounds})["text"]
     tables = {name: Table.of(name, description) for name, description in case["tables"].items()}
-    if case["language"] == "people_1":
-        people_1.parse(query, {}, tables)
-    else:
-        people_2.parse(query, {}, tables, case["language"])
+    parse(query, {}, tables)

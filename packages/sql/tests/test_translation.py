@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from answers.database import Database
-from answers.people_2.queries import KEY_BYTES, exact
+from answers.people_3.queries import KEY_BYTES, exact
 from sample_tables import DESCRIPTIONS, MONEY, TABLES, table
 
 from cgs_sql import sandbox, translation, verification

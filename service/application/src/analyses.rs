@@ -247,11 +247,19 @@ impl Analysis {
         &self.amounts
     }
 
-    /// Rejects an analysis whose language does not suit the unit of a budget that it charges.
+    /// Returns why the analysis cannot run, if its language is retired (D225).
+    fn retirement(&self, tx: &mut Tx) -> Option<String> {
+        languages::retirement(&self.language).filter(|_| crate::format_level::has_level(tx, protocol::LEVEL_9))
+    }
+
+    /// Rejects an analysis whose language is retired, or does not suit the unit of a budget that it charges.
     ///
     /// # Errors
-    /// 403 `BudgetUnitMismatch`
-    pub(crate) fn check_units(&self, tx: &mut Tx, terms: &Terms) -> Result {
+    /// 403 `AnalysisEnded` or `BudgetUnitMismatch`.
+    pub(crate) fn check_language(&self, tx: &mut Tx, terms: &Terms) -> Result {
+        if let Some(why) = self.retirement(tx) {
+            return Err(ApiError::forbidden(codes::ANALYSIS_ENDED, format!("{why}.")));
+        }
         // Older nodes let any language charge a budget without a unit, and audits replay the charges that they recorded.
         let is_enforced = has_level_2(tx);
         let budgets = self.amounts.keys().filter_map(|name| terms.budget(name));
@@ -340,6 +348,9 @@ fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) 
             return Err(invalid(format!("{language} needs the field job")));
         }
     }
+    if let Some(why) = analysis.retirement(tx) {
+        return Err(invalid(why));
+    }
     if analysis.language == languages::PEOPLE_3 {
         require_level_5(tx, &format!("the language {}", analysis.language))?;
     }
@@ -350,7 +361,9 @@ fn check_document(tx: &mut Tx, analysis: &Analysis, document: &NewDocument<'_>) 
         return Ok(());
     }
     let terms = terms::read_terms(tx, contract)?;
-    analysis.check_units(tx, &terms).map_err(|why| ApiError::bad_request(codes::BUDGET_UNIT_MISMATCH, why.message))?;
+    analysis
+        .check_language(tx, &terms)
+        .map_err(|why| ApiError::bad_request(codes::BUDGET_UNIT_MISMATCH, why.message))?;
     let members: BTreeSet<String> = approvers
         .iter()
         .filter(|approver| approver.kind == PrincipalKind::Member)

@@ -279,7 +279,7 @@ impl Charge {
         }
         if let Some(run) = &self.run {
             run.approved.check_owners(tx, &lineage.in_force)?;
-            run.approved.analysis.check_units(tx, terms)?;
+            run.approved.analysis.check_language(tx, terms)?;
             run.approved.analysis.check_run(time, run.question.is_some())?;
         }
         let slot = request.map(|request| Slot::find(tx, Effect::Charge, contract, request, &now)).transpose()?;

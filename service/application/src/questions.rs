@@ -201,7 +201,7 @@ fn check_allowed(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now:
     approved.analysis.check_run(now.date, true)?;
     approved.analysis.check_parameters(&question.parameters)?;
     approved.check_owners(tx, &lineage.in_force)?;
-    approved.analysis.check_units(tx, &lineage.in_force.terms)?;
+    approved.analysis.check_language(tx, &lineage.in_force.terms)?;
     if let Some(job) = approved.analysis.job() {
         jobs::check_no_budget(tx, &lineage.in_force)?;
         let started = QuestionIndex::read(tx, contract).started_runs(&question.analysis);
@@ -266,7 +266,7 @@ pub fn list_open(
     let understood = input.query.get("languages").unwrap_or_default();
     let understood: Vec<&str> = understood.split_terminator(',').collect();
     if !understood.iter().all(|language| analyses::is_identifier(language)) {
-        let expected = "languages must be a comma-separated list of language names, such as people_1,people_2";
+        let expected = "languages must be a comma-separated list of language names, such as people_3,job_2";
         return Err(invalid_query_value(expected).into());
     }
     let parse_runner =

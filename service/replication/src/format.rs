@@ -52,6 +52,7 @@ use crate::{
 /// Limits count the releases under replaced contracts. An owner can pause a secret, and the key of a table that is paused
 /// or not carried over is withheld. A removal ends the approval of jobs, and closes custom results.
 /// A grant's exclusions are stored apart from it, because an older node would release them with the grant.
+/// Analyses in `people_1` and `people_2` are refused, and a budget can move from epsilon to rho with its spending.
 /// A stored service's resume mode changes from `auto` to `witnessed`, and undoing a withdrawal needs a precondition.
 pub const FORMAT_LEVEL: u64 = protocol::LEVEL_9;
 

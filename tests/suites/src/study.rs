@@ -25,7 +25,7 @@ pub fn terms(parties: &[&Member], answers: u64) -> Value {
     let first = parties.first();
     json!({
         "parties": parties,
-        "budgets": [{"name": "privacy", "most": answers, "onlyApproved": true}],
+        "budgets": [{"name": "privacy", "most": answers, "unit": "rho", "onlyApproved": true}],
         "results": {"reviewers": [first], "needs": 1, "recipients": [{"id": first, "idType": "member"}]},
     })
 }
@@ -48,7 +48,7 @@ pub async fn agree(node: &Node, consortium: &Consortium, room: &CleanRoom, terms
     consortium.pass(&node.api(None)?, &actions).await?;
 
     let data = json!({"analysis": {
-        "language": "people_1", "text": "people in patients\nwith patients.age $low to 99", "amounts": {"privacy": 1},
+        "language": "people_3", "text": "people in patients\nwith patients.age $low to 99", "amounts": {"privacy": 1},
         "parameters": {"low": {"type": "integer", "least": 0, "most": 1_000_000}},
     }});
     let mut document = json!({"contractId": CONTRACT, "data": data});

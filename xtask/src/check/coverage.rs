@@ -250,7 +250,7 @@ mod tests {
             ("tests/data/access.tsv", "access::routes"),
             ("apps/workflows/src/terms.rs", "command_line::terms::are_shown"),
             ("crates/cgs/tests/command_line/pin.rs", "command_line::pin::moves"),
-            ("packages/answers/src/answers/noise.py", "packages::query_engine"),
+            ("packages/answers/src/answers/room.py", "packages::query_engine"),
             ("tests/browser/harness.py", "browser::pages"),
             ("tests/suites/tests/rekey/strict.rs", "rekey::strict::rekeys"),
             ("tools/audit/custody.mjs", "recompute::decisions"),

@@ -81,7 +81,7 @@ impl Export {
         // Another client can have written a contract that the key `for` would refuse or change. The purpose then stays
         // in the text file.
         let has_key = |purpose: &Purpose| {
-            let completed = crate::terms::purpose::complete_terms(*purpose, &mut contract.terms.clone(), false);
+            let completed = crate::terms::purpose::complete_terms(*purpose, &mut contract.terms.clone());
             matches!(completed, Ok(None)) && purpose::split(&contract.data).1.is_none()
         };
         let in_file = contract.purpose.filter(|purpose| !has_key(purpose));

@@ -280,7 +280,7 @@ fn read_contract(id: &str, entry: &Value, around: &EntryContext<'_>, reporter: &
     let (data, in_file) = purpose::split(&entry.source.read()?);
     let chosen = entry.purpose.purpose.map(PurposeChoice::purpose);
     if let Some(purpose) = chosen.flatten()
-        && let Some(note) = complete_terms(purpose, &mut terms, false)?
+        && let Some(note) = complete_terms(purpose, &mut terms)?
     {
         reporter.note(format!("note: {}: {note}", toolkit::output::one_line(id)));
     }

@@ -47,12 +47,12 @@ impl PurposeChoice {
     }
 }
 
-/// Makes `terms` suit the purpose. If that adds the default budget, returns a note that says so. `is_epsilon` selects
-/// the unit of that budget.
+/// Makes `terms` suit the purpose. If that adds the default budget, returns a note that says so.
 ///
 /// # Errors
-/// Fails if the terms lack reviewers and recipients, which only their author can choose.
-pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>, is_epsilon: bool) -> Result<Option<String>> {
+/// Fails if the terms lack reviewers and recipients, which only their author can choose, or if a budget for queries
+/// has no unit.
+pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>) -> Result<Option<String>> {
     match purpose.check_terms(terms.as_ref()) {
         Ok(()) if purpose == Purpose::Jobs && terms.iter().any(|terms| !terms.list(key::BUDGETS).is_empty()) => {
             Err(argument!(
@@ -65,8 +65,12 @@ pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>, is_epsilon: b
             "a contract for {purpose} must say who approves results and who receives them. Add --party, --reviewer \
              and --recipient, or pass --for none if the contract is not for {purpose}"
         )),
+        Err(MissingTerm::Unit) => Err(argument!(
+            "queries charge rho, so each budget of a contract for queries needs that unit, as in --budget \"privacy \
+             of people: rho 1\". To move a replaced contract's budget to rho, keep its name"
+        )),
         Err(MissingTerm::Budget) => {
-            let budget = default_budget::with_total(default_budget::TOTAL, is_epsilon);
+            let budget = default_budget::with_total(default_budget::TOTAL);
             let (Some(Value::Object(terms)), Some(budget)) = (terms, budget) else {
                 return Err(argument!("a contract for queries needs a privacy budget. Add --budget"));
             };

@@ -5,9 +5,9 @@ mod periods;
 use jiff::tz::TimeZone;
 
 pub(super) use self::periods::propose_period_ends;
-use super::{Guess, columns::SourceColumn, ranges::Histogram, topics};
+use super::{columns::SourceColumn, ranges::Histogram, topics};
 use crate::{
-    Column, DateForm, LeftOut, MIN_PEOPLE, TableWarning,
+    Column, DateForm, LeftOut, MIN_PEOPLE,
     description::UTC,
     tally::{PersonHash, Tally},
     values::{Clock, ClockCensus, TimeOfDay, WrittenDay},
@@ -28,22 +28,6 @@ pub(super) struct DateStatistics {
     clocks: ClockCensus,
     /// The people who have a time other than midnight.
     timed: Tally,
-}
-
-impl Guess {
-    /// Removes the proposed settings that a query engine without `people_3` would reject, and adds a note if there were
-    /// any.
-    pub fn restrict_to_people_2(&mut self) {
-        let mut is_changed = false;
-        for column in &mut self.columns {
-            if let Ok(Column::Date { time, open_ended, .. }) = &mut column.values {
-                is_changed |= *time || *open_ended;
-                *time = false;
-                *open_ended = false;
-            }
-        }
-        self.notes.extend(is_changed.then_some(TableWarning::OlderEngine));
-    }
 }
 
 impl DateStatistics {

@@ -137,14 +137,15 @@ fn end_column_is_proposed_however_few_periods_have_ended() {
 }
 
 #[test]
-fn settings_are_withheld_from_older_engines_and_can_be_added_later() {
+fn times_and_open_periods_can_be_added_later() {
     for values in ["2025-01-01 00:{},", "2025-01-01,2025-01-{}"] {
-        let mut found = guessed("seen,left", |row| values.replace("{}", &(10 + row % 20).to_string()));
-        let newer = proposal(&found);
-        found.restrict_to_people_2();
-        let older = proposal(&found);
-        assert!(found.warnings().contains(&TableWarning::OlderEngine));
-        assert!(newer.version_warning().is_some() && older.version_warning().is_none());
+        let newer = proposal(&guessed("seen,left", |row| values.replace("{}", &(10 + row % 20).to_string())));
+        let mut older = newer.clone();
+        for column in older.columns.values_mut() {
+            if let tabular::Column::Date { time, open_ended, .. } = column {
+                (*time, *open_ended) = (false, false);
+            }
+        }
         assert!(!older.file_schema().contains("time") && !older.file_schema().contains("openEnded"));
         assert!(newer.check_wider_than(&older).is_ok() && older.check_wider_than(&newer).is_err());
     }

@@ -194,8 +194,7 @@ pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>
 
 pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclosure: Disclosure) -> Result {
     let mut new = NewDraftForm::from_form(&form);
-    let mut fields = TermFields::from_form(&form);
-    fields.budget.inherit_unit(&fields.replaces, visit.service()).await?;
+    let fields = TermFields::from_form(&form);
     new.load_contract_seal(visit.service()).await?;
     if form.iter().any(|(name, value)| name == "file" && !value.is_empty()) {
         let why = "You chose a file but have not imported it. Choose the file again and select “Import”.";

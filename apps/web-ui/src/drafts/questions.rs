@@ -2,7 +2,6 @@
 
 use askama::Template;
 use axum::{extract::Query, response::Html};
-use client::Service;
 use protocol::{
     JsonFields as _,
     terms::{Budget, Terms, key},
@@ -26,8 +25,6 @@ pub(super) struct BudgetFields {
     pub(super) is_fixed: bool,
     pub(super) is_chosen: bool,
     total: String,
-    /// Whether the budget is known to be in epsilon, which is the unit of a budget that specifies none.
-    is_epsilon: bool,
     /// The names of the other budgets in the terms.
     pub(super) others: Vec<String>,
 }
@@ -51,7 +48,6 @@ impl BudgetFields {
             is_fixed: field("fixed-budgets").is_some(),
             is_chosen,
             total: field("budget").unwrap_or_default().to_owned(),
-            is_epsilon: field("budget-unit") == Some("epsilon"),
             others: others.map(|(_, name)| name.clone()).collect(),
         }
     }
@@ -68,33 +64,19 @@ impl BudgetFields {
             is_shown: true,
             is_fixed,
             is_chosen: purpose.map_or_else(|| is_for_questions(terms), |purpose| purpose == Purpose::Queries),
-            total: own.map(|budget| format_amount(budget.total())).unwrap_or_default(),
-            is_epsilon: own.is_some_and(|budget| budget.unit.is_none()),
+            // A total in epsilon would permit far more if it were read as rho.
+            total: in_rho(terms).map(|budget| format_amount(budget.total())).unwrap_or_default(),
             others: others.map(|budget| budget.name.clone()).collect(),
         }
-    }
-
-    /// Takes the unit from the contracts that the draft replaces.
-    pub(super) async fn inherit_unit(&mut self, replaces: &str, service: &Service) -> client::Result<()> {
-        if !self.is_chosen || replaces.is_empty() {
-            return Ok(());
-        }
-        let inherited = default_budget::is_in_epsilon(service, replaces).await?;
-        self.is_epsilon = inherited.unwrap_or(self.is_epsilon);
-        Ok(())
     }
 
     pub(super) fn total(&self) -> &str {
         if self.total.is_empty() { default_budget::TOTAL } else { &self.total }
     }
 
-    pub(super) fn unit_name(&self) -> &'static str {
-        if self.is_epsilon { "epsilon" } else { "rho" }
-    }
-
     fn budget(&self) -> Result<Budget, String> {
         let total = self.total();
-        default_budget::with_total(total, self.is_epsilon).ok_or_else(|| {
+        default_budget::with_total(total).ok_or_else(|| {
             format!("{total:?} is not a valid privacy budget. Enter a number above 0, such as 1 or 0.5.")
         })
     }
@@ -103,19 +85,16 @@ impl BudgetFields {
     pub(super) fn meaning(&self) -> Result<String, String> {
         let budget = self.budget()?;
         let described = describe(budget.total(), budget.unit.as_ref());
-        Ok(match described.epsilon.as_ref().zip(described.risk.as_ref()) {
-            Some((epsilon, risk)) => format!(
-                "All answers together use at most {} ({epsilon}). For example, {risk}.",
-                format_amount(budget.total())
-            ),
-            None => format!(
-                "All answers together use at most epsilon {described}. This budget stays in epsilon, because an \
-                 existing budget keeps its unit."
-            ),
-        })
+        Ok(format!(
+            "All answers together use at most {} ({}). For example, {}.",
+            format_amount(budget.total()),
+            described.epsilon.unwrap_or_default(),
+            described.risk.unwrap_or_default()
+        ))
     }
 
-    /// Returns the budgets of the terms `old` with these fields applied. Only the total of an existing budget changes.
+    /// Returns the budgets of the terms `old` with these fields applied. An existing budget gets the total in rho, and
+    /// keeps its other settings.
     ///
     /// # Errors
     /// Returns a user-facing message if the total is invalid.
@@ -133,10 +112,10 @@ impl BudgetFields {
         let new = self.budget()?;
         match position.and_then(|position| budgets.get_mut(position)?.as_object_mut()) {
             None => budgets.push(new.to_json()),
-            Some(_) if known.budget(DEFAULT_BUDGET).map(Budget::total) == Some(new.total()) => {}
+            Some(_) if in_rho(&known).map(Budget::total) == Some(new.total()) => {}
             Some(existing) => {
                 let new = new.to_json();
-                for field in ["most", key::EXACT_MOST] {
+                for field in ["most", key::EXACT_MOST, key::UNIT] {
                     match new.get(field) {
                         Some(value) => existing.insert(field.to_owned(), value.clone()),
                         None => existing.shift_remove(field),
@@ -149,7 +128,12 @@ impl BudgetFields {
 }
 
 fn is_for_questions(terms: &Terms) -> bool {
-    terms.budget(DEFAULT_BUDGET).is_some() && terms.results.is_some()
+    in_rho(terms).is_some() && terms.results.is_some()
+}
+
+/// Returns the default budget, unless it has no unit.
+fn in_rho(terms: &Terms) -> Option<&Budget> {
+    terms.budget(DEFAULT_BUDGET).filter(|budget| budget.unit.is_some())
 }
 
 /// Serves the explanation of the total that the user is typing.
@@ -186,15 +170,25 @@ mod tests {
     #[test]
     fn existing_budget_keeps_everything_but_its_total() {
         let old =
-            json!([{"name": "privacy of people", "most": 1, "exactMost": "0.0005", "warnAt": 50, "owners": ["ada"]}]);
-        let with_total = |total| applied(&[("purpose", "queries"), ("budget", total), ("budget-unit", "rho")], &old);
+            json!([{"name": "privacy of people", "most": 1, "exactMost": "0.0005", "unit": "rho", "owners": ["ada"]}]);
+        let with_total = |total| applied(&[("purpose", "queries"), ("budget", total)], &old);
         assert_eq!(with_total("0.00050"), Ok(old.clone()));
         assert_eq!(
             with_total("16"),
-            Ok(json!([{"name": "privacy of people", "most": 16000, "warnAt": 50, "owners": ["ada"]}]))
+            Ok(json!([{"name": "privacy of people", "most": 16000, "unit": "rho", "owners": ["ada"]}]))
         );
         assert_eq!(applied(&[("budget", "8")], &old), Ok(Value::Null));
         assert_eq!(applied(&[], &old), Ok(old.clone()));
+    }
+
+    #[test]
+    fn budget_in_epsilon_moves_to_rho_without_its_total() {
+        let old = json!([{"name": "privacy of people", "most": 8000}]);
+        let terms = Terms::from_json_lossy(&json!({ "budgets": old }));
+        assert_eq!(BudgetFields::from_terms(&terms, Some(Purpose::Queries)).total(), default_budget::TOTAL);
+        let moved = json!([{"name": "privacy of people", "most": 8000, "unit": "rho"}]);
+        assert_eq!(applied(&[("purpose", "queries"), ("budget", "8")], &old), Ok(moved));
+        assert_eq!(applied(&[("budget", "1")], &old), Ok(old.clone()));
     }
 
     #[test]

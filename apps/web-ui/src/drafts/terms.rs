@@ -102,7 +102,6 @@ pub(super) async fn save(
     disclosure: Disclosure,
 ) -> Result {
     let mut fields = TermFields::from_form(&form);
-    fields.budget.inherit_unit(&fields.replaces, visit.service()).await?;
     let mut now = TextKind::Contract.read(visit.service(), &id).await?;
     let has_parties = has_parties(&now);
     let theirs = changed_since(&fields.version, &now, &visit).await?;

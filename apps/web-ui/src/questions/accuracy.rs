@@ -59,23 +59,21 @@ mod tests {
     }
 
     #[test]
-    fn people_1_shows_engine_figures_and_which_row_opens_a_window() {
-        let figures = json!({"peopleWithin": 33, "sumWithin": 470, "sumBounds": {"least": 0, "most": 20}});
+    fn stored_people_1_analysis_is_summarised_without_the_engine() {
+        let figures = json!({"refused": {"line": 1, "text": "", "wayOut": ""}});
         let text = "people in a\nthen b within 3 days\nsum total b.c 0 to 20";
         let html = rendered("people_1", text, Ok(&figures));
         for part in [
             "Count people in a, then b within 3 days, and sum total b.c 0 to 20.",
             "first row in each step opens the window",
-            "±33 people and ±470 for sums",
-            "above 20 counts as 20",
-            "covers only the noise",
+            "Values are capped",
         ] {
             assert!(html.contains(part), "{part}: {html}");
         }
     }
 
     #[test]
-    fn people_2_shows_explanation_and_each_margin_and_bound() {
+    fn explanation_and_each_margin_and_bound_are_shown() {
         let figures = json!({
             "peopleWithin": 21, "smallestShown": 44, "explanation": ["Counts <them>."],
             "measures": [{"kind": "people", "heading": "People", "within": 21, "losses": [1]},
@@ -85,7 +83,7 @@ mod tests {
             "notes": [{"code": "old", "text": "An old rule for `last` applies."}],
             "losses": [{"text": "Capped <here>."}, {"text": "At most 30 rows."}],
         });
-        let html = rendered("people_2", "people in a", Ok(&figures));
+        let html = rendered("people_3", "people in a", Ok(&figures));
         for part in [
             "Counts &#60;them&#62;.",
             "People [1]</bdi>: <b>±21</b>",
@@ -115,7 +113,7 @@ mod tests {
             (Ok(json!({"peopleWithin": null})), "may depend on the parameter values"),
             (Ok(json!({"refused": {"line": 1, "text": "", "wayOut": ""}})), "would reject this analysis"),
         ] {
-            for (language, line) in [("people_1", "sum"), ("people_2", "mean")] {
+            for (language, line) in [("people_1", "sum"), ("people_3", "mean")] {
                 let text = format!("people in a\n{line} total a.b 0 to 9");
                 let html = rendered(language, &text, response.as_ref());
                 assert!(html.contains(why) && !html.contains('±'), "{html}");

@@ -16,7 +16,6 @@ use serde_json::{Map, Value};
 use workflows::{
     TextKind,
     analyses::{AvailableTables, Draft, SqlQuery, SqlSource, Translation, is_sql},
-    answers::Language,
 };
 
 use super::{
@@ -59,9 +58,6 @@ pub(super) struct EditorPage<'a> {
     is_sql: bool,
     /// The entries of a forwarded form that the query does not include.
     unused: &'a str,
-    /// Why this contract cannot use SQL.
-    without_sql: Option<String>,
-    language: Language,
     title: Title<'a>,
     tables: TableList<'a>,
     examples: Vec<Example>,
@@ -104,7 +100,6 @@ impl<'a> EditorPage<'a> {
         budgets: &Budgets,
     ) -> Result<Self> {
         let text = choices.untrimmed("text").unwrap_or_default();
-        let language = tables.language_for(&[]);
         let mut editor = Self {
             frame: visit.frame(Section::Contracts),
             contract,
@@ -113,14 +108,12 @@ impl<'a> EditorPage<'a> {
             text,
             is_sql: is_sql(text),
             unused: choices.value("unused"),
-            without_sql: tables.check_sql().err(),
-            language,
             title: Title::new(choices),
             tables: TableList::new(&tables.all, &visit.names, text),
             examples: examples(tables),
             parameters: ParameterFields::new(text, choices),
             sql_fields: SqlFields::hidden(choices),
-            privacy: PrivacyFields::new(choices, language),
+            privacy: PrivacyFields::new(choices),
             notes: Vec::new(),
             sql: None,
             state: State::NeedsBounds,
@@ -130,8 +123,6 @@ impl<'a> EditorPage<'a> {
             Err(state) => return Ok(Self { state, ..editor }),
         };
         editor.title.apply(&mut analysis);
-        editor.language = analysis.language;
-        editor.privacy = PrivacyFields::new(choices, analysis.language);
         let back = format!("{}?{}", editor.address, choices.to_query());
         let mut view = AnalysisView::load(visit, contract, &analysis, tables.all.clone(), budgets, back).await?;
         let preview = view.preview.take();

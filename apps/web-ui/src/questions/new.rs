@@ -86,14 +86,12 @@ fn forward(form: &Choices, tables: &AvailableTables, first: &DescribedTable) -> 
 
 #[cfg(test)]
 mod tests {
-    use workflows::answers::Language;
-
     use super::*;
     use crate::questions::{templates::tests::sample_tables, title::Title};
 
     #[test]
     fn forwarded_form_keeps_or_lists_every_entry() {
-        let tables = sample_tables(Language::People3, &["claims", "patients"]);
+        let tables = sample_tables(&["claims", "patients"]);
         let forwarded = |query: &str| {
             forward(&Choices::from_query(serde_urlencoded::from_str(query).unwrap()), &tables, &tables.all[0])
         };

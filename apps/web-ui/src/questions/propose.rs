@@ -160,11 +160,11 @@ async fn find_duplicate(
     contract: &str,
 ) -> Result<Option<(String, ContractState)>> {
     let open = catalog::open_analyses(service, contract).await?;
-    if let Some(same) = open.into_iter().find(|open| analysis.is_stored_as(&open.analysis)) {
+    if let Some(same) = open.into_iter().find(|open| open.analysis == *analysis) {
         let state = if same.is_proposed { ContractState::Proposed } else { ContractState::Draft };
         return Ok(Some((same.document, state)));
     }
     let mut approved = catalog::analyses(service, contract).await?.into_iter();
-    let same = approved.find(|approved| analysis.is_stored_as(&approved.analysis));
+    let same = approved.find(|approved| approved.analysis == *analysis);
     Ok(same.map(|same| (same.document, ContractState::Accepted)))
 }

@@ -3,7 +3,6 @@
 use askama::{Template, filters::Safe};
 use axum::extract::Path;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
-use workflows::answers::Language;
 
 use crate::{
     context::PageContext,
@@ -12,13 +11,11 @@ use crate::{
 };
 
 pub(super) const SQL_URL: &str = "/ui/reference/sql";
+pub(super) const LANGUAGE_URL: &str = "/ui/reference/query-language";
 
-const QUERY_LANGUAGE: &str = include_str!("../../../../docs/reference/query-language.md");
-
-const PAGES: [(&str, &str); 3] = [
+const PAGES: [(&str, &str); 2] = [
     ("sql", include_str!("../../../../docs/reference/sql.md")),
-    ("query-language", QUERY_LANGUAGE),
-    ("people_1", QUERY_LANGUAGE),
+    ("query-language", include_str!("../../../../docs/reference/query-language.md")),
 ];
 
 #[derive(Template)]
@@ -31,16 +28,9 @@ struct ReferencePage {
     body: Safe<String>,
 }
 
-pub(super) fn language_url(language: Language) -> &'static str {
-    match language {
-        Language::People1 => "/ui/reference/people_1#the-older-language-people_1",
-        Language::People2 | Language::People3 => "/ui/reference/query-language",
-    }
-}
-
 pub(super) async fn show(visit: PageContext, Path(name): Path<String>) -> Result {
     let markdown = find(&name).ok_or_else(|| {
-        let why = "The web UI contains only the reference pages for SQL and the query languages.";
+        let why = "The web UI contains only the reference pages for SQL and the query language.";
         Refusal::not_found("Page not found.", why)
     })?;
     let headings = markdown.lines().filter_map(|line| line.strip_prefix("## "));
@@ -88,13 +78,6 @@ fn anchor(heading: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn people_1_url_leads_to_its_section() {
-        let (path, anchor) = language_url(Language::People1).split_once('#').unwrap();
-        let markdown = find(path.trim_start_matches("/ui/reference/")).unwrap();
-        assert!(to_html(markdown).contains(&format!("id=\"{anchor}\"")));
-    }
 
     #[test]
     fn every_link_leads_to_an_embedded_page_and_heading() {

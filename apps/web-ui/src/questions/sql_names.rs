@@ -1,8 +1,8 @@
 //! Writes the names of tables and columns in the SQL of templates and examples.
 
-use workflows::{analyses::AvailableTables, answers::Language};
+use workflows::analyses::AvailableTables;
 
-use super::{catalog::DescribedTable, parameters::ColumnRef};
+use super::parameters::ColumnRef;
 
 /// The words that DuckDB or sqlglot does not accept as a plain name.
 const RESERVED: &str = "\
@@ -16,10 +16,10 @@ const RESERVED: &str = "\
     session_user show similar some struct summarize symmetric table tablesample then to trailing true try_cast tuple \
     uncache union unique unpack unpivot using values variadic verbose when where window with xor";
 
-/// Returns whether the templates and examples for a table use SQL, in which `person` must mean the person column.
-pub(super) fn takes_sql(tables: &AvailableTables, table: &DescribedTable) -> bool {
+/// Returns whether the templates and examples use SQL, in which `person` must mean the person column.
+pub(super) fn takes_sql(tables: &AvailableTables) -> bool {
     let mut names = tables.all.iter().flat_map(|described| described.table.columns.keys());
-    tables.language(table) == Language::People3 && !names.any(|name| name.eq_ignore_ascii_case("person"))
+    !names.any(|name| name.eq_ignore_ascii_case("person"))
 }
 
 /// Quotes a name if it is a keyword. Names consist of letters, digits and underscores.

@@ -5,7 +5,7 @@
 pub(super) mod tests;
 
 use tabular::{Column, Rows};
-use workflows::{analyses::AvailableTables, answers::Language};
+use workflows::analyses::AvailableTables;
 
 use super::{
     catalog::DescribedTable,
@@ -21,9 +21,6 @@ const WINDOW_DAYS: u8 = 30;
 
 /// Words that mark a date column as the end of a stay.
 const END_WORDS: [&str; 5] = ["end", "ended", "stop", "discharge", "discharged"];
-
-const NEEDS_RHO: &str = "It needs a table with the newer kind of privacy budget. The next version of the contract can \
-                         add such a budget.";
 
 /// A table, and one of its date columns.
 type DatedTable<'a> = (&'a DescribedTable, &'a str);
@@ -64,7 +61,7 @@ pub(super) fn templates(tables: &AvailableTables, me: Option<&str>) -> Vec<Analy
         AnalysisTemplate {
             name: "Distribution of totals",
             purpose: "How large is a person's total? This cheap histogram helps you choose the bound of a sum.",
-            choices: distribution(tables, &usable),
+            choices: distribution(&usable),
         },
     ];
     all.sort_by_key(|template| template.choices.is_err());
@@ -74,7 +71,7 @@ pub(super) fn templates(tables: &AvailableTables, me: Option<&str>) -> Vec<Analy
 /// Returns the editor's fields for a count of a table's people.
 pub(super) fn count(tables: &AvailableTables, table: &DescribedTable) -> Choices {
     let name = &table.name;
-    let text = if takes_sql(tables, table) {
+    let text = if takes_sql(tables) {
         format!("SELECT COUNT(DISTINCT person) AS people\nFROM {}", identifier(name))
     } else {
         format!("people in {name}")
@@ -83,12 +80,9 @@ pub(super) fn count(tables: &AvailableTables, table: &DescribedTable) -> Choices
 }
 
 /// Returns the first two tables that can be joined, preferring tables of different owners.
-fn pair<'a>(
-    tables: &AvailableTables,
-    among: &[&'a DescribedTable],
-) -> Option<(&'a DescribedTable, &'a DescribedTable)> {
+fn pair<'a>(among: &[&'a DescribedTable]) -> Option<(&'a DescribedTable, &'a DescribedTable)> {
     let pairs = among.iter().flat_map(|&first| among.iter().map(move |&other| (first, other)));
-    let joinable = pairs.filter(|(first, other)| first.name != other.name && tables.can_join(first, other));
+    let joinable = pairs.filter(|(first, other)| first.name != other.name && first.can_join(other));
     joinable.min_by_key(|(first, other)| first.owner == other.owner)
 }
 
@@ -96,14 +90,13 @@ fn overlap(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Choic
     if usable.len() < 2 {
         return Err("It needs two tables.");
     }
-    let why = "No two tables can be joined. They must identify people in the same way, and their privacy budgets must \
-               have the same unit.";
+    let why = "No two tables can be joined. They must identify people in the same way.";
     // A table with one row per person is likely to list all of its owner's people.
     let mut lists = usable.to_vec();
     lists.sort_by_key(|table| table.table.rows != Rows::One);
-    let (table, other) = pair(tables, &lists).ok_or(why)?;
+    let (table, other) = pair(&lists).ok_or(why)?;
     let (first, other) = (&table.name, &other.name);
-    let text = if takes_sql(tables, table) {
+    let text = if takes_sql(tables) {
         format!(
             "SELECT CASE WHEN person IN (SELECT person FROM {})
             THEN 'in {other}' ELSE 'not in {other}'
@@ -126,19 +119,16 @@ fn conversion(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Ch
     let has_amount = |table: &DescribedTable| ColumnRef::all(&[table]).iter().any(|column| column.is_number());
     dated.sort_by_key(|table| (table.table.rows == Rows::One, has_amount(table)));
     let why = "It needs two tables that can be joined, each with one date column or with rows ordered by date.";
-    let (first, next) = pair(tables, &dated).ok_or(why)?;
+    let (first, next) = pair(&dated).ok_or(why)?;
     let text = next_step(tables, (first, row_date(first).ok_or(why)?), (next, row_date(next).ok_or(why)?));
     Ok(Title::with_query(&format!("Conversion from {} to {}", first.name, next.name), &text))
 }
 
 fn readmission(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Choices, &'static str> {
     let repeated = usable.iter().filter(|table| table.table.rows != Rows::One);
-    let mut ordered: Vec<DatedTable<'_>> = repeated.filter_map(|&table| Some((table, row_date(table)?))).collect();
-    if ordered.is_empty() {
-        return Err("It needs a table with several rows per person that are ordered by a date.");
-    }
-    ordered.retain(|(table, _)| tables.language(table) != Language::People1);
-    let (stays, start) = ordered.into_iter().min_by_key(|(table, _)| end_date(table).is_none()).ok_or(NEEDS_RHO)?;
+    let ordered = repeated.filter_map(|&table| Some((table, row_date(table)?)));
+    let why = "It needs a table with several rows per person that are ordered by a date.";
+    let (stays, start) = ordered.min_by_key(|(table, _)| end_date(table).is_none()).ok_or(why)?;
     let text = next_step(tables, (stays, end_date(stays).unwrap_or(start)), (stays, start));
     Ok(Title::with_query(&format!("Readmission to {} within {WINDOW_DAYS} days", stays.name), &text))
 }
@@ -147,12 +137,9 @@ fn readmission(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<C
 fn next_step(tables: &AvailableTables, (first, since): DatedTable<'_>, (next, date): DatedTable<'_>) -> String {
     // On day 0, a row of the same table would match itself.
     let (least, outcome) = if first.name == next.name { (1, "returned") } else { (0, "converted") };
-    if !takes_sql(tables, first) {
+    if !takes_sql(tables) {
         let name = &first.name;
-        let window = match tables.language(first) {
-            Language::People1 => format!("within {WINDOW_DAYS} days"),
-            _ => format!("{least} to {WINDOW_DAYS} days after any {name}.{since}"),
-        };
+        let window = format!("{least} to {WINDOW_DAYS} days after any {name}.{since}");
         return format!("people in {name}\nthen {} {window}", next.name);
     }
     let has_time = |table: &DescribedTable, name: &str| {
@@ -206,7 +193,7 @@ fn spend_by_segment(tables: &AvailableTables, usable: &[&DescribedTable]) -> Res
         return Err("It needs a numeric column to add up.");
     }
     // The editor asks for the bound of a person's total only if the query is in SQL.
-    amounts.retain(|amount| !amount.is_total() || takes_sql(tables, amount.table));
+    amounts.retain(|amount| !amount.is_total() || takes_sql(tables));
     if amounts.is_empty() {
         return Err("It needs SQL, or a numeric column in a table with one row per person.");
     }
@@ -217,7 +204,7 @@ fn spend_by_segment(tables: &AvailableTables, usable: &[&DescribedTable]) -> Res
     let with_segment = |&amount: &ColumnRef<'_>| {
         // A join with any other table would repeat each amount for every row of that table.
         let fits = |table: &DescribedTable| {
-            table.name == amount.table.name || (table.table.rows == Rows::One && tables.can_join(table, amount.table))
+            table.name == amount.table.name || (table.table.rows == Rows::One && table.can_join(amount.table))
         };
         Some(spend(tables, amount, *segments.iter().find(|segment| fits(segment.table))?))
     };
@@ -229,7 +216,7 @@ fn spend_by_segment(tables: &AvailableTables, usable: &[&DescribedTable]) -> Res
 fn spend(tables: &AvailableTables, amount: ColumnRef<'_>, segment: ColumnRef<'_>) -> Choices {
     let mut names = vec![segment.table.name.as_str(), amount.table.name.as_str()];
     names.dedup();
-    let text = if takes_sql(tables, amount.table) {
+    let text = if takes_sql(tables) {
         let from = names.iter().map(|name| identifier(name)).reduce(|a, b| format!("{a}\nJOIN {b} USING (person)"));
         let (group, sum, from) = (qualified(segment), qualified(amount), from.unwrap_or_default());
         format!("SELECT {group},\n       SUM({sum}) AS total_{}\nFROM {from}\nGROUP BY {group}", amount.name)
@@ -241,14 +228,11 @@ fn spend(tables: &AvailableTables, amount: ColumnRef<'_>, segment: ColumnRef<'_>
     Title::with_query(&format!("Total {total} in {} by {group}", amount.table.name), &text)
 }
 
-fn distribution(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Choices, &'static str> {
+fn distribution(usable: &[&DescribedTable]) -> Result<Choices, &'static str> {
     let mut totals = ColumnRef::all(usable);
     totals.retain(|column| column.is_total());
-    if totals.is_empty() {
-        return Err("It needs a numeric column in a table with several rows per person.");
-    }
-    totals.retain(|column| tables.language(column.table) != Language::People1);
-    let column = totals.into_iter().min_by_key(|column| !column.has_decimals()).ok_or(NEEDS_RHO)?;
+    let why = "It needs a numeric column in a table with several rows per person.";
+    let column = totals.into_iter().min_by_key(|column| !column.has_decimals()).ok_or(why)?;
     let name = column.full_name();
     // The subset of SQL has no bands in powers of two.
     let text = format!("people in {}\nby total {name} in powers of two", column.table.name);

@@ -14,9 +14,8 @@ use operations::data::{
     table::{self, Publication},
 };
 use protocol::terms::Budget;
-use tabular::{ConversionSummary, Guess, Table, TableWarning, convert_leaving_out};
+use tabular::{ConversionSummary, Guess, Table, convert_leaving_out};
 use tokio::task::spawn_blocking;
-use workflows::analyses::supports_people_3;
 
 use super::{
     delivery::{Destination, UPLOAD_FAILED},
@@ -110,8 +109,6 @@ pub(super) struct DescriptionPreview {
     pub(super) seen: String,
     /// Warnings about the form's settings.
     pub(super) doubts: Vec<String>,
-    /// The programs that the description requires, if older ones cannot read it.
-    pub(super) notice: Option<String>,
     pub(super) report: ConversionSummary,
 }
 
@@ -123,19 +120,9 @@ impl DescriptionPreview {
             columns: summary::columns(table),
             seen,
             doubts,
-            notice: table.version_notice(),
             report,
             document: serde_json::to_string_pretty(&document).unwrap_or_default(),
         }
-    }
-
-    /// Turns the notice into a warning if the contract's own clean rooms may be unable to use the description.
-    pub(super) fn for_engine(mut self, table: &Table, has_people_3: bool) -> Self {
-        if !has_people_3 {
-            self.notice = None;
-            self.doubts.extend(table.version_warning());
-        }
-        self
     }
 }
 
@@ -207,7 +194,6 @@ struct DescriptionDraft<'a> {
     contract: &'a str,
     file: Arc<PendingUpload>,
     guess: Arc<Guess>,
-    has_people_3: bool,
     budgets: Vec<Budget>,
     fields: TableFields,
     /// Whether the typed name has left out columns that the submitted form included.
@@ -229,11 +215,7 @@ impl<'a> DescriptionDraft<'a> {
         crate::proposals::create::require_membership(visit)?;
         let file = files.get(contract, None, file)?;
         let declared = workflows::tables::contract_key(visit.service(), contract).await?;
-        let mut guess = infer_structure(&file, form, declared.clone()).await?;
-        let has_people_3 = supports_people_3(visit.service(), contract).await?;
-        if !has_people_3 {
-            Arc::make_mut(&mut guess).restrict_to_people_2();
-        }
+        let guess = infer_structure(&file, form, declared.clone()).await?;
         let budgets = own_budgets(visit, contract).await?;
         let mut fields = TableFields::new(&guess, &file.name, &budgets);
         fields.key.declared = declared;
@@ -246,7 +228,6 @@ impl<'a> DescriptionDraft<'a> {
             contract,
             file,
             guess,
-            has_people_3,
             budgets,
             fields,
             has_new_exclusions,
@@ -271,12 +252,7 @@ impl<'a> DescriptionDraft<'a> {
         let described = match self.table() {
             Ok(table) => {
                 let report = dry_run_conversion(&self.file, &table).await?;
-                let mut doubts = self.fields.doubts();
-                let withheld = self.guess.notes.iter().find(|note| **note == TableWarning::OlderEngine);
-                doubts.extend(withheld.map(|note| note.to_string()));
-                report
-                    .map(|report| DescriptionPreview::new(&table, self.digest(&table), doubts, report))
-                    .map(|preview| preview.for_engine(&table, self.has_people_3))
+                report.map(|report| DescriptionPreview::new(&table, self.digest(&table), self.fields.doubts(), report))
             }
             Err(why) => Err(why),
         };

@@ -11,7 +11,6 @@ use client::Precondition;
 use futures_util::future::join;
 use operations::data::table::Publication;
 use tabular::Table;
-use workflows::analyses::supports_people_3;
 
 use super::{
     LoadedTable,
@@ -169,12 +168,10 @@ impl<'a> WiderDraft<'a> {
     }
 
     async fn page(&self, problem: Option<Problem>) -> Result {
-        let has_people_3 = supports_people_3(self.visit.service(), self.contract).await?;
         let described = match self.fields.table() {
             Ok(table) => dry_run_conversion(&self.file, &table)
                 .await?
-                .map(|report| DescriptionPreview::new(&table, self.digest(&table), Vec::new(), report))
-                .map(|preview| preview.for_engine(&table, has_people_3)),
+                .map(|report| DescriptionPreview::new(&table, self.digest(&table), Vec::new(), report)),
             Err(why) => Err(why),
         };
         let page = WiderPage {

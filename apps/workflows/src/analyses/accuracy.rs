@@ -12,23 +12,19 @@ use super::{
     dry_run::{AnalysisMistake, DryRun},
     tables::DescribedTable,
 };
-use crate::answers::{
-    Caveat, Figure, LOSSES_NOTE, Language, Loss, SumBounds, WITHOUT_PERSON_NOTE, describe_margins, footnotes,
-};
+use crate::answers::{Caveat, Figure, LOSSES_NOTE, Loss, WITHOUT_PERSON_NOTE, describe_margins, footnotes};
 
 const DEPENDS_ON_VALUES: &str =
     "The margin of error may depend on the parameter values, so it is shown with each answer.";
 
 /// The figures shared by all answers to an analysis. A figure is `None` if it depends on the question's parameter
-/// values, or if the analysis's language does not have it.
+/// values.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct AccuracyFigures {
     refused: Option<AnalysisMistake>,
     people_within: Option<Figure>,
     smallest_shown: Option<u64>,
-    sum_within: Option<Figure>,
-    sum_bounds: Option<SumBounds>,
     explanation: Option<Vec<String>>,
     measures: Option<Vec<Measure>>,
     losses: Option<Vec<Loss>>,
@@ -97,7 +93,6 @@ impl Accuracy {
         let figures = response.ok().and_then(|response| AccuracyFigures::deserialize(response).ok());
         let mut figures = figures.unwrap_or_default();
         let source = analysis.source();
-        let is_summed = source.has_sum() || response.is_ok_and(|response| response.get("sumWithin").is_some());
         let mut measures = figures.measures.take().unwrap_or_default();
         measures.sort_by_key(|measure| measure.rank.unwrap_or(usize::MAX));
         let margin = match (figures.people_within, response) {
@@ -105,13 +100,10 @@ impl Accuracy {
                 "No margin of error is available, because the clean room would reject this analysis.".into()
             }
             _ if !measures.is_empty() => "The noise stays within these margins in 95% of cases.".into(),
-            (Some(people), _)
-                if figures.sum_within.is_none() && (is_summed || analysis.language != Language::People1) =>
-            {
+            (Some(people), _) => {
                 let margin = describe_margins(people, None);
                 format!("{margin} Other margins of error depend on the parameter values in each query.")
             }
-            (Some(people), _) => describe_margins(people, figures.sum_within),
             (None, Ok(_)) => DEPENDS_ON_VALUES.into(),
             (None, Err(why)) => format!(
                 "The margin of error could not be calculated in advance. {why} Each answer will show its own margin of \
@@ -122,9 +114,9 @@ impl Accuracy {
             let columns = measures.iter_mut().map(|measure| &mut measure.caveat);
             [vec![LOSSES_NOTE.to_owned()], footnotes(losses, columns.collect())].concat()
         } else {
-            [source.presumed_limits(figures.sum_bounds, find), vec![WITHOUT_PERSON_NOTE.to_owned()]].concat()
+            [source.presumed_limits(find), vec![WITHOUT_PERSON_NOTE.to_owned()]].concat()
         };
-        if !analysis.parameters.is_empty() && analysis.language != Language::People1 {
+        if !analysis.parameters.is_empty() {
             losses.push("Each answer lists the differences that apply to its parameter values.".into());
         }
         Self {

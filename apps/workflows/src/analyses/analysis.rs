@@ -58,11 +58,6 @@ impl Analysis {
         json!({ "analysis": self })
     }
 
-    /// Returns whether `stored` is this analysis. An older service stores it without its title.
-    pub fn is_stored_as(&self, stored: &Self) -> bool {
-        stored == self || *stored == self.untitled()
-    }
-
     pub(super) fn untitled(&self) -> Self {
         Self { title: None, ..self.clone() }
     }

@@ -9,10 +9,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use strict_input::amount::Amount;
 
-use crate::{
-    answers::Language,
-    privacy::{self, format_amount},
-};
+use crate::privacy::{self, format_amount};
 
 /// A budget's total, and the unit in which its amounts are shown.
 #[derive(Debug, Clone)]
@@ -46,7 +43,7 @@ impl BudgetTotal {
 
     pub fn with_unit(&self, amount: Amount) -> String {
         match &self.unit {
-            None if self.is_privacy => amount_in_unit(amount, Language::People1),
+            None if self.is_privacy => format!("epsilon {}", format_amount(amount)),
             Some(BudgetUnit::Rho) if !self.names_rho => format_amount(amount),
             unit => privacy::describe(amount, unit.as_ref()).amount,
         }
@@ -78,12 +75,4 @@ pub fn describe_charge(amounts: &BTreeMap<String, Amount>, budgets: &[BudgetTota
         format!("{} of the {noun} “{name}”, whose total is {total}", budget.with_unit(*amount))
     });
     amounts.join(", and ")
-}
-
-/// Formats a charge in the unit that a language uses, such as `rho 0.02` or `epsilon 0.5`.
-pub fn amount_in_unit(amount: Amount, language: Language) -> String {
-    match language {
-        Language::People1 => format!("epsilon {}", format_amount(amount)),
-        Language::People2 | Language::People3 => privacy::describe(amount, Some(&BudgetUnit::Rho)).amount,
-    }
 }

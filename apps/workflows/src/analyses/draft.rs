@@ -12,6 +12,9 @@ use crate::{
     jobs::join,
 };
 
+/// The default charge per answer, in rho.
+pub const DEFAULT_AMOUNT: &str = "0.020";
+
 /// The default minimum size of a group that an answer shows.
 pub const DEFAULT_SMALLEST_GROUP: u64 = 10;
 
@@ -23,15 +26,10 @@ pub struct Draft<'a> {
     pub parameters: Map<String, Value>,
     /// A suggested title, which is shortened if necessary. The default lists the tables.
     pub title: Option<String>,
-    /// What an answer charges to each table's privacy budget, or empty for [`default_amount`].
+    /// What an answer charges to each table's privacy budget, or empty for [`DEFAULT_AMOUNT`].
     pub amount: &'a str,
     /// The minimum group size, or empty for [`DEFAULT_SMALLEST_GROUP`].
     pub smallest_group: &'a str,
-}
-
-/// Returns the default charge per answer: epsilon for `people_1`, and rho for the later languages.
-pub fn default_amount(language: Language) -> &'static str {
-    if language == Language::People1 { "0.500" } else { "0.020" }
 }
 
 impl AvailableTables {
@@ -40,22 +38,14 @@ impl AvailableTables {
     /// # Errors
     /// Returns a user-facing message about what is missing or invalid. Only the query engine checks the query itself.
     pub fn compose(&self, draft: Draft<'_>) -> Result<Analysis, String> {
-        let source = AnalysisText::new(self.rho_language, &draft.text, &draft.parameters);
+        let source = AnalysisText::new(Language::People3, &draft.text, &draft.parameters);
         source.check_size()?;
-        if self.lacks_show_lines && source.has_show_lines() {
-            return Err(
-                "The contract's query engine is too old to order, select or calculate with an answer's figures. \
-                        Ask its operator to upgrade it, or remove HAVING, LIMIT, the order and the arithmetic between \
-                        aggregates, which become `show` lines."
-                    .into(),
-            );
-        }
         let names = source.possible_tables();
         let is_used = |table: &&DescribedTable| names.contains(table.name.as_str());
         let used: Vec<&DescribedTable> = self.all.iter().filter(is_used).collect();
-        let language = common_language(self, &used)?;
+        check_used(self, &used)?;
         let amount = match draft.amount.trim() {
-            "" => default_amount(language),
+            "" => DEFAULT_AMOUNT,
             typed => typed,
         };
         let amount = Amount::parse(amount).filter(|amount| !amount.is_zero());
@@ -69,7 +59,7 @@ impl AvailableTables {
         let title: String = title.chars().take(MAX_TITLE_CHARS).collect();
         Ok(Analysis {
             title: Some(title.trim_end().to_owned()),
-            language,
+            language: Language::People3,
             tables: pins(&self.all, names),
             text: draft.text,
             parameters: draft.parameters,
@@ -81,27 +71,26 @@ impl AvailableTables {
     }
 }
 
-/// Returns the language that the privacy budgets of all used tables require.
-fn common_language(tables: &AvailableTables, used: &[&DescribedTable]) -> Result<Language, String> {
-    let is_rho = |table: &&DescribedTable| tables.language(table) != Language::People1;
-    let (rho, epsilon): (Vec<&DescribedTable>, Vec<&DescribedTable>) = used.iter().copied().partition(is_rho);
-    match (rho.is_empty(), epsilon.is_empty()) {
-        _ if tables.all.is_empty() => Err("The contract has no tables yet.".into()),
-        (true, true) => {
-            let all: Vec<&DescribedTable> = tables.all.iter().collect();
-            Err(format!(
-                "The query does not use any of the contract's tables, which are {}. Start with `people in` and the \
-                 name of a table.",
-                table_names(&all)
-            ))
-        }
-        (false, false) => Err(format!(
-            "The privacy budget is measured in rho for {}, but in epsilon for {}. An analysis can use only one unit, \
-             so remove one of these tables.",
-            table_names(&rho),
-            table_names(&epsilon)
+/// Checks that a query uses a table, and that it can charge the privacy budget of each one.
+fn check_used(tables: &AvailableTables, used: &[&DescribedTable]) -> Result<(), String> {
+    if tables.all.is_empty() {
+        return Err("The contract has no tables yet.".into());
+    }
+    if used.is_empty() {
+        let all: Vec<&DescribedTable> = tables.all.iter().collect();
+        return Err(format!(
+            "The query does not use any of the contract's tables, which are {}. Start with `people in` and the name \
+             of a table.",
+            table_names(&all)
+        ));
+    }
+    match used.iter().find(|table| !tables.rho_budgets.contains(&table.table.budget)) {
+        None => Ok(()),
+        Some(table) => Err(format!(
+            "Queries charge rho, but the privacy budget “{}” of {} has no unit. Replace the contract with one that \
+             measures this budget in rho. What has been spent still counts.",
+            table.table.budget, table.name
         )),
-        _ => Ok(tables.language_for(used)),
     }
 }
 

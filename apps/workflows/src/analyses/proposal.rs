@@ -1,6 +1,6 @@
 //! Stores a new analysis and proposes it to the owners of the budgets that it charges.
 
-use client::{Approver, ClientError, ContractState, Service, UserBallot, UserDocument, UserDraft};
+use client::{Approver, ContractState, Service, UserBallot, UserDocument, UserDraft};
 
 use super::{Analysis, SqlSource};
 use crate::{
@@ -65,21 +65,14 @@ impl NewAnalysis {
         if self.state.is_some() {
             return Ok(());
         }
-        let draft = |analysis: &Analysis| UserDraft {
+        let draft = UserDraft {
             contract: &self.contract,
-            data: analysis.to_document(),
+            data: self.analysis.to_document(),
             labels: SqlSource::to_labels(self.sql.as_ref()),
             version: self.corrects.as_deref(),
             approvers: None,
         };
-        match service.put_user_document(&self.id, &draft(&self.analysis)).await {
-            // A service below format level 2 cannot store a title. The document's ID is shown in its place.
-            Err(why) if lacks_titles(&why) => {
-                service.put_user_document(&self.id, &draft(&self.analysis.untitled())).await
-            }
-            written => written,
-        }
-        .map(drop)
+        service.put_user_document(&self.id, &draft).await.map(drop)
     }
 
     /// Writes the draft, proposes it and returns its approvers. Returns `None`, and proposes nothing, if another member has changed the draft.
@@ -115,12 +108,6 @@ impl NewAnalysis {
     /// Returns whether a document holds exactly this analysis.
     pub fn is_in(&self, document: &UserDocument) -> bool {
         let stored = Analysis::from_document(&document.data);
-        document.contract_id == self.contract && stored.is_some_and(|stored| self.analysis.is_stored_as(&stored))
+        document.contract_id == self.contract && stored.as_ref() == Some(&self.analysis)
     }
-}
-
-/// Returns whether an error can be the response of an older service to a title. Such a service reports any field that
-/// it does not know as `InvalidAnalysis`.
-fn lacks_titles(error: &ClientError) -> bool {
-    matches!(error.code(), Some("UpgradeIncomplete" | "InvalidAnalysis"))
 }

@@ -9,7 +9,7 @@ use super::{
     dry_run::{AnalysisMistake, descriptions, parse_response},
     tables::{AvailableTables, DescribedTable},
 };
-use crate::answers::{Language, MAX_TEXT_BYTES};
+use crate::answers::MAX_TEXT_BYTES;
 
 /// The first words of SQL statements. The translator explains why it accepts only queries.
 const FIRST_WORDS: [&str; 22] = [
@@ -70,14 +70,15 @@ pub enum BoundKind {
 }
 
 impl SqlQuery<'_> {
-    /// Builds the translator's request. It offers only the tables that an analysis in `people_3` can read.
+    /// Builds the translator's request.
     ///
     /// # Errors
-    /// Returns a user-facing message if the contract does not support SQL, or if the query is too long.
+    /// Returns a user-facing message if the contract has no tables, or if the query is too long.
     pub fn request(&self, tables: &AvailableTables) -> Result<Value, String> {
-        tables.check_sql()?;
-        let readable = tables.all.iter().filter(|table| tables.language(table) == Language::People3);
-        self.request_for(descriptions(readable.map(DescribedTable::entry)))
+        if tables.all.is_empty() {
+            return Err("The contract has no tables yet.".into());
+        }
+        self.request_for(descriptions(tables.all.iter().map(DescribedTable::entry)))
     }
 
     pub(super) fn request_for(&self, tables: Value) -> Result<Value, String> {

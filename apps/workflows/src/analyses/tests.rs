@@ -1,18 +1,10 @@
-use std::collections::BTreeMap;
+use serde_json::{Value, json};
 
-use serde_json::{Map, Value, json};
-
-use super::{
-    tables::{Announcement, lacks_show_lines, rho_language},
-    *,
-};
-use crate::{
-    answers::Language,
-    tables::{TableState, TableVersion},
-};
+use super::*;
+use crate::tables::{TableState, TableVersion};
 
 /// Each table has a budget of the same name. The budget `old` is in epsilon, and `claims` has a second description.
-fn tables(rho_language: Language) -> AvailableTables {
+fn tables() -> AvailableTables {
     let describe = |(name, versions): (&str, u32)| {
         let data = json!({"table": {
             "data": format!("ada/{name}"), "budget": name, "person": {"column": "id", "kind": "id"}, "rows": "one",
@@ -38,43 +30,11 @@ fn tables(rho_language: Language) -> AvailableTables {
     AvailableTables {
         all: [("claims", 2), ("patients", 1), ("old", 1)].map(describe).into(),
         rho_budgets: ["claims".into(), "patients".into()].into(),
-        rho_language,
-        lacks_show_lines: false,
     }
 }
 
 fn compose(text: &str) -> Result<Analysis, String> {
-    tables(Language::People3).compose(Draft { text: text.into(), ..Draft::default() })
-}
-
-#[test]
-fn language_follows_the_service_and_the_latest_engine() {
-    let old = json!({"languages": ["people_1", "people_2"]});
-    let new = json!({"languages": ["people_3", "people_9"]});
-    for (is_upgraded, engines, expected) in [
-        (true, json!([]), Language::People3),
-        (true, json!([old, new]), Language::People3),
-        (true, json!([new, old]), Language::People2),
-        (false, json!([new]), Language::People2),
-    ] {
-        let announced: Vec<Announcement> = serde_json::from_value(engines.clone()).unwrap();
-        assert_eq!(rho_language(is_upgraded, &announced), expected, "{engines}");
-    }
-}
-
-#[test]
-fn show_lines_need_an_engine_that_announces_them() {
-    let engines = json!([{"languages": [], "features": ["show"]}, {"languages": []}]);
-    let engines: Vec<Announcement> = serde_json::from_value(engines).unwrap();
-    assert_eq!([0, 1, 2].map(|count| lacks_show_lines(&engines[..count])), [false, false, true]);
-    let old = AvailableTables { lacks_show_lines: true, ..tables(Language::People3) };
-    for (text, is_refused) in
-        [("people in claims\nshow groups first 3", true), ("show is claims\npeople in show", false)]
-    {
-        let draft = Draft { text: text.into(), ..Draft::default() };
-        assert_eq!(old.compose(draft).is_err_and(|why| why.contains("too old")), is_refused);
-        assert!(compose(text).is_ok());
-    }
+    tables().compose(Draft { text: text.into(), ..Draft::default() })
 }
 
 #[test]
@@ -84,8 +44,13 @@ fn analysis_charges_and_pins_only_the_tables_that_it_reads() {
     assert_eq!(json!(both.tables), json!({"claims": "2"}));
     let labelled = compose("people in patients\ncount people as \"With claims or old ones\"").unwrap();
     assert_eq!(Vec::from_iter(labelled.amounts.keys()), ["patients"]);
-    assert_eq!(compose("people in old").unwrap().language, Language::People1);
-    assert!(compose("people in old and claims").unwrap_err().contains("only one unit"));
+}
+
+#[test]
+fn table_on_a_budget_in_epsilon_is_refused_with_the_cure() {
+    for text in ["people in old", "people in old and claims"] {
+        assert!(compose(text).unwrap_err().contains("“old” of old has no unit. Replace the contract"));
+    }
 }
 
 #[test]
@@ -96,15 +61,6 @@ fn sql_is_told_apart_from_the_query_language() {
     for text in ["", "people in a", "update is a with a.b 1", "select_2 is a", "let a be 1", "é"] {
         assert!(!is_sql(text), "{text}");
     }
-}
-
-#[test]
-fn sql_reads_only_tables_that_people_3_can_read() {
-    let query =
-        SqlQuery { sql: "SELECT 1", bounds: &BTreeMap::new(), units: &BTreeMap::new(), parameters: &Map::new() };
-    let request = query.request(&tables(Language::People3)).unwrap();
-    assert_eq!(Vec::from_iter(request["tables"].as_object().unwrap().keys()), ["claims", "patients"]);
-    assert!(query.request(&tables(Language::People2)).unwrap_err().contains("upgrade"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Answers in the language `people_1`, including those that earlier clean rooms have stored.
+//! Reads stored answers in the language `people_1`, which no longer runs.
 
 use std::collections::HashMap;
 

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use tabular::Table;
 
 use super::{
-    notes::{RowLimits, SumBounds, clamping_warning},
+    notes::{RowLimits, clamping_warning},
     people_1::FUNNEL_NOTE,
 };
 
@@ -26,16 +26,14 @@ const MAX_PARAMETER_USES: usize = 256;
 const LINE_ENDS: [char; 10] =
     ['\n', '\r', '\u{b}', '\u{c}', '\u{1c}', '\u{1d}', '\u{1e}', '\u{85}', '\u{2028}', '\u{2029}'];
 
-/// A language of the query engine.
+/// The language of an analysis. Only `people_3` runs, and stored analyses and answers can have the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Language {
-    /// The language for privacy budgets in epsilon.
+    /// Its charges were in epsilon.
     #[serde(rename = "people_1")]
     People1,
-    /// The first language for privacy budgets in rho.
     #[serde(rename = "people_2")]
     People2,
-    /// The current language for privacy budgets in rho, which extends `people_2`.
     #[serde(rename = "people_3")]
     People3,
 }
@@ -141,20 +139,10 @@ impl<'a> AnalysisText<'a> {
         all.filter_map(|word| word.split('.').next()).collect()
     }
 
-    /// Returns whether the analysis has a line that works on the noisy figures, which an older query engine refuses.
-    pub fn has_show_lines(self) -> bool {
-        let mut lines = self.lines_starting_with("show");
-        self.language == Language::People3 && lines.any(|line| self.words(line).nth(1) != Some("is"))
-    }
-
     /// Describes the bounds and row limits that the text suggests. This stands in for the query engine's list of
     /// losses, if the engine cannot be asked or has no list for this language.
-    pub fn presumed_limits<'t>(
-        self,
-        sum_bounds: Option<SumBounds>,
-        table: impl Fn(&str) -> Option<&'t Table>,
-    ) -> Vec<String> {
-        let sum = (self.has_sum() || sum_bounds.is_some()).then(|| clamping_warning(sum_bounds));
+    pub fn presumed_limits<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> Vec<String> {
+        let sum = self.has_sum().then(|| clamping_warning(None));
         sum.into_iter().chain(self.row_cuts(table).warning()).collect()
     }
 
@@ -162,13 +150,13 @@ impl<'a> AnalysisText<'a> {
     pub fn row_cuts<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowLimits {
         match self.language {
             Language::People1 => self.row_cuts_of_people_1(table),
-            Language::People2 | Language::People3 => self.row_cuts_of_people_2(table),
+            Language::People2 | Language::People3 => self.row_cuts_of_measures(table),
         }
     }
 
     /// A subset can stand for any of the tables, so in a text with subsets a column counts for every table that has
     /// a column of that name.
-    fn row_cuts_of_people_2<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowLimits {
+    fn row_cuts_of_measures<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowLimits {
         let mut cuts = RowLimits::default();
         let value_lines = self.lines_starting_with("by").chain(self.lines_starting_with("let"));
         let words = self.possible_words(self.sum_lines().chain(value_lines));

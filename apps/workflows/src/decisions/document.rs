@@ -48,7 +48,7 @@ impl DocumentDecision {
             cost: amounts.map(|amounts| format!("each answer uses {}", describe_charge(&amounts, &totals))),
             warnings: warnings_for_approvers(data),
             presumed_limits: AnalysisText::from_document(data)
-                .map_or_else(Vec::new, |text| text.presumed_limits(None, |name| tables.get(name))),
+                .map_or_else(Vec::new, |text| text.presumed_limits(|name| tables.get(name))),
             tables,
         })
     }

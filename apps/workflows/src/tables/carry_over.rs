@@ -389,7 +389,9 @@ impl CarriedAnalysis {
         let askers = analysis.list("askers").iter().filter_map(Value::as_str);
         let mut involved = members.map(|member| member.id.as_str()).chain(askers);
         let until = analysis.text("until").and_then(|until| Moment::try_from(until.to_owned()).ok());
-        if budget_names(&self.data).any(|name| terms.budget(name).is_none()) {
+        if matches!(analysis.text("language"), Some("people_1" | "people_2")) {
+            Some("its language is no longer supported, so it must be proposed anew in SQL")
+        } else if budget_names(&self.data).any(|name| terms.budget(name).is_none()) {
             Some(NO_BUDGET)
         } else if involved.any(|id| terms.has_party(id) == Some(false)) {
             Some("one of its approvers or askers is not a party to the new contract")

@@ -53,8 +53,8 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     let id = me.online("me", async |service| service.members().await)[0].id.clone();
     me.write("text.json", &json!("Counts of people."));
     let create = |contract: &str, more: &str| {
-        let terms = format!("--party {id} --reviewer {id} --recipient {id} --budget privacy:8 {more}");
-        me.run_line(&format!("contract create {contract} --file text.json {terms}")).expect_exit(0);
+        let terms = format!("--party {id} --reviewer {id} --recipient {id} --budget 'privacy: rho 8' {more}");
+        me.paste(&format!("cgs contract create {contract} --file text.json {terms}")).expect_exit(0);
         me.decide(&format!("contract propose {contract}"));
     };
     let describe = |wards: &[&str]| {
@@ -89,7 +89,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     let versions = digests(&me, "study");
     assert_eq!(versions[1], wider["digest"]);
 
-    let analysis = json!({"language": "people_1", "text": "people in patients", "amounts": {"privacy": 500}});
+    let analysis = json!({"language": "people_3", "text": "people in patients", "amounts": {"privacy": 500}});
     me.write("wards.json", &json!({ "analysis": analysis }));
     let approve = |document: &str, contract: &str, file: &str| {
         for line in [
@@ -102,7 +102,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     };
     approve("wards", "study", "wards.json");
     approve("patients", "study", "wards.json");
-    let pinned = json!({"language": "people_1", "text": "people in patients", "tables": {"patients": versions[1]}});
+    let pinned = json!({"language": "people_3", "text": "people in patients", "tables": {"patients": versions[1]}});
     let pinned = json!({ "analysis": pinned });
     let read = me.online("me", async |service| workflows::answers::tables_of_analysis(service, "study", &pinned).await);
     assert!(read["patients"].to_document().to_string().contains("lungs"));
@@ -179,7 +179,7 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         publish("/ui/contracts/study/tables/patients/wider", "sign", &["heart", "lungs", "brain"]);
         assert_ne!(key_transaction(&me, "study"), first_key);
 
-        draft("id=study-2&budget=2&budget-unit=epsilon&after=study&replaces=study");
+        draft("id=study-2&budget=2&after=study&replaces=study");
         let budgets = me.online("me", async |service| service.budgets("study-2").await);
         assert_eq!(budgets[0].unit.as_deref(), Some("rho"));
         assert!(browser.get("/ui/contracts/study/data").contains("have ended. The parties can carry their tables"));

@@ -11,11 +11,12 @@ from contextlib import suppress
 from itertools import pairwise, product
 from typing import TYPE_CHECKING, Any
 
-from .approved import PEOPLE_1, Approved, Language, language_of, with_defaults
-from .language import check_size
-from .people_2 import language as language_2
-from .people_2.answer import STATIC_FIELDS
-from .people_2.explanation import explain
+from .approved import Approved, check_language, with_defaults
+from .lines import check_size
+from .people_3.answer import STATIC_FIELDS
+from .people_3.explanation import explain
+from .people_3.language import parse
+from .people_3.plan import LANGUAGE
 from .tables import MOST_INTEGER, NAME, Table, TableRefusedError
 from .words import PLACE, RefusedError
 
@@ -44,29 +45,20 @@ def accuracy_of(request: Mapping[str, Any]) -> dict[str, Any]:
     analysis = request["analysis"]
     usual = with_defaults(analysis, request.get("parameters") or {})
     try:
-        language = language_of(analysis)
+        check_language(analysis)
         check_size(analysis["text"], usual)
-        figures = common_figures(language, analysis, usual, tables)
+        figures = common_figures(analysis, usual, tables)
     except RefusedError as why:
         return why.as_response()
-    if language is not PEOPLE_1:
-        with suppress(RefusedError):
-            figures["explanation"] = explain(language_2.parse(analysis["text"], usual, tables, language.name))
+    with suppress(RefusedError):
+        figures["explanation"] = explain(parse(analysis["text"], usual, tables))
     return figures
 
 
-def common_figures(
-    language: Language, analysis: Mapping[str, Any], usual: dict[str, Any], tables: Mapping[str, Table]
-) -> dict[str, Any]:
+def common_figures(analysis: Mapping[str, Any], usual: dict[str, Any], tables: Mapping[str, Table]) -> dict[str, Any]:
     """Compares the figures for the asker's choices. Raises `RefusedError` if the room refuses all of them."""
     parameters = analysis.get("parameters") or {}
     lines = analysis["text"].splitlines()
-    if language is PEOPLE_1:
-        # Its filters change neither the noise nor the budgets that count, so their parameters need no values.
-        lines = [
-            "" if keyword(line) == "with" and parameters_in([line]) & parameters.keys() else line for line in lines
-        ]
-    analysis = {**analysis, "text": "\n".join(lines)}
     used = {name: parameters[name] for name in sorted(parameters_in(lines) & parameters.keys())}
     choices = {name: parameter["choices"] for name, parameter in used.items() if "choices" in parameter}
     if math.prod(map(len, choices.values())) > MOST_COMBINATIONS:
@@ -74,14 +66,14 @@ def common_figures(
     sampled = {name: parameter for name, parameter in used.items() if name not in choices}
     ranges = {name: parameter for name, parameter in sampled.items() if "choices" not in parameter}
     if math.prod(map(len, choices.values())) > MOST_COMBINATIONS:
-        return unknown(language)
+        return unknown()
     deadline = time.process_time() + MOST_SECONDS
     found = []
     refusals = []
     for values in product(*choices.values()):
         for sample in samples(lines, ranges):
             if time.process_time() > deadline:
-                return unknown(language)
+                return unknown()
             try:
                 approved = Approved.of(analysis, usual | dict(zip(choices, values, strict=True)) | sample, tables)
             except RefusedError as why:
@@ -89,23 +81,20 @@ def common_figures(
                     continue
                 refusals.append(why)
             else:
-                found.append(without_sampled(language, approved.mechanism.accuracy(), lines, sampled.keys()))
+                found.append(without_sampled(approved.mechanism.accuracy(), lines, sampled.keys()))
             break
         else:
             # The room may accept a value that was not tried.
-            return unknown(language)
+            return unknown()
     if not found:
         raise refusals[0]
     return common_fields(found)
 
 
-def unknown(language: Language) -> dict[str, Any]:
+def unknown() -> dict[str, Any]:
     """Returns the response for an analysis whose figures cannot be determined."""
-    figures = dict.fromkeys(("peopleWithin", "smallestShown"))
-    if language is PEOPLE_1:
-        return figures
-    others = dict.fromkeys(("tables", "groups", "probablyTooHighBelow", "losses", *STATIC_FIELDS))
-    return {"language": language.name, **figures, **others}
+    figures = ("peopleWithin", "smallestShown", "tables", "groups", "probablyTooHighBelow", "losses", *STATIC_FIELDS)
+    return {"language": LANGUAGE, **dict.fromkeys(figures)}
 
 
 def only_selects(name: str, choices: list[Any], lines: list[str], tables: Mapping[str, Table]) -> bool:
@@ -114,22 +103,16 @@ def only_selects(name: str, choices: list[Any], lines: list[str], tables: Mappin
     return is_in_conditions and not any(word in tables for choice in choices for word in NAME.findall(str(choice)))
 
 
-def without_sampled(language: Language, figures: dict[str, Any], lines: list[str], sampled: Set[str]) -> dict[str, Any]:
+def without_sampled(figures: dict[str, Any], lines: list[str], sampled: Set[str]) -> dict[str, Any]:
     """Removes the figures that could differ for other values of the parameters of which only one value was tried."""
     varying = [line for line in lines if parameters_in([line]) & sampled]
     keywords = {"with" if is_condition(line) else keyword(line) for line in varying}
     changes_bounds = bool(keywords - {"people", "with", "then", "by", "show"})
-    if language is PEOPLE_1:
-        if "by" in keywords:
-            figures = figures | {"smallestShown": None}
-        return (
-            figures | {"sumWithin": None, "sumBounds": None} if changes_bounds and "sumWithin" in figures else figures
-        )
     groupings = figures["by"]
     changes_groups = "by" in keywords or ("with" in keywords and any(one["kind"] == "dates" for one in groupings))
     # A bound decides whether its cut takes a share of rho, and the groups limit how many a person can be in.
     if changes_bounds or (changes_groups and any(one["several"] for one in groupings)):
-        return figures | unknown(language) | {"tables": figures["tables"]}
+        return figures | unknown() | {"tables": figures["tables"]}
     if "by" in keywords:
         figures = figures | {"by": [one | {"heading": None, "label": None} for one in groupings]}
     # The thresholds grow with the number of groups.

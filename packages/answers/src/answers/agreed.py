@@ -14,8 +14,8 @@ from cgs import CleanRoom, NotFound, Refused
 from cgs.waiting import document_consent
 
 from .approved import Approved, BudgetError
-from .language import RefusedError
 from .tables import Integers, Table, TableRefusedError
+from .words import RefusedError
 
 if TYPE_CHECKING:
     from cgs import Question

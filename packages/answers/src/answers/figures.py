@@ -37,7 +37,7 @@ class NumberFormat:
         return in_unit(min(max(rounding(scaled), self.least), self.most), self.decimals)
 
 
-def mean_format(least: int, most: int, decimals: int, steps: int = 0) -> NumberFormat:
+def mean_format(least: int, most: int, decimals: int, steps: int) -> NumberFormat:
     """Returns the range and the decimals of the means of a sum with these scaled bounds.
 
     Further decimals are added until they divide the range into at least `steps` parts.

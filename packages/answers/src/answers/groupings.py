@@ -1,47 +1,29 @@
-"""Groups of people, which follow from the descriptions of the tables."""
+"""Bands of numbers, which follow from the descriptions of the tables."""
 
 from __future__ import annotations
 
-from .plan import Bands, Choices, Grouping, Layout, Months, Presence
+from dataclasses import dataclass
+
 from .ranges import number_text, scaled_number
-from .sources import FoundValue, Sources
-from .tables import Dates, Integers, Texts
+from .tables import Integers
 from .words import Line, RefusedError
 
 BY = "For example, write `by patients.ward`."
 
 
-def grouping_of(line: Line, sources: Sources, most_groups: int) -> Grouping:
-    """Reads what stands after `by`."""
-    only = line.only_word()
-    if only is not None and "." not in only:
-        return Presence(sources.table(line, line.expect("a column or table", BY)).name)
-    found = sources.value(line, "by")
-    if isinstance(found.column, Integers):
-        return bands(line, found, found.column, most_groups)
-    line.end("Date and text columns are grouped automatically, so remove the rest of the line.")
-    if isinstance(found.column, Texts):
-        return Choices(found.value, found.column.choices)
-    return months(line, found, found.column, most_groups)
+@dataclass(frozen=True)
+class Layout:
+    """Bands of equal width, in scaled numbers. The first band also contains all lower numbers."""
+
+    start: int
+    each: int
+    top: int | None
+    """The start of the last band, if that band contains all higher numbers."""
+    ranges: tuple[tuple[int | None, int | None], ...]
+    """The lowest and highest number in each band, or None at an open end."""
 
 
-def months(line: Line, found: FoundValue, column: Dates, most: int) -> Months:
-    """Returns a group for each month that a column can have."""
-    first = column.least.year * 12 + column.least.month - 1
-    count = column.most.year * 12 + column.most.month - first
-    if count > most:
-        raise too_many(line, count, most, "Narrow the column's date range in the table description.")
-    labels = [f"{month // 12:04}-{month % 12 + 1:02}" for month in range(first, first + count)]
-    return Months(found.value, column.least, tuple(labels))
-
-
-def bands(line: Line, found: FoundValue, column: Integers, most: int) -> Bands:
-    """Reads the bands of a numeric column."""
-    layout = layout_of(line, column, most, is_total=found.value.pick == "total")
-    return Bands(found.value, layout, tuple(label(*band, column.decimals) for band in layout.ranges))
-
-
-def layout_of(line: Line, column: Integers, most: int, *, is_total: bool, allows_from: bool = False) -> Layout:
+def layout_of(line: Line, column: Integers, most: int, *, is_total: bool) -> Layout:
     """Reads `each WIDTH`, then optionally `from START` and `to TOP`, up to the end of the line."""
     # People without rows have the total 0.
     least = min(column.least, 0) if is_total else column.least
@@ -56,7 +38,7 @@ def layout_of(line: Line, column: Integers, most: int, *, is_total: bool, allows
     if line.takes("each") is None:
         raise line.refused("To group by a numeric column, you must give a band width.", way_out)
     each = number("a band width")
-    origin = number("the start of the first band") if allows_from and line.takes("from") else None
+    origin = number("the start of the first band") if line.takes("from") else None
     top = number("the start of the last band") if line.takes("to") else None
     line.end(way_out)
     if each < 1:

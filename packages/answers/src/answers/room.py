@@ -17,13 +17,13 @@ from cgs.waiting import announce
 
 from . import __version__
 from .agreed import AcceptedTables, Described, RefusalError, agreed
-from .approved import LANGUAGES, Approved, BudgetError
-from .compute import exact_result
-from .database import Database, RowsError
+from .approved import Approved, BudgetError
+from .database import Database, QueryError, RowsError
 from .loading import needs_sha256
-from .noise import load_opendp
 from .opened import OpenedFiles
-from .queries import MOST_SECONDS, QueryError
+from .people_3.noise import load_opendp
+from .people_3.plan import LANGUAGE
+from .people_3.queries import MOST_SECONDS, exact
 
 if TYPE_CHECKING:
     from cgs.data import Data
@@ -74,7 +74,7 @@ class Room:
         # During the first question, the import could make the work overrun the release time.
         load_opendp()
         self._announce()
-        for question in self._room.questions(wait=wait, languages=list(LANGUAGES)):
+        for question in self._room.questions(wait=wait, languages=[LANGUAGE]):
             if not self._folder.is_dir():
                 raise SystemExit(f"{self._folder} was deleted. Start the query engine again")
             try:
@@ -92,7 +92,7 @@ class Room:
 
     def _announce(self) -> None:
         """Tells the parties that the room is there, and never how many rows it has."""
-        ready = {"ready": "answers", "version": __version__, "languages": list(LANGUAGES), "features": ["show"]}
+        ready = {"ready": "answers", "version": __version__, "languages": [LANGUAGE], "features": ["show"]}
         announce(self._room, ready, "answers")
         log.info("ready for queries")
 
@@ -156,7 +156,7 @@ class Room:
                 self._forget_others(tables)
             for table, data in zip(tables, opened, strict=True):
                 self._load(table, data, needs_sha256(tables))
-            return approved.mechanism.private_answer(exact_result(self._rows, approved.plan))
+            return approved.mechanism.private_answer(exact(self._rows, approved.plan))
         except Refused as why:
             # These refusals can end, and the question is paid for. None of them depends on the rows.
             if is_obstacle(why) or is_outage(why) or isinstance(why, ConsentMissing):

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import get_args
+from typing import Literal, get_args
 
-from .plan import Pick, Value
 from .tables import NAME, Column, Integers, Table
 from .words import Line, listed, shown
+
+Pick = Literal["total", "first", "last", "least", "most"]
+"""Which value counts of a person with several rows."""
 
 MOST_TABLES = 16
 PICKS: tuple[Pick, ...] = get_args(Pick)
@@ -26,13 +28,6 @@ class Found:
     def name(self) -> str:
         """The column as lines name it."""
         return f"{self.table.name}.{self.column_name}"
-
-
-@dataclass(frozen=True)
-class FoundValue(Found):
-    """A column, and which value of a person counts."""
-
-    value: Value
 
 
 class Sources:
@@ -78,16 +73,6 @@ class Sources:
                 raise line.refused(f"{word} identifies individuals, so it cannot be used in an analysis.", way_out)
             raise line.refused(f"{table_name} has no column named {shown(name)}.", way_out)
         return Found(table, name, column)
-
-    def value(self, line: Line, kind: str) -> FoundValue:
-        """Reads a column, with the word that says which of a person's values counts if there can be several."""
-        example = f"For example, write `{kind} patients.age` or `{kind} total claims.amount`."
-        pick = next((pick for pick in PICKS if line.takes(pick)), None)
-        found = self.column(line, line.expect("a column", example))
-        pick = checked_pick(line, kind, pick, found.name, table=found.table, column=found.column)
-        return FoundValue(
-            found.table, found.column_name, found.column, Value(found.table.name, found.column_name, pick)
-        )
 
     def numbers(self) -> list[str]:
         """Returns the columns with numbers of the tables that were named."""

@@ -9,17 +9,16 @@ from typing import TYPE_CHECKING, Any
 
 from . import made_up
 from .approved import Approved, with_defaults
-from .compute import exact_result
 from .database import Database
 from .loading import needs_sha256
-from .plan import Plan
+from .people_3.queries import exact
 from .tables import Table, Texts
 from .words import RefusedError
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Set
 
-    from .people_2 import plan as plan_2
+    from .people_3.plan import Plan
 
 MEMORY = 1 << 28
 """Memory for the rows, in bytes."""
@@ -39,15 +38,11 @@ def answer_to(request: Mapping[str, Any]) -> dict[str, Any]:
     with tempfile.TemporaryDirectory() as folder, Database(Path(folder), memory=MEMORY, threads=1) as rows:
         for table in reduced.values():
             rows.load(table, made_up.rows(table), uses_sha256=needs_sha256(reduced.values()))
-        return approved.mechanism.answer_from(exact_result(rows, plan, key=KEY))
+        return approved.mechanism.answer_from(exact(rows, plan, key=KEY))
 
 
-def with_reduced_tables(plan: Plan | plan_2.Plan) -> tuple[Plan | plan_2.Plan, dict[str, Table]]:
+def with_reduced_tables(plan: Plan) -> tuple[Plan, dict[str, Table]]:
     """Returns an equivalent plan on the smallest possible descriptions, and those descriptions."""
-    if isinstance(plan, Plan):
-        query = plan.query
-        reduced = {name: reduced_table(table, query.columns_read(name)) for name, table in query.described.items()}
-        return replace(plan, query=replace(query, described=reduced)), reduced
     columns = plan.columns_read
     reduced = {name: reduced_table(table, columns.get(name, set())) for name, table in plan.described.items()}
     return replace(plan, described=reduced), reduced

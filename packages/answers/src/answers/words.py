@@ -7,10 +7,8 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
-WORD = re.compile(r'"((?:[^"]|"")*)"(?=\s|$)|(\S+)')
-"""A text in quotation marks, which are doubled within it, or signs without blanks."""
-EXTENDED_WORD = re.compile(r'"((?:[^"]|"")*)"(?=[\s(),]|$)|([()]|[^\s()]+)')
-"""The same in `people_3`, where a parenthesis is a word of its own."""
+WORD = re.compile(r'"((?:[^"]|"")*)"(?=[\s(),]|$)|([()]|[^\s()]+)')
+"""A text in quotation marks, which are doubled within it, a parenthesis, or other signs without blanks."""
 PLACE = re.compile(r"\$([A-Za-z0-9_]+)")
 
 
@@ -53,32 +51,22 @@ class Line:
     The value of a place `$name` stands there as words of this line. It cannot end the line, or begin a place.
     """
 
-    def __init__(self, number: int, words: list[Word], *, is_extended: bool = False) -> None:
-        self.is_extended = is_extended
-        """Whether the line is in `people_3`."""
+    def __init__(self, number: int, words: list[Word]) -> None:
         self.number = number
         self._words = deque(words)
         self._read: list[str] = []
 
     @classmethod
-    def of(
-        cls,
-        number: int,
-        text: str,
-        parameters: Mapping[str, object],
-        *,
-        has_commas: bool = False,
-        is_extended: bool = False,
-    ) -> Line:
+    def of(cls, number: int, text: str, parameters: Mapping[str, object]) -> Line:
         """Divides a line into words, with the values of its places."""
-        line = cls(number, [], is_extended=is_extended)
-        for match in (EXTENDED_WORD if is_extended else WORD).finditer(text):
+        line = cls(number, [])
+        for match in WORD.finditer(text):
             quoted, plain = match.groups()
             if plain is None:
                 line._words.append(Word(quoted.replace('""', '"'), is_quoted=True))
             elif not plain.startswith("$"):
                 line._words.append(Word(plain))
-            elif has_commas and plain.endswith(","):
+            elif plain.endswith(","):
                 line._words.extend([line._value(plain[:-1], parameters), Word(",")])
             else:
                 line._words.append(line._value(plain, parameters))
@@ -177,8 +165,7 @@ class Line:
         conditions = 0
         while self._words and (conditions or self._open_place()):
             word = self._words.popleft()
-            if self.is_extended:
-                conditions += word.is_keyword("if", "with") - word.is_keyword("then")
+            conditions += word.is_keyword("if", "with") - word.is_keyword("then")
             if word.is_quoted or conditions:
                 words.append(word)
             elif word.text != ",":
@@ -202,7 +189,7 @@ class Line:
         return self.takes_ending(keyword)
 
     def _drop_last_comma(self) -> None:
-        if self.is_extended and self._words and not (self._words[-1].is_quoted or self._words[-1].is_place):
+        if self._words and not (self._words[-1].is_quoted or self._words[-1].is_place):
             last = self._words.pop()
             if last.text != ",":
                 self._words.append(replace(last, text=last.text.removesuffix(",")))
@@ -215,8 +202,6 @@ class Line:
     def said(self, start: int = 0) -> str:
         """Returns the words that were read, from the `position` at which they started."""
         words = self._read[start:]
-        if not self.is_extended:
-            return " ".join(words)
         pairs = zip(["(", *words], words, strict=False)
         return "".join(word if before == "(" or word == ")" else f" {word}" for before, word in pairs)
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Literal
 
-from answers.people_2.query import MONTHS_IN
+from answers.people_3.query import MONTHS_IN
 
 from .calculations import calculate, date_part, divide, expect
 from .comparisons import compare

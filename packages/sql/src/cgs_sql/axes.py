@@ -9,8 +9,8 @@ from datetime import date
 from fractions import Fraction
 from typing import Any
 
-from answers.people_2.axes import period_label
-from answers.people_2.query import period_number
+from answers.people_3.axes import period_label
+from answers.people_3.query import period_number
 
 from .calculations import FROM_SUNDAY, MONTH_NAMES, WEEKDAY_NAMES, each_result, looked_up
 from .logic import coalesce, negated, step_of

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from fractions import Fraction
 
-from answers.people_2.axes import MOST_CELLS
+from answers.people_3.axes import MOST_CELLS
 from answers.ranges import NUMBER
 from answers.tables import LARGEST_MOST_ROWS, MOST_INTEGER
 from answers.words import shown

@@ -11,7 +11,7 @@ from datetime import date
 from fractions import Fraction
 from typing import Literal
 
-from answers.people_2.query import DAYS_IN, MONTHS_IN, Period, period_number
+from answers.people_3.query import DAYS_IN, MONTHS_IN, Period, period_number
 from answers.tables import MOST_INTEGER, day_of
 from answers.words import shown
 

@@ -7,7 +7,7 @@ import operator as operators
 from datetime import date
 from fractions import Fraction
 
-from answers.people_2.query import period_number
+from answers.people_3.query import period_number
 from answers.ranges import NUMBER
 from answers.tables import day_of
 from answers.words import shown

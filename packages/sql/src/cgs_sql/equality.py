@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from fractions import Fraction
 from typing import Any
 
-from answers.people_2.derived import Calculator, NoisyColumn, is_linear
-from answers.people_2.formulas import Figure, Formula, Listing, thresholds_in
-from answers.people_2.listing import Lister, sign_of
-from answers.people_2.plan import Exact, Grouping, Plan, Sum
+from answers.people_3.derived import Calculator, NoisyColumn, is_linear
+from answers.people_3.formulas import Figure, Formula, Listing, thresholds_in
+from answers.people_3.listing import Lister, sign_of
+from answers.people_3.plan import Exact, Grouping, Plan, Sum
 from sqlglot import exp
 
 from .analysis import Analysis

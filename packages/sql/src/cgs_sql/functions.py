@@ -7,8 +7,8 @@ from collections.abc import Callable
 from fractions import Fraction
 from functools import reduce
 
-from answers.people_2.axes import PERIODS
-from answers.people_2.query import Period
+from answers.people_3.axes import PERIODS
+from answers.people_3.query import Period
 from sqlglot import exp
 
 from .calculations import (

@@ -13,7 +13,7 @@ from fractions import Fraction
 from functools import cached_property
 from typing import Literal
 
-from answers.people_2.query import Period
+from answers.people_3.query import Period
 from answers.tables import Column, Dates, Integers, Table, Texts
 
 from .refusal import too_complex

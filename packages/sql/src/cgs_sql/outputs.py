@@ -7,7 +7,7 @@ import re
 from dataclasses import dataclass
 from itertools import count
 
-from answers.people_2.labels import capitalised
+from answers.people_3.labels import capitalised
 from answers.tables import is_clean
 from answers.words import shown
 from sqlglot import exp

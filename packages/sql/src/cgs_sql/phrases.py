@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from datetime import date
 from fractions import Fraction
 
-from answers.language import MOST_DAYS
+from answers.lines import MOST_DAYS
 from answers.ranges import number_text
 from answers.tables import MOST_CHOICE_CHARACTERS, Dates, is_clean
 from answers.words import shown

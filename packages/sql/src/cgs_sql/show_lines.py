@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from fractions import Fraction
 
-from answers.noise import FARTHEST
+from answers.people_3.noise import FARTHEST
 from answers.tables import MOST_DECIMALS, MOST_INTEGER
 from sqlglot import exp
 

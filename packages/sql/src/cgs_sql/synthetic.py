@@ -16,7 +16,7 @@ from fractions import Fraction
 from random import Random
 
 from answers import made_up
-from answers.people_2.operand import lowest
+from answers.people_3.operand import lowest
 from answers.ranges import NUMBER, number_text
 from answers.rows import HOUR_STEP, TIME_SUFFIX
 from answers.tables import Column, Dates, Integers, Table, Texts

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from answers import words
-from answers.people_2 import language
-from answers.people_2.plan import Plan
+from answers.people_3 import language
+from answers.people_3.plan import Plan
 from answers.tables import LARGEST_MOST_ROWS, Table
 from sqlglot import exp
 
@@ -27,7 +27,6 @@ from .syntax import parse, unlisted_nodes
 from .unknowns import check_unknowns
 from .verification import verify
 
-LANGUAGE = "people_3"
 BOUNDS = re.compile(rf'("[^"]*")|,? up to [0-9]+| -([0-9]{{10,}}) to \2| 0 to {LARGEST_MOST_ROWS}(?= as | in |$)')
 """Quoted text, or what `Bounds` can write in place of a missing bound. A refusal quotes a line without the latter."""
 
@@ -70,7 +69,7 @@ class Translation:
     def plan(self, lines: list[Line]) -> Plan:
         """Has the engine read the lines, and moves its refusal to the place in the SQL."""
         try:
-            return language.parse(text_of(lines), self.values, self.analysis.context.tables, LANGUAGE)
+            return language.parse(text_of(lines), self.values, self.analysis.context.tables)
         except words.RefusedError as why:
             line = lines[min(why.line, len(lines)) - 1]
             excerpt = line.text if line.text.startswith("with ") else BOUNDS.sub(r"\1", line.text)

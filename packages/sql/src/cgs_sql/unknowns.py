@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from answers.people_2.formulas import Formula as EngineFormula
-from answers.people_2.losses import Losses
-from answers.people_2.plan import Plan
+from answers.people_3.formulas import Formula as EngineFormula
+from answers.people_3.losses import Losses
+from answers.people_3.plan import Plan
 from sqlglot import exp
 
 from .analysis import Analysis, analyse

@@ -18,9 +18,9 @@ from typing import NamedTuple
 import duckdb
 from answers.database import Database, QueryError
 from answers.loading import needs_sha256
-from answers.people_2.losses import Losses
-from answers.people_2.plan import Exact, Plan
-from answers.people_2.queries import KEY_BYTES, exact
+from answers.people_3.losses import Losses
+from answers.people_3.plan import Exact, Plan
+from answers.people_3.queries import KEY_BYTES, exact
 from answers.tables import Column, Dates, Integers, Table, Texts, is_clean
 from sqlglot import exp
 

@@ -6,7 +6,7 @@ import math
 from dataclasses import dataclass, replace
 from datetime import date
 
-from answers.language import MOST_DAYS
+from answers.lines import MOST_DAYS
 from answers.tables import Dates
 
 from .logic import SOME, all_of, any_of, implies, mirrored, missing, narrowed, present, within

@@ -12,7 +12,7 @@ import { type Answer, fields, type Fields, invalid, Refusal, type Request, type 
 /** Lengths of answers: they are filled up with spaces, so that the length tells nothing. */
 const SIZES = [1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, 512 << 10];
 /** The languages whose questions go only to clean rooms that ask for them. */
-const OPT_IN = ["people_2", "people_3", "job_1", "job_2", "job_3"];
+const OPT_IN = ["people_3", "job_1", "job_2", "job_3"];
 const FAILURES = [
   "DataMissing",
   "KeyDoesNotOpen",
@@ -112,7 +112,7 @@ function ofPrograms(contract: Contract, all: ReadonlyMap<string, Asked>): readon
     const listed = request.query.get("languages");
     const languages = listed ? listed.replace(/,$/, "").split(",") : [];
     if (!languages.every((language) => NAME.test(language))) {
-      const message = "languages must be a comma-separated list of language names, such as people_1,people_2";
+      const message = "languages must be a comma-separated list of language names, such as people_3,job_2";
       throw new Refusal(400, "InvalidQueryParameterValue", message);
     }
     const isOffered = ({ language }: Run): boolean =>

@@ -59,11 +59,16 @@ pub(crate) fn check_author(tx: &mut Tx, caller: &Caller, id: &str, terms: Option
     Ok(())
 }
 
-/// Rejects a budget whose unit differs from its unit in any contract that `terms` replace, directly or indirectly.
+/// Rejects a budget whose unit differs from its unit in any contract that `terms` replace, directly or indirectly,
+/// unless it moves from epsilon to rho.
 fn check_units_kept(tx: &mut Tx, terms: &Terms) -> Result {
     let replaced = replaced_contracts(tx, terms)?;
+    // A constitution without this function would refuse the proposal, and suggest a budget that starts at zero.
+    let rules = tx.get(CONSTITUTION, &UNIT_KEY).unwrap_or_default();
+    let is_in_rules = std::str::from_utf8(&rules).is_ok_and(|rules| rules.contains("movesToRho"));
+    let may_move = is_in_rules && crate::format_level::has_level(tx, protocol::LEVEL_9);
     for (at, budget) in terms.budgets.iter().enumerate() {
-        if let Some(why) = spending::unit_change(budget, &replaced) {
+        if let Some(why) = spending::unit_change(budget, &replaced, may_move) {
             return Err(invalid(format!("terms.budgets[{at}].unit: {why}")));
         }
     }

@@ -1,20 +1,25 @@
 //! Budget accounting (`budgets`): what workloads have charged, and what remains.
 //!
 //! A new contract does not reset a budget. When a contract replaces another, spending carries over for budgets with the
-//! same name, which must therefore keep their unit.
+//! same name, which must therefore keep their unit, unless they move from epsilon to rho (D226).
 
 use std::collections::BTreeMap;
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::codes;
+use protocol::{LEVEL_9, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 use strict_input::amount::Amount;
 
-use super::{Budget, EffectiveTerms, Lineage, Moment, Terms, effective_parties, has_recent_record, in_force_with};
-use crate::records::{self, CHARGES, USAGE};
+use super::{
+    Budget, BudgetUnit, EffectiveTerms, Lineage, Moment, Terms, effective_parties, has_recent_record, in_force_with,
+};
+use crate::{
+    format_level::has_level,
+    records::{self, CHARGES, USAGE},
+};
 
 /// Amounts keyed by budget name.
 pub(crate) type Amounts = BTreeMap<String, Amount>;
@@ -105,10 +110,11 @@ pub(crate) fn status(tx: &mut Tx, lineage: &Lineage) -> Result<Vec<RemainingBudg
 pub(crate) fn spend(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts) -> Result<Vec<RemainingBudget>> {
     let contract = lineage.contract.as_str();
     let mut charged = Vec::new();
+    let may_move = has_level(tx, LEVEL_9);
     for (name, amount) in amounts {
         let budget = find(contract, &lineage.in_force.terms, name)?;
         // A constitution that does not know units could have accepted a version in which the unit is missing.
-        if let Some(why) = unit_change(budget, &lineage.replaced) {
+        if let Some(why) = unit_change(budget, &lineage.replaced, may_move) {
             return Err(ApiError::forbidden(codes::BUDGET_UNIT_MISMATCH, why));
         }
         let spent = spent(tx, lineage, name)?;
@@ -148,20 +154,41 @@ pub(crate) fn check_left(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts, rese
     Ok(())
 }
 
-/// Describes the conflict if any of the `replaced` contracts has a budget with the same name but another unit.
-pub(super) fn unit_change(budget: &Budget, replaced: &[(String, EffectiveTerms)]) -> Option<String> {
+/// Describes the conflict if any of the `replaced` contracts has a budget with the same name but another unit. With
+/// `may_move`, a move from epsilon to rho is no conflict.
+pub(super) fn unit_change(budget: &Budget, replaced: &[(String, EffectiveTerms)], may_move: bool) -> Option<String> {
+    let name = &budget.name;
     replaced.iter().find_map(|(contract, in_force)| {
-        let previous = in_force.terms.budget(&budget.name)?;
-        let unit = previous.unit.as_ref();
+        let previous = in_force.terms.budget(name)?;
+        if moves_to_rho(previous, budget) {
+            return (!may_move).then(|| {
+                format!(
+                    "Budget '{name}' has no unit (epsilon) in contract '{contract}'. To move it to rho, first upgrade \
+                     all nodes and update the constitution."
+                )
+            });
+        }
+        let unit = previous.unit.as_ref().map_or("no unit".to_owned(), |unit| format!("the unit {}", unit.name()));
         (previous.unit != budget.unit).then(|| {
             format!(
-                "Budget '{}' has {} in contract '{contract}', and a budget's unit cannot change. Keep the unit, or \
-                 give the new budget another name.",
-                budget.name,
-                unit.map_or("no unit (epsilon)".to_owned(), |unit| format!("the unit {}", unit.name()))
+                "Budget '{name}' has {unit} in contract '{contract}', and a budget's unit cannot change, except from \
+                 epsilon to rho. Keep the unit."
             )
         })
     })
+}
+
+fn moves_to_rho(previous: &Budget, budget: &Budget) -> bool {
+    previous.unit.is_none() && budget.unit == Some(BudgetUnit::Rho)
+}
+
+/// Returns the rho that covers any charges that add up to `epsilon`.
+///
+/// An epsilon-differentially private answer satisfies zCDP with rho = epsilon² / 2 (Bun and Steinke, 2016), and also
+/// with rho = epsilon, which bounds the Rényi divergence of every order. Each bound is at least as large for a sum as
+/// for its parts together, so the individual charges are not needed.
+fn as_rho(epsilon: Amount) -> Amount {
+    epsilon.min(epsilon.half_square())
 }
 
 /// Looks up a budget by name.
@@ -225,12 +252,15 @@ fn low_budgets_for_contract(tx: &mut Tx, contract: &str, member: &str, now: Mome
 const MAX_SHOWN_CHARS: usize = 100;
 
 /// Returns the total spent from a budget. This is the total of the most recent contract in the lineage that has one,
-/// because it includes all previous spending.
+/// because it includes all previous spending. A total in epsilon is converted if the budget has moved to rho.
 pub(crate) fn spent(tx: &mut Tx, lineage: &Lineage, name: &str) -> Result<Amount> {
-    for (contract, _) in lineage.all() {
+    for (contract, in_force) in lineage.all() {
         if let Some(record) = USAGE.get(tx, &key(contract, name))? {
             let spent = record.get("spent").cloned().unwrap_or_default();
-            return serde_json::from_value(spent).map_err(|why| USAGE.invalid(why));
+            let spent: Amount = serde_json::from_value(spent).map_err(|why| USAGE.invalid(why))?;
+            let budgets = in_force.terms.budget(name).zip(lineage.in_force.terms.budget(name));
+            let has_moved = budgets.is_some_and(|(previous, budget)| moves_to_rho(previous, budget));
+            return Ok(if has_moved { as_rho(spent) } else { spent });
         }
     }
     Ok(Amount::default())

@@ -216,7 +216,6 @@ fn check_budgets_keep_their_units(service: &mut Service, parties: &Value) {
         assert!(refused.message.contains(says), "{refused}");
     };
     let rho = Some("rho");
-    assert_refused(service, renewal("three", "two", budget("privacy", 1, rho)), "has no unit (epsilon)");
     assert_refused(service, renewal("three", "two", budget("gauss", 1, Some("mu"))), "budgets[0].unit");
     accept(service, &renewal("three", "two", budget("gauss", 1000, rho)), &["alice", "bob"]);
     for (most, unit) in [(2000, None), (3000, rho)] {
@@ -227,4 +226,5 @@ fn check_budgets_keep_their_units(service: &mut Service, parties: &Value) {
     assert_refused(service, renewal("four", "three", budget("gauss", 1, None)), "has the unit rho");
     accept(service, &renewal("four", "three", budget("privacy", 1, None)), &["alice", "bob"]);
     assert_refused(service, extension("four", budget("privacy", 2, rho)), "has no unit (epsilon)");
+    accept(service, &renewal("five", "four", budget("privacy", 2, rho)), &["alice", "bob"]);
 }

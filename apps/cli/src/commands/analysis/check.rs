@@ -83,7 +83,6 @@ impl CheckedAnalysis {
             smallest_group: args.smallest_group.as_deref().unwrap_or_default(),
         };
         let analysis = tables.compose(draft).map_err(CliError::Usage)?;
-        args.check_unit(analysis.language)?;
         let budgets = session.budgets(&args.contract).await?;
 
         let values = analysis.default_values();

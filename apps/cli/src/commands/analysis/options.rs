@@ -6,7 +6,6 @@ use crypto::shell_word;
 use toolkit::error::{Result, argument};
 use workflows::{
     analyses::{MAX_TITLE_CHARS, clean_title, parameter_uses},
-    answers::Language,
     jobs::split_assignment,
 };
 
@@ -24,12 +23,9 @@ pub(crate) struct AnalysisArgs {
     /// Title of the analysis and of its answers
     #[arg(long, value_name = "TEXT", value_parser = parse_title)]
     pub(super) title: Option<String>,
-    /// What each answer charges to a privacy budget in rho [default: 0.02]
+    /// What each answer charges to each privacy budget [default: 0.02]
     #[arg(long, value_name = "AMOUNT")]
     rho: Option<String>,
-    /// What each answer charges to a privacy budget in epsilon [default: 0.5]
-    #[arg(long, value_name = "AMOUNT", conflicts_with = "rho")]
-    epsilon: Option<String>,
     /// Hide groups that may contain fewer people than this [default: 10]
     #[arg(long, value_name = "N")]
     pub(super) smallest_group: Option<String>,
@@ -54,19 +50,7 @@ impl AnalysisArgs {
 
     /// Returns the charge for each answer, or an empty string for the default.
     pub(super) fn amount(&self) -> &str {
-        self.rho.as_deref().or(self.epsilon.as_deref()).unwrap_or_default()
-    }
-
-    /// Fails if the charge was given in another unit than `language` uses.
-    pub(super) fn check_unit(&self, language: Language) -> Result {
-        let other = if language == Language::People1 { &self.rho } else { &self.epsilon };
-        let unit = super::text::unit(language);
-        match other {
-            Some(_) => {
-                Err(argument!("the privacy budget of these tables is measured in {unit}. Set the cost with --{unit}"))
-            }
-            None => Ok(()),
-        }
+        self.rho.as_deref().unwrap_or_default()
     }
 
     /// Formats `cgs query VERB` with these options.
@@ -77,7 +61,6 @@ impl AnalysisArgs {
             ("name", self.name.as_slice()),
             ("title", self.title.as_slice()),
             ("rho", self.rho.as_slice()),
-            ("epsilon", self.epsilon.as_slice()),
             ("smallest-group", self.smallest_group.as_slice()),
             ("parameter", self.parameter.as_slice()),
             ("unit", self.unit.as_slice()),

@@ -7,18 +7,10 @@ use crypto::shell_word;
 use itertools::Itertools;
 use strict_input::amount::Amount;
 use toolkit::output::{Table, one_line, point_at};
-use workflows::{
-    analyses::{
-        Accuracy, Analysis, AnalysisMistake, Bound, BoundKind,
-        cost::{BudgetTotal, describe_charge},
-    },
-    answers::Language,
+use workflows::analyses::{
+    Accuracy, Analysis, AnalysisMistake, Bound, BoundKind,
+    cost::{BudgetTotal, describe_charge},
 };
-
-/// Returns the unit in which a language charges privacy budgets.
-pub(super) fn unit(language: Language) -> &'static str {
-    if language == Language::People1 { "epsilon" } else { "rho" }
-}
 
 /// Describes what one answer charges, if anything.
 pub(super) fn cost<'a>(

@@ -107,7 +107,7 @@ impl PresetArgs {
         terms.limits.extend(signers.iter().unique().map(|id| Limit::for_countersigner(id)));
         if self.purpose == Some(PurposeChoice::Queries) {
             if terms.budgets.is_empty() {
-                terms.budgets.extend(default_budget::with_total(default_budget::TOTAL, false));
+                terms.budgets.extend(default_budget::with_total(default_budget::TOTAL));
             }
             let reviewers = terms.results.as_ref().map(|results| results.reviewers.clone());
             for budget in terms.budgets.iter_mut().filter(|budget| budget.owners.is_none()) {

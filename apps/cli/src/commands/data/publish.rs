@@ -127,11 +127,6 @@ pub(super) async fn announce(
     context: &Context,
 ) -> Result<bool> {
     context.note(describe(table, published));
-    if let Some(warning) = table.version_warning()
-        && !workflows::analyses::supports_people_3(session, contract).await?
-    {
-        context.note(format!("warning: {warning}"));
-    }
     if published.is_none() {
         join_key::confirm(table, contract, session, context).await?;
     }

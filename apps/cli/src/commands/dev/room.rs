@@ -14,7 +14,7 @@ use toolkit::{
 /// Default parties, added if fewer than two are specified, so that one party can ask about another party's rows.
 const DEFAULT_PARTIES: [&str; 2] = ["ada", "birch"];
 /// The budget to use if none is specified. The web UI suggests this budget for each table.
-const DEFAULT_BUDGET: &str = "privacy of people: 8; only approved analyses";
+const DEFAULT_BUDGET: &str = "privacy of people: rho 1; only approved analyses";
 
 const CONTRACT_TEXT: &str = "\
 Each party describes a table of records about people. A clean room joins the tables and answers questions about them.

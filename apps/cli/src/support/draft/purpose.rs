@@ -7,8 +7,7 @@ use toolkit::error::Result;
 use workflows::{
     CurrentText, DraftDetails,
     check::unless_refused,
-    purpose::{MissingTerm, Purpose, as_line},
-    terms::default_budget,
+    purpose::{Purpose, as_line},
 };
 
 use super::TextTarget;
@@ -46,12 +45,7 @@ impl TextTarget<'_> {
         let Some(purpose) = details.purpose else {
             return Ok(notes);
         };
-        let needs_budget = purpose.check_terms(details.terms.as_ref()) == Err(MissingTerm::Budget);
-        let is_epsilon = match replaced.filter(|_| needs_budget) {
-            Some(replaced) => default_budget::is_in_epsilon(self.session, &replaced).await? == Some(true),
-            None => false,
-        };
-        notes.extend(complete_terms(purpose, &mut details.terms, is_epsilon)?);
+        notes.extend(complete_terms(purpose, &mut details.terms)?);
         Ok(notes)
     }
 

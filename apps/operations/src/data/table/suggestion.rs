@@ -7,7 +7,7 @@ use toolkit::{
     error::{CliError, Result, argument, usage},
     new_file::InterruptibleWork,
 };
-use workflows::{analyses::supports_people_3, tables::contract_key, terms::in_force};
+use workflows::{tables::contract_key, terms::in_force};
 
 use super::{to_cli_error, with_progress};
 use crate::data::{Original, copy::IoLocation};
@@ -44,10 +44,7 @@ pub async fn suggest(
     let budget = budget.ok_or_else(|| {
         usage!("{contract} has no privacy budget for your data, so queries cannot use it. Add one in its next version")
     })?;
-    let mut found = read(original, options, contract_key(service, contract).await?, u64::MAX).await?;
-    if !supports_people_3(service, contract).await? {
-        found.restrict_to_people_2();
-    }
+    let found = read(original, options, contract_key(service, contract).await?, u64::MAX).await?;
     let data = format!("{}/{name}", owner_name(&service.members().await?, me));
     let table = found.table(&data, &budget.name);
     let table = table.ok_or_else(|| unknown_person_error(&found, &original.place()))?;

@@ -34,7 +34,7 @@ pub(super) fn examples(tables: &AvailableTables) -> Vec<Example> {
     usable.sort_by_key(|table| table.table.rows != Rows::One);
     let columns = ColumnRef::all(&usable);
     let first = |topic| {
-        let example = |column: &ColumnRef<'_>| Example::new(topic, *column, takes_sql(tables, column.table));
+        let example = |column: &ColumnRef<'_>| Example::new(topic, *column, takes_sql(tables));
         columns.iter().find_map(example)
     };
     let topics = [Topic::Categories, Topic::Months, Topic::Bands, Topic::Parameter];

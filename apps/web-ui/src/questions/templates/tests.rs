@@ -2,15 +2,12 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use workflows::{
-    analyses::{Draft, is_sql},
-    tables::TableState,
-};
+use workflows::{analyses::Draft, tables::TableState};
 
 use super::*;
 
-/// Returns tables for tests, with all of them on a budget in rho or all on a budget in epsilon.
-pub(in crate::questions) fn sample_tables(language: Language, names: &[&str]) -> AvailableTables {
+/// Returns tables for tests, which share one budget in rho.
+pub(in crate::questions) fn sample_tables(names: &[&str]) -> AvailableTables {
     let day = json!({"type": "date", "least": "2025-01-01", "most": "2025-12-31"});
     let described = |name: &&str| {
         let (rows, columns) = match *name {
@@ -34,10 +31,10 @@ pub(in crate::questions) fn sample_tables(language: Language, names: &[&str]) ->
         });
         ((*name).to_owned(), table)
     };
-    available(language, names.iter().map(described).collect())
+    available(names.iter().map(described).collect())
 }
 
-fn available(language: Language, descriptions: BTreeMap<String, Value>) -> AvailableTables {
+fn available(descriptions: BTreeMap<String, Value>) -> AvailableTables {
     let described = |(name, table): (String, Value)| DescribedTable {
         document: format!("trial.{name}"),
         name,
@@ -47,12 +44,14 @@ fn available(language: Language, descriptions: BTreeMap<String, Value>) -> Avail
         table: serde_json::from_value(table).unwrap(),
         versions: Vec::new(),
     };
-    AvailableTables {
-        lacks_show_lines: false,
-        rho_language: if language == Language::People2 { language } else { Language::People3 },
-        all: descriptions.into_iter().map(described).collect(),
-        rho_budgets: (language != Language::People1).then(|| "privacy".to_owned()).into_iter().collect(),
-    }
+    AvailableTables { all: descriptions.into_iter().map(described).collect(), rho_budgets: ["privacy".into()].into() }
+}
+
+/// Gives the first table a column named `person`, with which the templates cannot use SQL.
+fn without_sql(mut tables: AvailableTables) -> AvailableTables {
+    let day = json!({"type": "date", "least": "2025-01-01", "most": "2025-12-31"});
+    tables.all[0].table.columns.insert("person".into(), serde_json::from_value(day).unwrap());
+    tables
 }
 
 /// Returns each template's name with its title and text, or with the reason why it has none.
@@ -69,7 +68,6 @@ fn outcomes(tables: &AvailableTables) -> Vec<String> {
 fn templates_are_the_recorded_queries() {
     #[derive(Deserialize)]
     struct Case {
-        language: Language,
         tables: BTreeMap<String, Value>,
         queries: Vec<String>,
     }
@@ -77,11 +75,10 @@ fn templates_are_the_recorded_queries() {
     let cases: Vec<Case> = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
     let mut differences = Vec::new();
     for case in cases {
-        let tables = available(case.language, case.tables);
+        let tables = available(case.tables);
         let offered = templates(&tables, None).into_iter().filter_map(|template| template.choices.ok());
         let all = offered.chain([count(&tables, &tables.all[0])]);
         let queries: Vec<String> = all.map(|fields| fields.value("text").to_owned()).collect();
-        assert!(case.language == Language::People3 || !queries.iter().any(|text| is_sql(text)));
         if queries != case.queries {
             differences.push(queries);
         }
@@ -92,7 +89,7 @@ fn templates_are_the_recorded_queries() {
 #[test]
 fn templates_follow_from_descriptions_and_propose_no_bound() {
     assert_eq!(
-        outcomes(&sample_tables(Language::People2, &["calls", "claims", "patients", "stays"])),
+        outcomes(&without_sql(sample_tables(&["calls", "claims", "patients", "stays"]))),
         [
             "Overlap: Overlap of patients with claims\npeople in patients\nby claims",
             "Conversion: Conversion from stays to claims\npeople in stays\n\
@@ -109,13 +106,10 @@ fn templates_follow_from_descriptions_and_propose_no_bound() {
 
 #[test]
 fn unavailable_templates_come_last_and_say_why() {
-    let epsilon = outcomes(&sample_tables(Language::People1, &["claims", "stays"]));
-    assert!(epsilon[1].ends_with("then claims within 30 days"), "{epsilon:?}");
-    assert!(epsilon[2].starts_with("Spend by segment: It needs SQL"), "{epsilon:?}");
-    assert_eq!(epsilon[3], format!("Readmission: {NEEDS_RHO}"));
-    assert_eq!(epsilon[4], format!("Distribution of totals: {NEEDS_RHO}"));
+    let totals = outcomes(&without_sql(sample_tables(&["claims", "stays"])));
+    assert!(totals[4].starts_with("Spend by segment: It needs SQL"), "{totals:?}");
 
-    let mut tables = sample_tables(Language::People2, &["calls", "patients"]);
+    let mut tables = without_sql(sample_tables(&["calls", "patients"]));
     assert!(outcomes(&tables)[2].starts_with("Overlap: No two tables can be joined."));
     tables.all[0].state = TableState::Paused;
     let alone = outcomes(&tables);
@@ -125,7 +119,7 @@ fn unavailable_templates_come_last_and_say_why() {
 
 #[test]
 fn spend_avoids_a_join_that_multiplies_rows() {
-    let mut tables = sample_tables(Language::People3, &["claims", "patients"]);
+    let mut tables = sample_tables(&["claims", "patients"]);
     tables.all[0].table.columns.retain(|name, _| name != "kind");
     tables.all[1].table.columns.retain(|name, _| name == "ward");
     assert!(outcomes(&tables).iter().any(|said| said.contains("JOIN claims USING (person)")));
@@ -138,29 +132,26 @@ fn draft(text: &str) -> Draft<'static> {
 }
 
 #[test]
-fn budget_unit_decides_language_and_default_charge() {
+fn analysis_has_a_default_charge() {
     let text = "people in patients and claims";
-    for (language, amount) in [(Language::People1, 500), (Language::People2, 20), (Language::People3, 20)] {
-        let tables = sample_tables(language, &["patients", "claims", "stays"]);
-        let expected = json!({
-            "title": "Analysis of claims and patients", "language": language, "text": text,
-            "smallestGroup": 10, "amounts": {"privacy": amount},
-        });
-        assert_eq!(json!(tables.compose(draft(text)).unwrap()), expected);
-        let why = tables.compose(Draft { amount: "0", ..draft(text) }).unwrap_err();
-        assert!(why.contains("The privacy budget for each answer"), "{why}");
-    }
+    let tables = sample_tables(&["patients", "claims", "stays"]);
+    let expected = json!({
+        "title": "Analysis of claims and patients", "language": "people_3", "text": text,
+        "smallestGroup": 10, "amounts": {"privacy": 20},
+    });
+    assert_eq!(json!(tables.compose(draft(text)).unwrap()), expected);
+    let why = tables.compose(Draft { amount: "0", ..draft(text) }).unwrap_err();
+    assert!(why.contains("The privacy budget for each answer"), "{why}");
 }
 
 #[test]
-fn typed_text_charges_only_its_tables_in_one_unit() {
-    let mut tables = sample_tables(Language::People2, &["patients", "claims"]);
+fn typed_text_charges_only_its_tables_in_rho() {
+    let mut tables = sample_tables(&["patients", "claims"]);
     tables.all[1].table.budget = "older".into();
     let analysis = tables.compose(draft("people in claims\ncount claims, up to 5")).unwrap();
-    assert_eq!(analysis.language, Language::People2);
     assert_eq!(json!(analysis.amounts), json!({"privacy": 20}));
     let why = tables.compose(draft("people in patients\ncount claims, up to 5")).unwrap_err();
-    assert!(why.contains("in rho for claims, but in epsilon for patients"), "{why}");
+    assert!(why.contains("“older” of patients has no unit"), "{why}");
     let why = tables.compose(draft("people in patient")).unwrap_err();
     assert!(why.contains("tables, which are claims and patients"), "{why}");
 }

@@ -74,19 +74,12 @@ def check_asker(analysis: Mapping[str, Any], asker: str | None) -> None:
 
 
 def check_units(contract: Contract, analysis: Mapping[str, Any], status: int) -> None:
-    """Refuses an analysis in a language of the query engine if it charges a budget with the wrong unit."""
+    """Refuses an analysis in the language of the query engine if it charges a budget with the wrong unit."""
     for name in sorted(contract.budgets.keys() & (analysis.get("amounts") or {})):
-        unit = contract.budget_units.get(name)
-        if analysis.get("language") == "people_1" and unit is not None:
+        if analysis.get("language") == "people_3" and contract.budget_units.get(name) != "rho":
             message = (
-                f"Budget '{name}' is measured in {unit}, but people_1 charges epsilon. Write the analysis in people_3, "
-                "or charge a budget without a unit."
-            )
-            raise RefusalError(status, "BudgetUnitMismatch", message)
-        if (language := analysis.get("language")) in ("people_2", "people_3") and unit != "rho":
-            message = (
-                f"Budget '{name}' is not measured in rho, which {language} charges. Write the analysis in people_1, or "
-                "add a budget with the unit rho in a new version of the contract."
+                f"Budget '{name}' is not measured in rho, which people_3 charges. Replace the contract with one that "
+                "measures it in rho."
             )
             raise RefusalError(status, "BudgetUnitMismatch", message)
 

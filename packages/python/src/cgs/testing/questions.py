@@ -35,7 +35,7 @@ FAILURES = (
     "InputReplaced",
 )
 OPEN = ("Asked", "Begun")
-OPT_IN = ("people_2", "people_3", *JOB_LANGUAGES)
+OPT_IN = ("people_3", *JOB_LANGUAGES)
 """The languages whose questions go only to clean rooms that ask for them."""
 
 
@@ -132,7 +132,7 @@ class Questions:
         listed = request.query.get("languages")
         languages = listed.removesuffix(",").split(",") if listed else []
         if not all(map(NAME.fullmatch, languages)):
-            message = "languages must be a comma-separated list of language names, such as people_1,people_2"
+            message = "languages must be a comma-separated list of language names, such as people_3,job_2"
             raise RefusalError(400, "InvalidQueryParameterValue", message)
 
         def is_offered(language: str) -> bool:

@@ -13,7 +13,7 @@ const BIRCH: Reviewer = |world| &world.birch;
 impl World {
     /// Makes Ada and Birch reviewers, in a contract that is accepted at `level`.
     fn ordered(level: u64, recipients: &[Reviewer], first: &[Reviewer]) -> Self {
-        let mut world = Self::new();
+        let mut world = Self::with_analysis(|_| json!({"language": "sql"}));
         world.switch_to_level(level);
         world.tx.put(ACCEPTED_CONTRACTS, "c", r#"{"data":1}"#);
         let ids = |members: &[Reviewer]| Vec::from_iter(members.iter().map(|member| member(&world).id.clone()));

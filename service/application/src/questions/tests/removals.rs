@@ -290,7 +290,7 @@ fn d172_owner_that_returns_after_its_removal_does_not_reopen_answers() {
 }
 
 fn cheap() -> Value {
-    json!({"amounts": {"privacy": 100}})
+    json!({"language": "people_3", "amounts": {}})
 }
 
 #[test]

@@ -82,6 +82,47 @@ fn each_language_charges_only_its_own_unit() {
 }
 
 #[test]
+fn d225_retired_languages_are_refused_before_any_charge() {
+    const ENDED: (u16, &str) = (403, "AnalysisEnded");
+    for (language, unit) in [("people_1", None), ("people_2", Some("rho"))] {
+        let mut world = World::in_language(language);
+        world.set_unit(unit);
+        world.ask("waiting", 60).unwrap();
+        world.set_level("9");
+        assert_eq!(refused(world.draft(&json!({ "language": language }))), (400, "InvalidAnalysis"));
+        assert_eq!(refused(world.begin("waiting")), ENDED);
+        assert_eq!(refused(world.ask("new", 60)), ENDED);
+        let totals = charges::budget_totals(&mut world.tx, "c").unwrap();
+        assert!(totals[0].1.is_zero());
+    }
+}
+
+#[test]
+fn d226_budget_that_moves_to_rho_counts_the_spent_epsilon() {
+    let in_rho = json!({"name": "privacy", "most": 10_000, "unit": "rho"});
+    // Half the square is the smaller bound below epsilon 2.
+    for (epsilon, left) in [(1000, 9000), (8000, 1500)] {
+        let mut world = World::in_language("people_3");
+        world.set_level("9");
+        world.draft_successor("features budgets.unit movesToRho", &in_rho).unwrap();
+        assert_eq!(refused(world.draft_successor("features budgets.unit", &in_rho)), (400, "InvalidTerms"));
+
+        let first = json!({"terms": {"budgets": [{"name": "privacy", "most": 8000}]}, "replacedBy": "c"});
+        world.tx.put(CONTRACT_TERMS, "first", first.to_string());
+        let key = records::composite_key("first", r#"["budget","privacy"]"#);
+        records::USAGE.put(&mut world.tx, &key, &json!({ "spent": epsilon }));
+        world.change_terms(|terms| {
+            terms["replaces"] = "first".into();
+            terms["budgets"] = json!([in_rho]);
+        });
+        for (id, left) in [("q", left), ("r", left - 500)] {
+            world.ask(id, 60).unwrap();
+            assert_eq!(world.begin(id).unwrap()["left"], json!({ "privacy": left }));
+        }
+    }
+}
+
+#[test]
 fn people_3_needs_upgraded_nodes_and_a_clean_room_that_asks_for_it() {
     let mut world = World::in_language("sql");
     world.set_level("4");
