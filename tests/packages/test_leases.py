@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from scripted import refusal, sidecar
+from scripted import sidecar
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -36,14 +36,6 @@ with FakeCleanRoom(analyses={"job": {"language": "job_2", "text": "pass"}}) as f
     print(refusal(second.renew))
 """
 
-WITHOUT_LEASES = """
-from cgs import CleanRoom
-question = next(CleanRoom().questions(runner="a" * 32))
-print(question.claim())
-question.release()
-question.answer(1)
-"""
-
 
 def test_runner_that_lost_a_claim_soon_takes_over(installed: tools.Installed, tmp_path: Path) -> None:
     assert installed.run(LEASES, "python", tmp_path, {}).splitlines() == [
@@ -51,15 +43,6 @@ def test_runner_that_lost_a_claim_soon_takes_over(installed: tools.Installed, tm
         "Lease(attempt=2, started=1) LeaseLost LeaseLost",
         "QuestionCancelled",
     ]
-
-
-def test_older_sidecar_or_service_gives_no_lease(installed: tools.Installed, tmp_path: Path) -> None:
-    texts = dict.fromkeys(["id", "contractId", "analysis", "digest", "by", "time", "state"], "r")
-    listed = json.dumps({"value": [{**texts, "parameters": {}}]}).encode()
-    for status, code in [(404, "ResourceNotFound"), (400, "UpgradeIncomplete")]:
-        with sidecar((200, listed), (status, refusal(code)), (200, b"")) as played:
-            assert installed.run(WITHOUT_LEASES, "python", tmp_path, played.settings) == "None\n"
-        assert played.seen[2:] == [("POST", "/questions/r/answer", b'{"answer": 1}')]
 
 
 def test_spark_runner_takes_runs_in_the_order_of_the_service(installed: tools.Installed, tmp_path: Path) -> None:

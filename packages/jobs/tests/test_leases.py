@@ -69,18 +69,6 @@ def test_second_runner_takes_over_only_after_the_lease_expires(setup, monkeypatc
     assert (setup.manifest(run)["outcome"], len(setup.contract.charges)) == ("succeeded", 1)
 
 
-def test_runner_counts_attempts_itself_if_the_service_has_no_leases(setup, monkeypatch):
-    monkeypatch.setattr(Question, "claim", lambda _: None)
-    monkeypatch.setattr(runner, "execute", die)
-    setup.approve()
-    run = setup.fake.ask(NAME)
-    for _ in range(runner.MAX_ATTEMPTS):
-        with pytest.raises(SystemExit):
-            setup.serve()
-    setup.serve()
-    assert setup.manifest(run)["outcome"] == "runner_error"
-
-
 def test_run_waits_at_a_release_limit(setup, monkeypatch):
     def refuse(*_arguments, **_options):
         raise Refused("LimitReached", "The contract allows one release")

@@ -29,15 +29,14 @@ MAX_OUTAGE_SECONDS = 600.0
 class ConsentWatch:
     """Has the service confirm a run at intervals, in a thread so that the script's supervisor never waits for it."""
 
-    def __init__(self, confirm: Callable[[], object] | None) -> None:
+    def __init__(self, confirm: Callable[[], object]) -> None:
         self._confirm = confirm
         self._confirmed = time.monotonic()
         self._refusal: Refused | None = None
         self._ended = threading.Event()
 
     def __enter__(self) -> Self:
-        if self._confirm:
-            threading.Thread(target=self._keep, args=(self._confirm,), daemon=True).start()
+        threading.Thread(target=self._keep, daemon=True).start()
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -47,14 +46,14 @@ class ConsentWatch:
         """Raises `RunStoppedError` if the run must stop. It sends no request."""
         if self._refusal is not None:
             raise RunStoppedError(str(self._refusal))
-        if self._confirm and time.monotonic() - self._confirmed > MAX_OUTAGE_SECONDS:
+        if time.monotonic() - self._confirmed > MAX_OUTAGE_SECONDS:
             raise RunStoppedError(f"the service has not confirmed consent for {MAX_OUTAGE_SECONDS:.0f} s")
 
-    def _keep(self, confirm: Callable[[], object]) -> None:
+    def _keep(self) -> None:
         waiting = WaitLog("cannot confirm consent to the current run")
         while not self._ended.wait(RENEWAL_SECONDS):
             try:
-                confirm()
+                self._confirm()
             except CgsError as why:
                 if isinstance(why, Refused) and not is_outage(why):
                     self._refusal = why
@@ -69,24 +68,18 @@ class Lease(ConsentWatch):
     """Claims a run, and keeps renewing the claim."""
 
     def __init__(self, question: Question) -> None:
-        self.is_held = question.claim() is not None
-        """False if the service or the sidecar predates leases. A run is then neither exclusive nor stoppable."""
+        question.claim()
         self._question = question
-        super().__init__(self.confirm if self.is_held else None)
+        super().__init__(self.confirm)
 
     def confirm(self) -> None:
         """Has the service check the consent to the contract, the job and each input of a started run."""
-        if self.is_held:
-            self._question.renew()
-        else:
-            # A repeated `begin` counts nothing.
-            self._question.begin()
+        self._question.renew()
 
     def release(self, code: str | None) -> None:
         """Offers an unfinished run to the other runners. If this fails, the lease expires instead."""
-        if self.is_held:
-            with suppress(CgsError):
-                self._question.release(code)
+        with suppress(CgsError):
+            self._question.release(code)
 
 
 def once_countersigned(checkpoint: Callable[[], None], send: Callable[[], T]) -> T:

@@ -242,11 +242,6 @@ class JobRoom:
         return runtime.sandbox
 
     def _run(self, question: Question, job: Job, lease: Lease, sandbox: Sandbox) -> None:
-        if job.private_outputs and not lease.is_held:
-            raise ObstacleError("SidecarOutdated", "The operator must upgrade the sidecar to encrypt private outputs.")
-        if question.is_begun and not lease.is_held:
-            # While consent is withdrawn, the run must wait without using up its attempts.
-            begin(question, job)
         with self._workspace.run_directory() as directory:
             archive = directory / "archive.tar"
             store = self._store(question, job, lease, archive)
@@ -307,8 +302,6 @@ class JobRoom:
         once_countersigned(lease.checkpoint, lambda: begin(question, job))
         about = {"run": question.id, "job": question.analysis, "inputs": versions}
         self._room.event({**about, "message": "The clean room is executing the script."}, id="jobs-run")
-        if not lease.is_held:
-            self._workspace.count_attempt(question.id)
         log.info("executing run %s of %s", question.id, question.analysis)
 
     def _execute(

@@ -30,8 +30,6 @@ GROUP_FORMING = "GroupForming"
 SPARK_LANGUAGE = "job_3"
 CLAIMED_PAUSE = 1.0
 RENEWAL_TIMEOUT = 10.0
-NO_LEASES = frozenset({"ResourceNotFound", "UpgradeIncomplete"})
-"""The codes with which a sidecar or service that predates leases refuses a claim."""
 
 
 @dataclass(frozen=True)
@@ -123,19 +121,16 @@ class Question:
         """Returns id, analysis and values."""
         return f"Question({self.id!r}, {self.analysis!r}, {self.parameters!r})"
 
-    def claim(self) -> Lease | None:
+    def claim(self) -> Lease:
         """Reserves a job's run for the `runner` that was passed to `CleanRoom.questions`. A claim counts no run.
 
-        Returns `None` if the sidecar or the service is too old for leases. Raises `Refused` with the code
-        `QuestionClaimed` if another runner holds the run.
+        Raises `Refused` with the code `QuestionClaimed` if another runner holds the run.
         """
         if self._runner is None:
             raise ValueError("to claim a query, pass `runner` to `CleanRoom.questions`")
         try:
             found = self._sidecar.ask("POST", path("questions", self.id, "claim"), {"runner": self._runner}).value
         except Refused as why:
-            if why.code in NO_LEASES:
-                return None
             self._is_claimed_elsewhere = why.code == CLAIMED
             raise
         lease = Lease(get(found, "attempt", int), get(found, "started", int))
