@@ -48,11 +48,18 @@ FILES = {
     "clock.py": "import time\nprint(time.time())\n",
     "variables.py": "import json, os\nprint(json.dumps(dict(os.environ)))\n",
 }
+WRITE_PARQUET = """
+import pandas
+for name in ("patients", "claims"):
+    pandas.read_csv(f"{name}.csv").to_parquet(f"{name}.parquet")
+"""
 #: The module `cgs_job` for the training outside cgs.
 PLAIN_JOB_MODULE = """
 from pathlib import Path
-inputs = {name: Path(f"{name}.csv") for name in ("patients", "claims")}
+import pandas
 outputs = Path("plain")
+def table(name, classic):
+    return pandas.read_parquet(f"{name}.parquet")
 """
 
 
@@ -129,7 +136,7 @@ def approve_training(parties: Parties, count: int) -> None:
     people = tables["generate_people"](count, random.Random(7))
     for party, file, columns in (("ada", "patients.csv", "PATIENT_COLUMNS"), ("birch", "claims.csv", "CLAIM_COLUMNS")):
         tables["write_table"](file, tables[columns], people)
-        parties.cgs(party, "data", "provide", "trial", file, "--to", os.environ["CGS_DATA_DIR"])
+        parties.cgs(party, "data", "provide", "trial", file, "--table", "--to", os.environ["CGS_DATA_DIR"])
     options = "--main train.py --input ada/patients --input birch/claims --private-output model.json=birch:200KiB"
     approve(parties, "training", "project", options.split())
 
@@ -168,6 +175,7 @@ def measure_training(parties: Parties, runs: int) -> None:
     print("| people | plain, s | job, s | lowest ratio | median | highest |\n|---|---|---|---|---|---|")
     for count in TRAINING_PEOPLE:
         approve_training(parties, count)
+        subprocess.run([python, "-c", WRITE_PARQUET], env=environment, check=True)
         # The first pair fills the page cache, and the plain process's font cache.
         pairs = [measure_pair() for _ in range(runs + 1)][1:]
         medians = " | ".join(f"{statistics.median(seconds):.2f}" for seconds in zip(*pairs, strict=True))

@@ -25,8 +25,8 @@ RUN_SECONDS = 60.0
 BACKGROUND = "element => getComputedStyle(element).backgroundColor"
 MARKUP = "<img class=planted src=x>"
 SCRIPT = f"""\
-import csv, cgs_job  # {MARKUP} \u202e
-ages = [int(row["age"]) for row in csv.DictReader(cgs_job.inputs["patients"].open())]
+import cgs_job  # {MARKUP} \u202e
+ages = cgs_job.table("patients").age.tolist()
 count = sum(age >= cgs_job.parameters["age"] for age in ages)
 (cgs_job.outputs / "count.csv").write_text(f"group,people\\n{MARKUP},{{count}}\\n")
 (cgs_job.outputs / "<i>.html").write_text("{MARKUP}")

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 # Prints what comes of each call.
 SCENARIO = """
-import base64, json, sys
+import base64, glob, json, os, sys
 from cgs import CgsError, CleanRoom, Member
 
 room, ada = CleanRoom(wait=5), Member(wait=5)
@@ -42,7 +42,8 @@ say(lambda: room.store_secret("found", ""))
 say(lambda: room.store_secret("found", "x" * 25601))
 say(lambda: str(room.secret(room.store_secret("found", "x"))))
 say(lambda: room.read("ada/patients"))
-say(lambda: room.read("ada/patients", file="patients.age"))
+stored = glob.glob(os.environ.get("CGS_DATA_DIR", ".") + "/patients.*age") or ["patients.age"]
+say(lambda: room.read("ada/patients", file=os.path.basename(stored[0])))
 say(lambda: room.read("ada/none"))
 say(lambda: room.read("patients"))
 say(lambda: room.read("ada/password"))

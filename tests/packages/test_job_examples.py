@@ -109,11 +109,11 @@ def test_guide_script_shows_no_amounts_when_one_cell_is_text(tmp_path: Path) -> 
     (tmp_path / "a.csv").write_text("person,ward,age\n" + "".join(f"{n},heart,71\n" for n in range(40)))
     (tmp_path / "b.csv").write_text("person,amount\n" + "".join(f"{n},1037.25\n" for n in range(39)) + "39,pending\n")
     line = "job try wards.py --input ada/patients=a.csv --input birch/claims=b.csv --set youngest=60"
-    output = tools.run([tools.CGS, *line.split()], tmp_path, code=1)
+    output = tools.run([tools.CGS, *line.split(), "--raw"], tmp_path, code=1)
     assert 'column "amount" holds numbers' in output
     assert "--table" in output
     assert "1037.25" not in output
-    output = tools.run([tools.CGS, *line.split(), "--table"], tmp_path, code=1)
+    output = tools.run([tools.CGS, *line.split()], tmp_path, code=1)
     assert "amount" in output and "line 41" in output
     assert "1037.25" not in output and not (tmp_path / "job-output/outputs").exists()
 

@@ -106,21 +106,6 @@ def test_try_and_run_give_the_same_files(ada: Author) -> None:
     assert "would publish it" in ada.cgs("job try study --input ada/model=study/steps", ARGUMENTS)
 
 
-def test_script_that_opens_its_archive_still_gets_a_tar_file(ada: Author) -> None:
-    script = "import cgs_job, tarfile\nprint(sorted(tarfile.open(cgs_job.inputs['costs']).getnames()))"
-    write(ada.directory, {"packed.py": script})
-    names = "['sample', 'sample/2026', 'sample/2026/b.txt', 'sample/a.txt']"
-    assert names in ada.cgs("job try packed.py --input ada/costs=sample")
-    propose = "job propose trial packed.py --input ada/costs"
-    assert "gets tar files" in ada.cgs(propose)
-    ada.cgs("job approve trial packed")
-    ada.cgs("job run trial packed --wait")
-    runs = json.loads(ada.cgs("job list trial --output json"))["runs"]
-    [run] = [run["id"] for run in runs if run["id"].startswith("packed")]
-    assert names in ada.cgs(f"result review trial {run}")
-    assert "directory inputs/costs" in ada.cgs(f"{propose} --environment ml")
-
-
 @pytest.mark.parametrize(
     ("files", "expected"),
     [
@@ -140,7 +125,7 @@ def test_faulty_code_is_not_proposed(ada: Author, tmp_path: Path, files: dict[st
     assert "main" not in [job["name"] for job in json.loads(ada.cgs("job list trial --output json"))["jobs"]]
 
 
-def test_plain_script_suits_any_runner_until_one_has_announced_itself(ada: Author) -> None:
+def test_libraries_are_locked_before_any_runner_has_announced_itself(ada: Author) -> None:
     write(ada.directory, {"early.json": "{}", "rows.csv": "n\n1\n", "early.py": "print(1)", "late.py": "import torch"})
     ada.cgs("contract create early --file early.json --party ada --reviewer ada --recipient ada")
     ada.cgs("contract propose early --vote")
@@ -148,8 +133,7 @@ def test_plain_script_suits_any_runner_until_one_has_announced_itself(ada: Autho
     ada.cgs("data encrypt rows.csv --key rows.key")
     ada.cgs("data grant early rows --key rows.key")
     propose = "job propose early early.py --input ada/rows"
-    assert "whichever libraries" in ada.cgs(propose)
-    assert "Environment: standard" in ada.cgs(f"{propose} --environment standard")
+    assert "Environment: standard" in ada.cgs(propose)
     assert "torch" in ada.cgs("job propose early late.py --input ada/rows", REFUSED)
 
 

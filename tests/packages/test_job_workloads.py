@@ -62,9 +62,9 @@ class Study:
         """Runs a command as a member, and returns its output and its notes."""
         return tools.run([tools.CGS, "--profile", member, *words], self.directory, self.trial.settings)
 
-    def provide(self, owner: str, path: Path) -> None:
+    def provide(self, owner: str, path: Path, *options: str) -> None:
         """Grants a file or a directory under its own name."""
-        self.cgs(owner, "data", "provide", "trial", path, "--to", self.trial.about["data"])
+        self.cgs(owner, "data", "provide", "trial", path, *options, "--to", self.trial.about["data"])
 
     def run(self, source: Path, options: str) -> Opened:
         """Proposes, approves and runs a job, which must succeed, and has both parties review and open the output."""
@@ -178,8 +178,8 @@ def test_sql_joins_csv_and_parquet_directories(study: Study, installed: tools.In
         write_rows(tmp_path / f"impressions/day-{day}.csv", "person,clicks", ((person, 1) for person in people))
     write_rows(tmp_path / "purchases.csv", "person,year,amount", ((one, 2025 + one % 2, one) for one in range(200)))
     tools.run([installed.python, "-c", WRITE_PARQUET], tmp_path)
-    study.provide("ada", tmp_path / "impressions")
-    study.provide("birch", tmp_path / "purchases")
+    study.provide("ada", tmp_path / "impressions", "--table")
+    study.provide("birch", tmp_path / "purchases", "--table")
     opened = study.run(WORKLOADS / "audience.sql", "--input ada/impressions --input birch/purchases")
     assert read_numbers(opened.shared("result.csv")) == {"2025": sum(range(0, 100, 2)), "2026": sum(range(1, 100, 2))}
 

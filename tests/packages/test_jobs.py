@@ -166,9 +166,10 @@ def parties(installed: tools.Installed, tmp_path_factory: pytest.TempPathFactory
     """Runs one service for all tests, which find no Java."""
     assert installed.python.exists()
     directory = tmp_path_factory.mktemp("jobs")
-    (directory / "patients.csv").write_text("name\nAnn Secret\nBo\nCy\n")
-    (directory / "claims.csv").write_text("amount\n10\n20\n")
-    data = ["--data", "ada/patients=patients.csv", "--data", "birch/claims=claims.csv"]
+    # Under these names, the files stay raw.
+    (directory / "patients.txt").write_text("name\nAnn Secret\nBo\nCy\n")
+    (directory / "claims.txt").write_text("amount\n10\n20\n")
+    data = ["--data", "ada/patients=patients.txt", "--data", "birch/claims=claims.txt"]
     (directory / "wards").mkdir()
     (directory / "wards/1.csv").write_text("beds\n7\n")
     data += ["--parts", "--data", "ada/wards=wards"]
@@ -235,9 +236,14 @@ def test_folder_is_one_input_for_jobs_and_libraries(parties: Consortium, install
     said = installed.run(READ_PARTS, "python", directory, parties.trial.settings)
     assert said.splitlines() == ["320", "321", "year=2025 year=2026"]
 
-    (directory / "stays.sql").write_text("SELECT sum(cost) AS cost FROM stays WHERE year = '2026'")
+    (directory / "stays.sql").write_text("SELECT sum(cost) AS cost FROM stays WHERE year = 2026")
+    refused = ada("job propose trial stays.sql --input ada/stays", REFUSED)
+    assert "--table" in refused and "'inputs/stays/**'" in refused
+    (directory / "stays.sql").write_text(
+        "SELECT sum(cost) AS cost FROM read_parquet('inputs/stays/**') WHERE year = 2026"
+    )
     # Unlike `ada`, this finds the installed libraries, so that cgs does not download them.
-    trying = ["job", "try", "stays.sql", "--input", "ada/stays=stays", "--to", "tried-stays"]
+    trying = ["job", "try", "stays.sql", "--raw", "--input", "ada/stays=stays", "--to", "tried-stays"]
     tools.run([tools.CGS, *trying], directory, parties.trial.settings)
     ada("job propose trial stays.sql --input ada/stays")
     ada("job approve trial stays")
@@ -337,7 +343,7 @@ def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties
 
 
 def test_job_is_listed_and_confirmed_on_a_terminal(parties: Consortium) -> None:
-    (parties.directory / "raw.sql").write_text("select count(*) from claims")
+    (parties.directory / "raw.sql").write_text("select count(*) from read_csv('inputs/claims.txt')")
     parties.ada("job propose trial raw.sql --input birch/claims")
     assert parties.confirm("birch", "job approve trial raw", "") == FAILED
     assert "awaiting approval by birch" in parties.birch("job list trial")
@@ -373,7 +379,7 @@ def test_removed_input_closes_its_output_and_ends_the_approval(parties: Consorti
     provide = f"data provide trial beds.csv --raw --to {parties.trial.about['data']}"
     file.write_text("ward\nWRONGFILE\n")
     ada(provide)
-    (parties.directory / "beds.sql").write_text("SELECT ward FROM beds")
+    (parties.directory / "beds.sql").write_text("SELECT ward FROM read_csv('inputs/beds.csv', header = true)")
     ada("job propose trial beds.sql --input ada/beds --runs 2 --later-versions ada/beds --asker birch")
     ada("job approve trial beds")
     run = parties.birch("job run trial beds --wait").strip()
@@ -494,7 +500,7 @@ def assert_withdrawal_and_cancellation_free_the_runner(parties: Consortium, room
 
     def has_input() -> bool:
         # Unlike `rglob`, this tolerates a directory that the runner is deleting.
-        return any("patients.csv" in files for _, _, files in os.walk(work))
+        return any("patients.txt" in files for _, _, files in os.walk(work))
 
     def stop(member: str, command: str) -> str:
         script = Path(f"/proc/{paused_script(room)}")

@@ -40,7 +40,7 @@ def test_join_equals_duckdb_and_is_reviewed_and_has_a_statement(tmp_path: Path) 
     tools.run([tools.spark_python(), "-c", WRITE_TABLES_AND_RESULT, QUERY], tmp_path)
     (tmp_path / "wards.sql").write_text(QUERY)
     data = ["--data", "ada/patients=patients", "--data", "birch/claims=claims"]
-    with tools.trial(["--jobs", "--parts", *data], tmp_path) as trial:
+    with tools.trial(["--jobs", *data], tmp_path) as trial:
         parties = Consortium(trial, tmp_path)
         inputs = "--input ada/patients --input birch/claims --parameter age=18..90"
         parties.ada(f"job propose trial wards.sql --engine spark --workers 2 --memory-mib 1024 {inputs}")

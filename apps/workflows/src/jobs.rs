@@ -61,6 +61,6 @@ pub use runs::{
 };
 pub use script::{HiddenCharacter, Script, visible_script};
 pub use sources::{FileChange, FileChangeKind, SourceFile, changed_files};
-pub use target::{PACKED_NOTE, unpacking_note};
+pub use target::unpacking_note;
 pub use version::{JobVersion, VersionState};
 pub use warnings::{ApprovalFacts, Warning, WarningKind};

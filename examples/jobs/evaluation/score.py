@@ -8,14 +8,13 @@ import json
 import sys
 
 import cgs_job
-import pandas as pd
 from sklearn.metrics import roc_auc_score
 
 FEATURES = ["age", "stays", "refills", "visits"]
 
 try:
     model = json.loads(cgs_job.inputs["model"].read_text())
-    holdout = pd.read_csv(cgs_job.inputs["holdout"], usecols=[*FEATURES, "readmitted"], dtype=float)
+    holdout = cgs_job.table("holdout", classic=True)
     # The script chooses the features, so the model cannot use the label.
     log_odds = float(model["intercept"]) + sum(float(model["weights"][name]) * holdout[name] for name in FEATURES)
     score = roc_auc_score(holdout["readmitted"], log_odds)

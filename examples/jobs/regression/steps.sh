@@ -1,6 +1,6 @@
 set -e
 
-# Each owner imports its file as a table, and shares the names and types of its columns.
+# Each owner shares the names and types of its table's columns.
 cgs --profile ada data provide trial patients.csv --table --share-columns --replace --to "$CGS_DATA_DIR"
 cgs --profile birch data provide trial claims.csv --table --share-columns --replace --to "$CGS_DATA_DIR"
 

@@ -1,11 +1,10 @@
 """Calculates the mean number of visits for each decade of age, and leaves out groups with fewer than 20 people."""
 
 import cgs_job
-from pyspark.sql import SparkSession, functions
+from pyspark.sql import functions
 
-spark = SparkSession.builder.getOrCreate()
-patients = spark.read.csv(cgs_job.inputs["patients"], header=True).selectExpr("person", "INT(age) AS age")
-claims = spark.read.csv(cgs_job.inputs["claims"], header=True).selectExpr("person", "INT(visits) AS visits")
+patients = cgs_job.table("patients")
+claims = cgs_job.table("claims")
 
 decades = (
     patients.join(claims, "person")

@@ -91,7 +91,6 @@ def test_libraries_work_within_the_default_limits(run_script, tmp_path):
 
 def test_sql_reads_each_format_and_binds_parameters(run_script, tmp_path):
     contents = {
-        "order.csv": b"id,day\n1,2025-02-01\n2,2024-02-01\n",
         "b.csv.gz": gzip.compress(b"id,b\n1,10\n2,20\n"),
         "c.tsv": b"id\tc\n1\tx,y\n2\tz\n",
         "d.json": b'[{"id": 1, "d": true}, {"id": 2, "d": false}]',
@@ -99,16 +98,20 @@ def test_sql_reads_each_format_and_binds_parameters(run_script, tmp_path):
     }
     for name, content in contents.items():
         (tmp_path / name).write_bytes(content)
+    days = "FROM (VALUES (1, DATE '2025-02-01'), (2, DATE '2024-02-01')) AS days(id, day)"
+    duckdb.sql(days).write_parquet(str(tmp_path / "order.table.parquet"))
     duckdb.sql("SELECT 1 AS id, 5 AS e UNION SELECT 2, 6").write_parquet(str(tmp_path / "e.parquet"))
     run = run_script(
         """
-        CREATE TABLE joined AS FROM "order" JOIN b USING (id) JOIN c USING (id) JOIN d USING (id) JOIN e USING (id)
+        CREATE TABLE joined AS FROM "order" JOIN 'inputs/b.csv.gz' USING (id) JOIN read_csv('inputs/c.tsv') USING (id)
+        JOIN read_json('inputs/d.json') USING (id) JOIN read_parquet('inputs/e.parquet') USING (id)
         WHERE day >= $since;
         SELECT *, $label AS label, 'é$label;' AS literal FROM joined WHERE b > $minimum; -- the result
         """,
         kind="sql",
         inputs={path.name: path for path in tmp_path.iterdir()},
         parameters={"since": "2025-01-01", "label": "'; DROP TABLE joined; --", "minimum": 3, "unused": 1},
+        fields={"tables": frozenset(["order"])},
         processes=8,
     )
     assert run.record.outcome is Outcome.SUCCEEDED, run.stderr
@@ -118,7 +121,7 @@ def test_sql_reads_each_format_and_binds_parameters(run_script, tmp_path):
     ]
 
 
-def test_sql_can_read_a_spreadsheets_file_that_has_no_view(run_script, tmp_path):
+def test_sql_can_read_a_spreadsheets_file_with_its_own_options(run_script, tmp_path):
     (tmp_path / "rows").write_bytes("town;bmi\r\nBern;20,5\r\nZürich;32,1\r\n".encode("cp1252"))
     run = run_script(
         """
@@ -130,7 +133,7 @@ def test_sql_can_read_a_spreadsheets_file_that_has_no_view(run_script, tmp_path)
         inputs={"clinic.csv": tmp_path / "rows"},
     )
     assert run.files == {"result.csv": "town,bmi\nZürich,32.1\n".encode()}, run.stderr
-    assert "clinic has no view" in run.stderr and "Bern" not in run.stderr
+    assert run.stderr == ""
 
 
 @pytest.fixture
@@ -151,56 +154,6 @@ def query(run_script, tmp_path):
 MANY = 30_000
 
 
-@pytest.mark.parametrize("file_format", ["csv", "csv.gz", "tsv", "json", "jsonl", "ndjson"])
-def test_sql_sums_decimals_that_first_appear_late(query, file_format):
-    amounts = ["0"] * MANY + ["0.40"] * MANY
-    objects = [f'{{"person": 1, "amount": {amount}}}' for amount in amounts]
-    table = "\n".join(["person,amount", *(f"1,{amount}" for amount in amounts)])
-    contents = {"csv": table, "csv.gz": table, "tsv": table.replace(",", "\t"), "json": f"[{','.join(objects)}]"}
-    content = contents.get(file_format, "\n".join(objects))
-    rows, _ = query("SELECT round(sum(amount), 2), sum(amount::DECIMAL(18, 2)) FROM claims", content, file_format)
-    assert rows == ["12000.0,12000.00"]
-
-
-@pytest.mark.parametrize(
-    ("early", "late", "expected", "note"),
-    [
-        ("1", "2", "BIGINT,2", None),
-        ("1", "0.5", "DOUBLE,0.5", None),
-        ("", "0.5", "DOUBLE,0.5", None),
-        ("0.5", "0.30000000000000004", "DOUBLE,0.30000000000000004", None),
-        ("1", "12345678901234567890123", "HUGEINT,12345678901234567890123", None),
-        ("x", '"y"', "VARCHAR,y", None),
-        ("x", '"y,""z"""', 'VARCHAR,"y,""z"""', None),
-        ("2024-01-01", "2024-01-01 10:00:00", "TIMESTAMP,2024-01-01 10:00:00", None),
-        ("2024-01-01 10:00:00", "2024-01-01 10:00:00+02", "TIMESTAMP WITH TIME ZONE,2024-01-01 08:00:00+00", None),
-        ("01/02/2024", "13/02/2024", "DATE,2024-02-13", None),
-        ("250.1", "250.10", "VARCHAR,250.10", "as text"),
-        ("1", "007", "VARCHAR,007", "as text"),
-        ("1", "-007", "VARCHAR,-007", "as text"),
-        ("1", "0x1F", "VARCHAR,0x1F", "as text"),
-        ("1", "N/A", "VARCHAR,N/A", "as text"),
-        ("0.5", "9007199254740993", "VARCHAR,9007199254740993", "as text"),
-        ("0.5", "12E345", "VARCHAR,12E345", "as text"),
-        ("01/02/2024", "01/13/2024", "VARCHAR,01/13/2024", "as text"),
-        ("13/02/2024", "01/13/2024", "VARCHAR,01/13/2024", "as text"),
-        ("401.9", "250.10", "DOUBLE,250.1", "trailing zeros"),
-        ("250", "250.0", "DOUBLE,250.0", "trailing zeros"),
-        ("0", "0.00", "DOUBLE,0.0", "trailing zeros"),
-        ("0.5", "0.1234567890123456789", "DOUBLE,0.12345678901234568", "trailing zeros"),
-        ("T", "F", "BOOLEAN,false", "true and false"),
-        ("01/02/2024", "03/04/2024", "DATE,2024-04-03", "another reading"),
-        ("2024-01-01 10:00:00", "2024-01-01 10:00:00.0000001", "TIMESTAMP,2024-01-01 10:00:00", "microsecond"),
-    ],
-)
-def test_sql_keeps_or_reports_a_late_csv_value(query, early, late, expected, note):
-    content = "person,code\n" + f"1,{early}\n" * MANY + f"2,{late}\n"
-    rows, log = query("SELECT typeof(code), code FROM claims WHERE person = 2", content)
-    assert rows == [expected]
-    assert (note in log and "column 2 (code)" in log) if note else log == ""
-    assert late not in log
-
-
 @pytest.mark.parametrize(("least", "expected"), [(1, ["3"]), (4, None)])
 def test_sql_evaluates_every_row_of_an_earlier_statement(run_script, least, expected):
     text = f"""
@@ -215,56 +168,6 @@ def test_sql_evaluates_every_row_of_an_earlier_statement(run_script, least, expe
         assert run.files["result.csv"].decode().split()[1:] == expected
     else:
         assert not run.files and "statement 12 at line 3" in run.stderr and "few" in run.stderr
-
-
-def test_sql_keeps_only_the_column_of_codes_as_text(query):
-    content = "amount,code,rate\n0.40,250.1,0.5\n0.60,250.10,0.250\n"
-    rows, _ = query("SELECT sum(amount), count(DISTINCT code), sum(rate) FROM claims", content)
-    assert rows == ["1.0,2,0.75"]
-
-
-@pytest.mark.parametrize(
-    ("early", "late", "expression", "expected", "note"),
-    [
-        ("1", '1, "extra": 5', "extra", "5", None),
-        ("null", "0.4", "code", "0.4", None),
-        ('"250.1"', '"250.10"', "code", "250.10", None),
-        ('"30-01-2024"', '"31-01-2024"', "code", "2024-01-31", None),
-        ('{"a": [1], "b": {}}', '{"a": [0.4]}', "code.a[1]", "0.4", None),
-        ('{"day": "2024-01-01"}', '{"day": "2024-01-02"}', "code.day + 1", "2024-01-03", None),
-        ("1", "12345678901234567890123", "code", "12345678901234567890123", "as text"),
-        ('[{"a": [0.5], "b": {}}]', '[{"a": [9007199254740993]}]', "code[1].a[1]", "9007199254740993", "as text"),
-        ("1", '"007"', "code ->> '$'", "007", "as JSON"),
-        ("1", '1, "CODE": 5', "CODE_1", "5", "renamed"),
-    ],
-)
-def test_sql_keeps_or_reports_a_late_json_value(query, *, early, late, expression, expected, note):
-    content = f'{{"person": 1, "code": {early}}}\n' * MANY + f'{{"person": 2, "code": {late}}}\n'
-    rows, log = query(f"SELECT {expression} FROM claims WHERE person = 2", content, "jsonl")
-    assert rows == [expected]
-    assert note in log if note else log == ""
-
-
-@pytest.mark.parametrize(
-    ("content", "count", "note"),
-    [
-        ("person,n\n#1,2\n3,4\n", 2, "column 1 is read as text"),
-        ("# Bern\n# 2024\nperson,n\nx,y\n# Bern\n", 1, "as a comment"),
-        ("Bern\nperson,n\n1,2\n", 1, "lines before it are skipped"),
-        ("1,2\n3,4\n", 2, "read as a row"),
-        ("Bern,x\nThun,y\n", 1, "could be a row"),
-        ("Bern,x\nThun,007\n", 1, "column 2 is read as text"),
-        ("person,n\n'Bern,1\nThun',2\n", 1, "apostrophe"),
-        ("person,n\nBern,2\n3,4,5\n6,7,8\n", None, "has no view"),
-        ("person,n\nBern,2\n3\n4,5\n", None, "has no view"),
-        pytest.param("person,n\n" + "1,2\n" * MANY + "Bern,2,3\n", None, "has no view", id="late extra field"),
-        pytest.param("person,n\n" + "1,2\n" * MANY + "Bern,n,m\n1,2,3\n", None, "has no view", id="second table"),
-    ],
-)
-def test_sql_reports_lines_that_are_not_read_as_rows(query, content, count, note):
-    rows, log = query("SELECT count(*) FROM claims", content)
-    assert rows == (None if count is None else [str(count)])
-    assert note in log and "Bern" not in log
 
 
 LATE_CSV = "amount\n" + "0\n" * MANY + "0.40\n" * MANY

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import duckdb
 import pytest
-from table_cases import RAW_QUERY, TABLE_QUERY, TABLE_RESULT, check_raw_run, write_raw_inputs, write_table
+from table_cases import TABLE_QUERY, TABLE_RESULT, write_table
 
 from cgs_jobs import local_run
 from cgs_jobs.execution import WITHHELD, execute
@@ -61,9 +61,8 @@ claims.select(functions.udf(lambda code: print(code) or {}[code])("code")).colle
 """
 
 SQL = """
-CREATE TEMPORARY VIEW chosen AS SELECT * FROM stays WHERE id <= :last;
-SELECT id, ward, zip, cost * 2 AS cost, (SELECT count(*) FROM nested) AS id
-FROM chosen JOIN people USING (id) ORDER BY 1 DESC; -- the result
+CREATE TEMPORARY VIEW chosen AS SELECT * FROM people WHERE id <= :last;
+SELECT id, zip, cost * 2 AS cost, (SELECT count(*) FROM nested) AS id FROM chosen ORDER BY 1 DESC; -- the result
 """
 
 
@@ -74,12 +73,8 @@ def run(tmp_path, monkeypatch):
         "COPY (SELECT range id, '00' || id % 3 ward FROM range(300)) TO 'stays' (FORMAT parquet, PARTITION_BY ward)"
     )
     Path("people.csv").write_text('\ufeffid;zip;cost\r\n1;007;1.5\r\n2;" Zürich;""a""\nb";\r\n3;8;2\r\n')
-    Path("latin.csv").write_bytes(b"city\nZ\xfcrich\n")
-    Path("ragged.csv").write_text("a,b\n1,2\n3,4,5\n")
-    Path("unclosed.csv").write_text('a,b\n1,"x\n2,y\n')
-    for name, text in {"codes/year=07/month=9": "code\r\n250.1\n250.10\r\n", "own/ward=x": "ward\nheart\n"}.items():
-        Path(name).mkdir(parents=True)
-        Path(name, "part.csv").write_text(text)
+    people = "FROM (VALUES (1, '007', 1.5), (2, e' Zürich;\"a\"\\nb', NULL), (3, '8', 2)) AS t(id, zip, cost)"
+    duckdb.sql(people).write_parquet("people.parquet")
     for name in ("a.parquet", "old [1]/b ä.parquet"):
         Path("nested", name).parent.mkdir(exist_ok=True)
         duckdb.sql("SELECT 1 AS id").write_parquet(f"nested/{name}")
@@ -87,7 +82,8 @@ def run(tmp_path, monkeypatch):
     def run(kind, text, *inputs, memory=2048, **project):
         Path("job.json").write_text(json.dumps({"kind": kind, "text": text, "workers": 1, **project}))
         options = ["--parameters", '{"last": 2}', "--limits", json.dumps({"processes": 512, "memoryMiB": memory})]
-        local_run.main(["job.json", *options, *(f"--input={Path(name).stem}={name}" for name in inputs)])
+        named = (name if "=" in name else f"{Path(name).stem}={name}" for name in inputs)
+        local_run.main(["job.json", *options, *(f"--input={name}" for name in named)])
         return json.loads(output("run.json"))["outcome"]
 
     return run
@@ -134,29 +130,22 @@ def test_udf_survives_a_pause_in_its_input(run):
 def test_sql_views_keep_every_file_and_value(run, monkeypatch, has_sandbox):
     if not has_sandbox:
         monkeypatch.setattr(local_run, "_sandbox_if_available", lambda: None)
-    assert run("spark-sql", SQL, "stays", "people.csv", "nested") == "succeeded"
-    assert output("outputs/result.csv") == 'id,ward,zip,cost,id\n2,002," Zürich;""a""\nb",,2\n1,001,007,3.0,2\n'
+    tables = ("people.table.parquet=people.parquet", "nested.table.parquet.parts=nested")
+    assert run("spark-sql", SQL, *tables) == "succeeded", output("stderr.txt")
+    assert output("outputs/result.csv") == 'id,zip,cost,id\n2," Zürich;""a""\nb",,2\n1,007,3.0,2\n'
+
+
+def test_sql_that_names_a_raw_input_as_a_view_gets_the_cure(run):
+    assert run("spark-sql", "SELECT * FROM people", "people.csv", "nested") == "failed"
+    assert "people is a raw file" in output("stderr.txt") and "nested is a raw file" not in output("stderr.txt")
     assert "nested has subdirectories" in output("stderr.txt")
 
 
-def test_input_is_read_exactly_or_has_no_view(run):
-    damaged = ("latin", "ragged", "unclosed")
-    duckdb.sql("SELECT now()::TIMESTAMP::TIMESTAMP_NS AS at").write_parquet("nanos.parquet")
-    query = "SELECT code, year, ward, typeof(month) AS month FROM codes, own ORDER BY code"
-    assert run("spark-sql", query, "codes", "own", "nanos.parquet", *(f"{name}.csv" for name in damaged)) == "succeeded"
-    assert output("outputs/result.csv") == "code,year,ward,month\n250.1,07,heart,bigint\n250.10,07,heart,bigint\n"
-    assert "coerce_timestamps" in output("stderr.txt")
-    assert all(f"{name} has no view" in output("stderr.txt") for name in damaged)
-
-
 @pytest.mark.usefixtures("imported")
-def test_tables_and_raw_files_give_the_same_results_as_in_duckdb(run, tmp_path):
-    text = f"INSERT OVERWRITE DIRECTORY 'outputs/table' USING csv {as_text(TABLE_QUERY)};\n{RAW_QUERY}"
-    assert run("spark-sql", text, "claims", *write_raw_inputs(tmp_path)) == "succeeded", output("stderr.txt")
+def test_table_gives_the_same_results_as_in_duckdb(run):
+    text = f"INSERT OVERWRITE DIRECTORY 'outputs/table' USING csv {as_text(TABLE_QUERY)}"
+    assert run("spark-sql", text, "claims") == "succeeded", output("stderr.txt")
     assert [part.read_text() for part in Path("job-output/outputs/table").iterdir()] == [TABLE_RESULT]
-    check_raw_run(output("outputs/result.csv"), output("stderr.txt"))
-    assert "1 (zulu), 2 (shifted), 3 (paid), 4 (dose) is converted from text" in output("stderr.txt")
-    assert "(billed) is read as text, because none of its dates shows" in output("stderr.txt")
 
 
 def as_text(query):
@@ -179,7 +168,8 @@ def test_failures_on_a_worker_give_only_their_class_and_line(run):
 
 
 def test_sql_error_gives_the_statement_with_the_smallest_limits(run):
-    assert run("spark-sql", "\nSELECT assert_true(id < 9) FROM stays;\nSELECT 1", "stays", memory=1024) == "failed"
+    text = "\nSELECT assert_true(id < 9) FROM stays;\nSELECT 1"
+    assert run("spark-sql", text, "stays.table.parquet.parts=stays", memory=1024) == "failed"
     assert "job.sql, statement 1 at line 2: [USER_RAISED_EXCEPTION]" in output("stderr.txt")
     assert "\tat " not in output("stderr.txt")
 

@@ -1,12 +1,9 @@
-"""Imported tables and raw files in DuckDB and pandas. `test_spark_scripts.py` reads the same files in Spark."""
-
-import runpy
-from pathlib import Path
+"""Imported tables in DuckDB and pandas. `test_spark_scripts.py` reads the same files in Spark."""
 
 import pyarrow as pa
 import pytest
 from pyarrow import parquet
-from table_cases import RAW_QUERY, TABLE_QUERY, TABLE_RESULT, check_raw_run, write_raw_inputs, write_table
+from table_cases import TABLE_QUERY, TABLE_RESULT, write_table
 
 from cgs_jobs.model import Outcome
 
@@ -125,51 +122,24 @@ def test_raw_input_is_not_a_table(run_script, tables):
     assert run.record.outcome is Outcome.FAILED and "cgs data provide --table" in run.stderr
 
 
-def test_raw_files_are_read_correctly_or_with_a_warning(run_script, tmp_path):
-    run = run_script(RAW_QUERY, kind="sql", inputs=write_raw_inputs(tmp_path))
-    assert run.files, run.stderr
-    check_raw_run(run.files["result.csv"].decode(), run.stderr)
+@pytest.mark.parametrize("shows_errors", [True, False])
+@pytest.mark.parametrize(("name", "path"), [("first.parquet", "first.parquet"), ("first", "first/**")])
+def test_sql_that_names_a_raw_input_as_a_view_gets_the_cure(run_script, tables, name, path, shows_errors):
+    source = tables["inputs"]["claims" if name == "first" else "first.table.parquet"]
+    options = {"kind": "sql", "inputs": {name: source}, "fields": {"shows_errors": shows_errors}}
+    run = run_script("SELECT count(*) FROM First", **options)
+    assert run.record.outcome is Outcome.FAILED
+    assert "first is a raw file" in run.stderr and "--table" in run.stderr and f"'inputs/{path}'" in run.stderr
+    cured = f"CREATE VIEW first AS FROM read_parquet('inputs/{path}', hive_partitioning = false);"
+    assert run_script(f"{cured} FROM first", **options).record.outcome is Outcome.SUCCEEDED
+    assert "raw file" not in run_script(f"{cured} FROM first, absent", **options).stderr
 
 
-@pytest.mark.parametrize(
-    "condition",
-    [
-        "c.person IN (n.person)",
-        "c.person::BIGINT = n.person",
-        "c.person = n.person AND n.person > 0",
-    ],
-)
-def test_key_stays_a_number_with_a_warning(run_script, tmp_path, condition):
-    inputs = {name: path for name, path in write_raw_inputs(tmp_path).items() if name in ("codes.csv", "numbers")}
-    run = run_script(f"SELECT count(*) AS n FROM codes c, numbers n WHERE {condition}", kind="sql", inputs=inputs)
-    assert run.files == {"result.csv": b"n\n3\n"} and "different codes can match" in run.stderr, run.stderr
-
-
-def test_spark_converts_more_than_plain_values_only_if_no_use_could_need_the_text():
-    module = Path(__file__).parents[1] / "src/cgs_jobs/inside/cgs_script_text.py"
-    needs_values = runpy.run_path(str(module))["needs_values"]
-    for text in (
-        "SELECT count_if(v.d >= '2026-01-01') AS d, upper(ward) FROM v -- substr(d, 1)",
-        "SELECT max(`D`) AS latest, count(d) FROM v WHERE d IS NOT NULL",
-        "SELECT n, d FROM v GROUP BY n, d ORDER BY n, d DESC",
-        "SELECT 1 FROM v WHERE d BETWEEN :since AND :until OR d = '2026-01-01' OR 5 < d OR d>=:since",
-    ):
-        assert needs_values(text, "d"), text
-    assert not needs_values("SELECT d, count(*) FROM v GROUP BY d", "d")
-    since = "SELECT 1 FROM v WHERE d >= :since"
-    assert needs_values(since, "d", {"since": "2024-01-15"})
-    assert not needs_values(since, "d", {"since": "2024/01/15"})
-    for text in (
-        "SELECT to_date(coalesce(e, d, f), 'M/d/yyyy') FROM v",
-        "SELECT substr(x, 1, 2) FROM (SELECT d AS x FROM v)",
-        "SELECT substr(x, 1, 2) FROM (SELECT max(d) x FROM v)",
-        "SELECT substr(max(d), 1, 2) FROM v",
-        "SELECT 1 FROM v WHERE CAST(d AS STRING) LIKE '%2024'",
-        "SELECT 1 FROM v WHERE d LIKE '12%'",
-        "SELECT 1 FROM v WHERE d > '12/25/2025'",
-        "SELECT 1 FROM v JOIN w ON v.d = w.e",
-        "SELECT 1 FROM v JOIN w ON v.d >= w.e",
-        "SELECT 1 FROM v JOIN w USING (n, d)",
-        "SELECT 1 FROM w WHERE e IN (SELECT d FROM v)",
-    ):
-        assert not needs_values(f"{text}; SELECT min(d) FROM v", "d"), text
+@pytest.mark.parametrize(("code", "is_reported"), [("007", True), ("x7", False)])
+def test_codes_in_a_raw_input_that_could_match_numbers_are_reported(run_script, tables, tmp_path, code, is_reported):
+    (tmp_path / "codes").write_text(f"n,person\n1,{code}\n")
+    tables["inputs"]["codes.csv"] = tmp_path / "codes"
+    text = "CREATE VIEW codes AS FROM 'inputs/codes.csv'; FROM codes JOIN claims ON TRY_CAST(person AS INT) = id"
+    run = run_script(text, kind="sql", **tables)
+    assert run.record.outcome is Outcome.SUCCEEDED and code not in run.stderr
+    assert ("Input codes: column 2 (person) has codes with leading zeros" in run.stderr) == is_reported

@@ -79,14 +79,14 @@ def test_runner_error_omits_its_message(run, monkeypatch):
 @pytest.mark.parametrize(
     ("statement", "summary"),
     [
-        ("SELECT town::INTEGER FROM claims", "train.sql, statement 2 at line 3: ConversionException\n"),
+        ("SELECT town::INT FROM 'inputs/claims.csv'", "train.sql, statement 2 at line 3: ConversionException\n"),
         ("FROM query(getvariable('town'))", "train.sql, statement 2 at line 3: ParserException\n"),
         ("SELECT $since", "train.sql, statement 2 at line 3: $since is not a parameter"),
         ("SELECT FROM WHERE", "train.sql: Parser Error"),
     ],
 )
-def test_sql_failure_gives_its_class_and_statement_and_keeps_warnings(run, tmp_path, statement, summary):
+def test_sql_failure_gives_its_class_and_statement(run, tmp_path, statement, summary):
     (tmp_path / "rows").write_text("town,code\nBern,007\n")
-    text = f"SET VARIABLE town = (SELECT town || ' (' FROM claims);\n\n{statement}"
+    text = f"SET VARIABLE town = (SELECT town || ' (' FROM 'inputs/claims.csv');\n\n{statement}"
     done = run(text, kind="sql", inputs={"claims.csv": tmp_path / "rows"})
-    assert summary in done.stderr and "column 2 is read as text" in done.stderr
+    assert summary in done.stderr

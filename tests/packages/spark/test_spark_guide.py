@@ -31,7 +31,7 @@ def test_guide_works_as_written(tmp_path: Path) -> None:
         everybody.send("bills.csv", "ada")
         samples = "--input ada/stays=stays --input birch/bills=bills.csv"
         everybody["ada"].type(f"cgs job try wards.sql --engine spark {samples} --set min_group=20")
-    assert (tmp_path / "ada/job-output/outputs/result.csv").read_text() == "ward,total\nheart,36007.5\n"
+    assert (tmp_path / "ada/job-output/outputs/result.csv").read_text() == "ward,total\nheart,36007.50\n"
     assert (tmp_path / "birch/wards/outputs/result.csv").read_text() == "ward,total\nheart,36007.50\n"
 
 

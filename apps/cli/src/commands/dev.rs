@@ -1,6 +1,7 @@
 //! `cgs dev`: runs everything that a clean room workload needs on a single machine.
 
 mod consortium;
+mod data;
 mod instructions;
 mod jobs;
 mod options;
@@ -17,9 +18,7 @@ use std::{
 
 use ::agent::{Agent, Settings};
 use client::{Events, Profiles, Range, Service};
-use crypto::age::Identity;
 use futures_util::future::{join_all, select_all};
-use operations::data::input_version::grant_of_file;
 use operations::{
     local_api,
     local_service::{self, Founder, LocalNode, Sidecar, SidecarSetup, WorkingDirectory},
@@ -94,7 +93,8 @@ const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(300);
 /// To try jobs, use --jobs. It starts the job runner for the contract `trial`, in which every party
 /// then reviews and receives each result. This requires Python 3.11 or later and bubblewrap. The
 /// libraries for scripts are installed automatically if they are missing. When a Spark job first runs,
-/// cgs also installs Spark and starts enough runners for it, which requires Java 17 or 21.
+/// cgs also installs Spark and starts enough runners for it, which requires Java 17 or 21. Data that
+/// is a table is imported, as `cgs data provide --table` does.
 ///
 ///   cgs dev --jobs --data ada/patients=patients.csv --data birch/claims=claims.csv
 #[derive(Debug, clap::Args)]
@@ -243,7 +243,6 @@ impl DevEnvironment {
         let trial = RoomSetup { contract: CONTRACT, directory: self.place.path.clone(), port };
         self.start_room(&trial, &data, answers.as_ref()).await?;
         if let Some((runner, spark)) = runner.as_ref().zip(spark.as_ref()) {
-            // Older clients take a job's default environment from the last announcement.
             spark.announce().await?;
             self.start_runner(runner, &trial)?;
             self.wait_for_announcement(service.first()?).await?;
@@ -402,33 +401,10 @@ impl DevEnvironment {
         Ok(agreed)
     }
 
-    /// Encrypts the data, and stores the data keys and secrets in the service.
+    /// Has each owner provide its data and store its secrets.
     async fn provision_data(&self, args: &DevArgs, agreed: &DevConsortium) -> Result {
-        let folder = self.data_directory();
-        for data in &args.data {
-            if args.parts && data.value.is_dir() {
-                let profiles = self.place.path.join("profiles");
-                let owner = ["--profile-dir", local_service::utf8(&profiles)?, "--profile", &data.owner];
-                let provide = ["data", "provide", CONTRACT, "--name", &data.name, "--to"];
-                local_service::run_cgs(&[owner.as_slice(), &provide].concat(), &[&folder, &data.value])?;
-                continue;
-            }
-            let key = Identity::generate()?;
-            let end = if data.value.is_dir() { "tar.age" } else { "age" };
-            let is_shared = args.data.iter().filter(|other| other.name == data.name).count() > 1;
-            let name = if is_shared {
-                // Several owners use this data name, so add the owner to the file name. The clean room distinguishes
-                // the files by their encryption keys.
-                format!("{}.{}", data.name, data.owner)
-            } else {
-                data.name.clone()
-            };
-            let file = folder.join(format!("{name}.{end}"));
-            let recipient = key.recipient().to_string();
-            let encrypt = ["data", "encrypt", "--recipient", &recipient, "--to"];
-            local_service::run_cgs(&encrypt, &[&file, &data.value])?;
-            let service = agreed.service_for(&data.owner)?;
-            service.put_secret(CONTRACT, &data.name, &grant_of_file(&key, &file)?).await?;
+        for given in &args.data {
+            data::provide(given, args, &self.place.path, &self.data_directory())?;
         }
         for secret in &args.secret {
             let service = agreed.service_for(&secret.owner)?;

@@ -26,15 +26,23 @@ const MAX_WARNINGS: usize = 20;
 /// Size of the data from which the check announces itself, in bytes.
 const SLOW_BYTES: u64 = 256 << 20;
 
-/// Checks a file or a folder, reports the warnings, and returns whether there were any. A pipe is skipped, because it can
-/// be read only once.
-pub fn warn(path: &Path, reporter: &Reporter) -> bool {
+/// What a check has found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Finding {
+    Nothing,
+    /// Some files could not be checked.
+    Unchecked,
+    TextAmongNumbers,
+}
+
+/// Checks a file or a folder, and reports the warnings. A pipe is skipped, because it can be read only once.
+pub fn warn(path: &Path, reporter: &Reporter) -> Finding {
     let files = files_in(path);
     let tables = files.iter().filter(|file| has_format(&file.to_string_lossy(), &TABLE_FORMATS));
     if tables.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>() >= SLOW_BYTES {
         reporter.note(format!("checking the columns of {}", path.display()));
     }
-    let warnings = check(
+    let (finding, warnings) = check(
         files
             .iter()
             .filter(|file| file.is_file())
@@ -46,12 +54,12 @@ pub fn warn(path: &Path, reporter: &Reporter) -> bool {
     if !warnings.is_empty() {
         reporter.note(ADVICE);
     }
-    !warnings.is_empty()
+    finding
 }
 
 /// Returns the warnings about the content of the file `name`.
 pub fn warnings(name: &str, content: impl Read) -> Vec<String> {
-    check([(name.to_owned(), content.into())])
+    check([(name.to_owned(), content.into())]).1
 }
 
 /// Applies [`check_hidden_cells`] to every file at or below `path`.
@@ -88,7 +96,7 @@ fn has_format(name: &str, formats: &[&str]) -> bool {
     formats.contains(&format_of(name).trim_end_matches(".gz"))
 }
 
-fn check<'a>(files: impl IntoIterator<Item = (String, Source<'a>)>) -> Vec<String> {
+fn check<'a>(files: impl IntoIterator<Item = (String, Source<'a>)>) -> (Finding, Vec<String>) {
     let mut survey = ColumnSurvey::default();
     let mut failures = Vec::new();
     for (name, source) in files {
@@ -101,6 +109,11 @@ fn check<'a>(files: impl IntoIterator<Item = (String, Source<'a>)>) -> Vec<Strin
             failures.push(format!("could not check the columns of {name:?}: {why}"));
         }
     }
-    let mixed = survey.into_mixed_columns().map(|column| column.to_string());
-    workflows::abridge(mixed.chain(failures), MAX_WARNINGS)
+    let mixed: Vec<String> = survey.into_mixed_columns().map(|column| column.to_string()).collect();
+    let finding = match (mixed.is_empty(), failures.is_empty()) {
+        (true, true) => Finding::Nothing,
+        (true, false) => Finding::Unchecked,
+        (false, _) => Finding::TextAmongNumbers,
+    };
+    (finding, workflows::abridge(mixed.into_iter().chain(failures), MAX_WARNINGS))
 }

@@ -8,11 +8,9 @@ use std::{
 };
 
 use crypto::{
-    Zeroizing,
     age::{AgeError, Decryptor, Identity},
-    dataset::{DataLabel, DataVersion, GrantedFiles, InputVersion, format_of},
+    dataset::{DataLabel, DataVersion, InputVersion, format_of},
 };
-use owner_services::Grant;
 use toolkit::{error::Result, new_file::InterruptibleWork};
 
 use super::copy::IoLocation;
@@ -66,15 +64,6 @@ impl<'a> LabelledFile<'a> {
         let is_possible = metadata.is_file() && DataVersion::supports(metadata.len());
         is_possible.then(|| self.version(work)).transpose()
     }
-}
-
-/// Returns a grant of `key` that covers any file, and offers the file at `path` to jobs.
-pub fn grant_of_file(key: &Identity, path: &Path) -> Result<Zeroizing<String>> {
-    let file = LabelledFile::open(std::slice::from_ref(key), path)?;
-    let input = file.version_if_possible(&InterruptibleWork::default())?;
-    let text = key.to_key_file()?;
-    let with_input = input.and_then(|input| Grant::with_input(&text, &GrantedFiles::Any, &input));
-    Ok(with_input.unwrap_or(text))
 }
 
 /// A file reader that fails once the command is interrupted by a signal.

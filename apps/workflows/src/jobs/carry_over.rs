@@ -7,7 +7,7 @@ use protocol::{ResultTerms, jobs::GrantedInput, terms::Terms};
 
 use super::{
     catalogue::Catalogue,
-    outdated::outdated_note,
+    outdated::{missing_view_note, outdated_note},
     proposal::NewJob,
     version::{JobVersion, VersionState},
 };
@@ -89,10 +89,11 @@ fn is_allowed(copy: &NewJob, terms: &Terms) -> bool {
 fn copy(version: JobVersion, contract: &str, results: &ResultTerms, granted: &[GrantedInput]) -> Option<NewJob> {
     let runs = version.runs_left();
     let mut definition = version.definition;
+    let lacks_view = missing_view_note(&definition).is_some();
     // The copy is a new job, so it gets the default askers. Every owner must derive the same ones.
     definition.askers.get_or_insert_with(|| vec![version.document.proposer_id]);
     let job = &mut definition.job;
-    let is_outdated = outdated_note(job, granted, &client::Names::default()).is_some();
+    let is_outdated = lacks_view || outdated_note(job, granted, &client::Names::default()).is_some();
     if runs == 0 || is_outdated || !version.paused_by.is_empty() || !job.private_outputs.is_empty() {
         return None;
     }
@@ -113,7 +114,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::jobs::{inputs::Grants, proposal::JobOptions, script::Script, target::Choice};
+    use crate::jobs::{Lock, inputs::Grants, proposal::JobOptions, script::Script};
 
     /// Copies a job on Ada's table that Birch has proposed.
     fn copy_with(askers: Option<Vec<String>>) -> NewJob {
@@ -126,8 +127,8 @@ mod tests {
         let results: ResultTerms = serde_json::from_value(results).unwrap();
         let script = Script::from_file("rows.py", b"print(1)\n".to_vec()).unwrap();
         let options = JobOptions { inputs: vec!["ada/patients".parse().unwrap()], ..JobOptions::default() };
-        let mut job =
-            NewJob::build(script, &options, &grants, results.clone(), &Choice::default(), BTreeMap::new()).unwrap();
+        let environment = Lock::named("standard").unwrap().environment().clone();
+        let mut job = NewJob::build(script, &options, &grants, results.clone(), environment, BTreeMap::new()).unwrap();
         job.definition.askers = askers;
         let document = json!({
             "id": "study.rows.job-1", "state": "Accepted", "contractId": "study", "proposerId": "birch",

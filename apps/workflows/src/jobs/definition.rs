@@ -37,8 +37,8 @@ pub fn is_job(data: &Value) -> bool {
     language.is_some_and(is_job_language)
 }
 
-/// Returns what a failed run of a job shows. It is `None` for a job that has only raw inputs and makes no choice,
-/// because such a job shows whole messages without its owners being asked.
+/// Returns what a failed run of a job shows. It is `None` for a stored job that has only raw inputs and lacks the
+/// field `errors`. Such a job shows whole messages.
 pub fn error_output(job: &Job) -> Option<ErrorOutput> {
     job.errors.or(reads_imported_table(job).then_some(ErrorOutput::Summary))
 }

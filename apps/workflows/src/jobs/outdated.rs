@@ -8,7 +8,9 @@ use serde::Serialize;
 
 use super::{
     catalogue::Catalogue,
+    definition::JobDefinition,
     facts::{input_name, join},
+    script::Script,
     version::{JobVersion, VersionState},
 };
 
@@ -96,8 +98,16 @@ impl JobVersion {
 
     /// Says why a version with runs ahead cannot use them, and what to do. Returns `None` if it can read its inputs.
     pub fn outdated_note(&self, granted: &[GrantedInput], names: &Names) -> Option<String> {
-        self.has_runs_ahead().then(|| outdated_note(&self.definition.job, granted, names))?
+        let note =
+            || outdated_note(&self.definition.job, granted, names).or_else(|| missing_view_note(&self.definition));
+        self.has_runs_ahead().then(note)?
     }
+}
+
+/// Explains why a stored job cannot run, if its SQL names a raw input as a view.
+pub(super) fn missing_view_note(definition: &JobDefinition) -> Option<String> {
+    let why = Script::of_definition(definition).check_views(&definition.job.inputs).err()?;
+    Some(format!("The job cannot run, because {why}. Then propose the job again."))
 }
 
 pub(super) fn outdated_note(job: &Job, granted: &[GrantedInput], names: &Names) -> Option<String> {

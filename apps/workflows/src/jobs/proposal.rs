@@ -7,8 +7,8 @@ use protocol::{
     codes,
     imported_tables::SharedColumn,
     jobs::{
-        BUDGET_BYPASSED, ErrorOutput, GrantedInput, Job, JobInput, JobLimits, OutputStore, PrivateOutput, document_id,
-        is_job_name,
+        BUDGET_BYPASSED, ErrorOutput, GrantedInput, Job, JobEnvironment, JobInput, JobLimits, OutputStore,
+        PrivateOutput, document_id, is_job_name,
     },
 };
 
@@ -23,7 +23,7 @@ use super::{
     private_outputs::{self, PrivateOutputOption},
     refusal::{invalid_job, refusal},
     script::Script,
-    target::{Choice, Requirements, Target},
+    target::{Requirements, Target},
     version::{JobVersion, VersionState},
 };
 use crate::{purpose::Purpose, tables::write_and_propose, tasks::caller, terms::in_force};
@@ -55,7 +55,7 @@ pub struct JobOptions {
     pub store: StoreChoice,
     pub environment: EnvironmentChoice,
     pub private_outputs: Vec<PrivateOutputOption>,
-    /// Whether a failed run on imported tables shows the error's message, which can quote rows.
+    /// Whether a failed run shows the error's message, which can quote rows.
     pub error_details: bool,
 }
 
@@ -92,7 +92,7 @@ impl PreparedJob {
     /// `toolkit::job_check::prepare`, which also checks the code with Python.
     ///
     /// # Errors
-    /// 400 `InvalidJob` or `UpgradeIncomplete`, 403 `JobsNotAllowed`, `PrivateOutputsNotAllowed` or `SparkNotAllowed`, 404
+    /// 400 `InvalidJob`, 403 `JobsNotAllowed`, `PrivateOutputsNotAllowed` or `SparkNotAllowed`, 404
     /// `UnknownInput`, 409 `InputNotVersioned` or `OutputKeyMismatch`.
     pub async fn without_code_check(
         service: &Service,
@@ -122,15 +122,11 @@ impl PreparedJob {
             inputs: &pin_inputs(options, &grants)?,
             engine: options.engine,
             environment: &options.environment,
-            has_private_outputs: !options.private_outputs.is_empty(),
         })?;
         notes.extend(script.left_out_note());
-        let mut job = NewJob::build(script, options, &grants, results, &choice, private)?;
+        let mut job = NewJob::build(script, options, &grants, results, choice.environment, private)?;
         job.definition.askers = options.askers(caller(service), &job.definition.job, grants.members)?;
-        let signed = &mut job.definition.job;
-        if reads_imported_table(signed) {
-            signed.errors = options.error_output(service.supports_job_errors().await?)?;
-        }
+        let signed = &job.definition.job;
         let must_bind =
             signed.kind.is_sql() && (granted.purpose == Some(Purpose::Jobs) || reads_imported_table(signed));
         let columns_of = |(identifier, input): (&String, &JobInput)| {
@@ -181,18 +177,6 @@ impl JobOptions {
         }
         Ok((!askers.is_empty()).then(|| askers.into_iter().map(str::to_owned).collect()))
     }
-
-    /// Returns the field `errors` of a job on imported tables. Without the field, such a job also shows only a summary.
-    pub(super) fn error_output(&self, is_supported: bool) -> client::Result<Option<ErrorOutput>> {
-        match (self.error_details, is_supported) {
-            (false, _) => Ok(is_supported.then_some(ErrorOutput::Summary)),
-            (true, true) => Ok(Some(ErrorOutput::Details)),
-            (true, false) => {
-                let why = "the service does not support error details until all of its nodes are upgraded";
-                Err(refusal(400, codes::UPGRADE_INCOMPLETE, why))
-            }
-        }
-    }
 }
 
 impl NewJob {
@@ -201,26 +185,24 @@ impl NewJob {
         options: &JobOptions,
         grants: &Grants<'_>,
         results: ResultTerms,
-        choice: &Choice,
+        environment: JobEnvironment,
         private: BTreeMap<String, PrivateOutput>,
     ) -> client::Result<Self> {
         let script = script.on(options.engine);
         script.check_spark_parameters(options.parameters.keys()).map_err(|why| invalid_job(&why))?;
-        let name = options.name.clone().unwrap_or(script.default_name);
+        let name = options.name.as_ref().unwrap_or(&script.default_name).clone();
         if !is_job_name(&name) {
             return Err(invalid_job(&format!(
                 "the job cannot be named {name:?}. Choose a name of 1 to 40 letters, digits, '_' and '-' that does not \
                  start with '-'"
             )));
         }
-        let mut inputs = pin_inputs(options, grants)?;
-        for input in inputs.values_mut().filter(|input| input.format == "tar") {
-            input.unpack = choice.unpacks;
-        }
+        let inputs = pin_inputs(options, grants)?;
+        script.check_views(&inputs).map_err(|why| invalid_job(&why))?;
         let mut job = Job {
-            environment: choice.environment.clone(),
+            environment: Some(environment),
             workers: options.engine.workers(),
-            errors: None,
+            errors: Some(if options.error_details { ErrorOutput::Details } else { ErrorOutput::Summary }),
             main: script.main,
             files: script.files,
             private_outputs: [].into(),

@@ -1,6 +1,8 @@
 //! Finds the names under which a script reads its inputs, so that its author need not list them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::{imported_tables::is_imported, jobs::JobInput};
 
 use super::{script::Script, sql_tokens::tokens};
 
@@ -52,6 +54,31 @@ impl Script {
         let text = self.text.to_lowercase();
         let is_code = |token: &&str| !(token.trim().is_empty() || token.starts_with("--") || token.starts_with("/*"));
         sql_references(&tokens(&text, self.kind).filter(is_code).collect::<Vec<_>>())
+    }
+
+    /// Checks that SQL names no raw input as a view, which only an imported table has (D227).
+    pub(super) fn check_views(&self, inputs: &BTreeMap<String, JobInput>) -> Result<(), String> {
+        if !self.kind.is_sql() {
+            return Ok(());
+        }
+        let references = self.input_references();
+        let raw = inputs.iter().find(|(name, input)| !is_imported(&input.format) && references.contains(*name));
+        let Some((name, JobInput { format, .. })) = raw else {
+            return Ok(());
+        };
+        let files = match format.rsplit('.').next() {
+            Some("tar" | "parts") => format!("{name}/**"),
+            Some("") | None => name.clone(),
+            Some(_) => format!("{name}.{format}"),
+        };
+        let alternative = match self.kind.is_spark() {
+            true => "use spark.read in a PySpark job".to_owned(),
+            false => format!("call read_csv, read_json or read_parquet on 'inputs/{files}'"),
+        };
+        Err(format!(
+            "the script reads {name} as a view, but that input is a raw file. Have its owner import it with `cgs data \
+             provide --table`, or {alternative}"
+        ))
     }
 }
 
@@ -111,7 +138,7 @@ fn sql_references(tokens: &[&str]) -> BTreeSet<String> {
                 expects_table = true;
             }
             _ if AFTER_TABLES.contains(&token) => scope.is_in_table_list = false,
-            _ if is_table && (at(index, -1) == "copy" || !matches!(at(index, 1), "(" | ".")) => {
+            _ if is_table && (at(index, -1) == "copy" || !matches!(at(index, 1), "(" | "." | ":")) => {
                 let name = unquoted(token);
                 let is_name = name.chars().all(|c| c.is_alphanumeric() || c == '_');
                 if is_name && !defined.contains(name) {
@@ -144,11 +171,33 @@ mod tests {
             (Sql, "WITH a AS (FROM a), t(x) AS MATERIALIZED (FROM b) FROM a, t", "a b"),
             (Sql, "CREATE OR REPLACE TEMP TABLE t AS FROM a; COPY t TO 'x'; COPY b (x) TO 'y'", "a b"),
             (Sql, "PIVOT a ON x, y; FROM 'inputs/b.csv', other.c", "a"),
+            (Sql, "FROM a, b: read_csv('inputs/b.csv')", "a"),
             (SparkSql, "SELECT 'it\\'s from x' FROM `a`", "a"),
             (Python, "cgs_job.table('a'), cgs_job.inputs[\"b\"]\n# cgs_job.table('c')\ncgs_job.table('d' + x)", "a b"),
         ] {
             let found = Vec::from_iter(Script::new(kind, text).unwrap().input_references());
             assert_eq!(found.join(" "), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn d227_only_an_imported_table_is_a_view() {
+        for (kind, text, format, cure) in [
+            (Sql, "FROM Claims", "csv.gz", Some("'inputs/claims.csv.gz'")),
+            (Sql, "FROM claims", "csv.parts", Some("'inputs/claims/**'")),
+            (SparkSql, "SELECT * FROM claims", "csv", Some("spark.read")),
+            (Sql, "FROM claims", "table.parquet", None),
+            (Sql, "CREATE VIEW claims AS FROM read_csv('inputs/claims.csv'); FROM claims", "csv", None),
+            (Python, "cgs_job.inputs['claims']", "csv", None),
+        ] {
+            let inputs = serde_json::json!({"claims": {"owner": "a", "data": "c", "format": format, "version": ""}});
+            let checked = Script::new(kind, text).unwrap().check_views(&serde_json::from_value(inputs).unwrap());
+            match cure {
+                Some(cure) => {
+                    assert!(checked.is_err_and(|why| why.contains(cure) && why.contains("--table")), "{text}")
+                }
+                None => assert_eq!(checked, Ok(()), "{text}"),
+            }
         }
     }
 }

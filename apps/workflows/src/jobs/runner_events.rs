@@ -18,9 +18,6 @@ pub(super) struct Announcement {
     /// The digests of the further environments that the runner serves.
     #[serde(default, rename = "otherEnvironments")]
     other_environments: Vec<String>,
-    /// Whether the runner understands an input's field `unpack`.
-    #[serde(default)]
-    pub(super) unpacks: bool,
 }
 
 impl Announcement {

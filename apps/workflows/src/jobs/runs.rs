@@ -10,7 +10,13 @@ use protocol::{Principal, ResultTerms, jobs::parse_document_id};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::{facts::list_members, refusal::refusal, runner_events::announcements, version::JobVersion};
+use super::{
+    facts::list_members,
+    outdated::missing_view_note,
+    refusal::{invalid_job, refusal},
+    runner_events::announcements,
+    version::JobVersion,
+};
 pub use blocker::Blocker;
 use blocker::Obstacles;
 pub use group::{RUNNERS_STARTING, RUNNERS_UNAVAILABLE};
@@ -125,14 +131,17 @@ impl JobVersion {
     /// Without a `run_id`, a random one is chosen.
     ///
     /// # Errors
-    /// 403 `ParameterNotApproved`, or a failed request to the service, which refuses a version that is not approved or
-    /// has no runs left.
+    /// 400 `InvalidJob`, 403 `ParameterNotApproved`, or a failed request to the service, which refuses a version that
+    /// is not approved or has no runs left.
     pub async fn run(
         &self,
         service: &Service,
         run_id: Option<&str>,
         values: &Map<String, Value>,
     ) -> client::Result<Run> {
+        if let Some(why) = missing_view_note(&self.definition) {
+            return Err(invalid_job(&why));
+        }
         let values = self.definition.check_values(values);
         let values = values.map_err(|why| refusal(403, "ParameterNotApproved", &why))?;
         let id = match run_id {

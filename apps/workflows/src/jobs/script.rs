@@ -60,15 +60,6 @@ impl Script {
         Self { kind, ..self }
     }
 
-    /// Returns whether this is a single script that opens tar archives itself. Unless its author uses an option of
-    /// `job_2`, such a script stays in `job_1`, where an archive arrives as a file (D101).
-    pub fn opens_archives(&self) -> bool {
-        let mut words = self.text.split(|c: char| !c.is_alphanumeric() && c != '_');
-        self.kind == ScriptKind::Python
-            && self.main.is_none()
-            && words.any(|word| matches!(word, "tarfile" | "unpack_archive"))
-    }
-
     /// Returns the code of an existing job.
     pub fn of_definition(definition: &JobDefinition) -> Self {
         Self {

@@ -7,7 +7,7 @@ use protocol::{
 };
 use serde_json::{Value, json};
 
-use super::{inputs::Grants, placement::Admission, target::Choice, warnings::Surroundings, *};
+use super::{inputs::Grants, placement::Admission, warnings::Surroundings, *};
 use crate::{policy_lint::HOST_DATA, purpose::Purpose};
 
 fn members() -> Vec<Member> {
@@ -48,9 +48,8 @@ fn reading(inputs: &[&str]) -> JobOptions {
 fn build(options: &JobOptions) -> client::Result<NewJob> {
     let grants = Grants { contract: "study", members: &members(), granted: &granted() };
     let script = Script::from_file("My model.v2.py", b"print(1)\n".to_vec()).unwrap();
-    let lock = Lock::named("spark").filter(|_| options.engine.is_spark());
-    let choice = Choice { environment: lock.map(|lock| lock.environment().clone()), ..Choice::default() };
-    NewJob::build(script, options, &grants, result_terms(&["b2"], &[]), &choice, BTreeMap::new())
+    let lock = Lock::named(if options.engine.is_spark() { "spark" } else { "standard" }).unwrap();
+    NewJob::build(script, options, &grants, result_terms(&["b2"], &[]), lock.environment().clone(), BTreeMap::new())
 }
 
 fn definition() -> JobDefinition {
@@ -209,25 +208,30 @@ fn inputs_are_inferred_only_if_they_are_unambiguous() {
 }
 
 #[test]
-fn owners_are_told_what_a_failed_run_on_an_imported_table_shows() {
-    let raw = definition();
-    assert!(!json!(approval(&raw)).to_string().contains("failed run"));
-    let mut imported = raw.clone();
-    imported.job.inputs.get_mut("patients").unwrap().format = "table.parquet".into();
-    for (error_details, is_supported, field, shown) in [
-        (false, false, Value::Null, "unless the runner"),
-        (false, true, json!("summary"), "not its message"),
-        (true, true, json!("details"), "whole message"),
-    ] {
-        let options = JobOptions { error_details, ..JobOptions::default() };
-        assert_eq!(options.error_output(false).is_err(), error_details);
-        imported.job.errors = options.error_output(is_supported).unwrap();
-        assert_eq!(imported.to_document()["analysis"]["job"]["errors"], field);
-        let (_, added) = changed_facts(&raw, &imported, &Names::new(&members()));
-        assert!(added[0].text.contains("(imported table)") && added[1].text.contains(shown));
-        let warnings = specific_warnings(&approval(&imported));
-        assert_eq!(warnings.contains(&WarningKind::ErrorDetails), error_details);
+fn d228_new_job_withholds_messages_unless_its_owners_sign_for_them() {
+    let mut stored = definition();
+    stored.job.errors = None;
+    assert!(!json!(approval(&stored)).to_string().contains("failed run"));
+    for (error_details, field, shown) in [(false, "summary", "not its message"), (true, "details", "whole message")] {
+        let new = build(&JobOptions { error_details, ..reading(&["ada/patients"]) }).unwrap().definition;
+        assert_eq!(new.to_document()["analysis"]["job"]["errors"], field);
+        assert!(json!(approval(&new)).to_string().contains(shown));
+        assert_eq!(specific_warnings(&approval(&new)).contains(&WarningKind::ErrorDetails), error_details);
     }
+    let mut imported = stored.clone();
+    imported.job.inputs.get_mut("patients").unwrap().format = "table.parquet".into();
+    let (_, added) = changed_facts(&stored, &imported, &Names::new(&members()));
+    assert!(added[0].text.contains("(imported table)") && added[1].text.contains("unless the runner"));
+}
+
+#[test]
+fn d227_stored_job_that_names_a_raw_file_as_a_view_says_so() {
+    let mut stored = definition();
+    stored.job.kind = ScriptKind::Sql;
+    stored.script = "SELECT count(*) FROM patients".into();
+    let version = JobVersion::parse(document("study.train.job-1", "a1", &stored.to_document())).unwrap();
+    let note = version.outdated_note(&granted(), &Names::new(&members())).unwrap();
+    assert!(note.contains("--table") && note.contains("'inputs/patients.csv'"), "{note}");
 }
 
 #[test]
@@ -351,7 +355,9 @@ fn run_stage_follows_the_question_and_then_the_review() {
 
 #[test]
 fn language_must_match_the_fields_of_the_job() {
-    for (definition, other) in [(definition(), "job_2"), (project("ml", &[]), "job_1")] {
+    let mut unlocked = definition();
+    unlocked.job.environment = None;
+    for (definition, other) in [(unlocked, "job_2"), (project("ml", &[]), "job_1")] {
         let mut data = definition.to_document();
         assert_eq!(JobDefinition::from_document(&data), Some(definition));
         data["analysis"]["language"] = other.into();

@@ -1,10 +1,7 @@
 //! Requests that apply only to jobs. Otherwise, a job is a user document, and each of its runs is a question.
 
 use http::Method;
-use protocol::{
-    RunCancellation, codes,
-    jobs::{ERRORS_LEVEL, LEVEL, SPARK_LEVEL},
-};
+use protocol::RunCancellation;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -44,21 +41,6 @@ impl Service {
         Ok(features.format_level >= Some(level))
     }
 
-    /// Returns whether all nodes support jobs in the language `job_2`, cancellation and reasons for rejecting a job.
-    pub async fn supports_job_projects(&self) -> Result<bool> {
-        self.has_format_level(LEVEL).await
-    }
-
-    /// Returns whether all nodes support jobs on Spark, in the language `job_3`.
-    pub async fn supports_spark(&self) -> Result<bool> {
-        self.has_format_level(SPARK_LEVEL).await
-    }
-
-    /// Returns whether all nodes support jobs that specify what a failed run shows.
-    pub async fn supports_job_errors(&self) -> Result<bool> {
-        self.has_format_level(ERRORS_LEVEL).await
-    }
-
     /// Returns whether all nodes keep the approved results of a replaced contract.
     pub async fn retains_results(&self) -> Result<bool> {
         self.has_format_level(protocol::results::LEDGER_LEVEL).await
@@ -83,7 +65,6 @@ impl Service {
     /// 400 `UpgradeIncomplete`, 403 `CancellationNotAllowed`, and 409 if the run has already ended.
     pub async fn cancel_run(&self, contract: &str, id: &str) -> Result<Question> {
         let path = format!("{}/questions/{}/cancel", path::contract(contract)?, path::segment("question", id)?);
-        self.require_job_projects("cancelling a run").await?;
         let payload = RunCancellation { contract_id: contract, question_id: id };
         let body = Body::Json(self.signed_body(RunCancellation::MESSAGE_TYPE, json!(payload)).await?);
         self.connection().send_repeatable(Method::POST, &path, body).await?.success()?.json("the run")
@@ -96,7 +77,6 @@ impl Service {
     pub async fn reject_job(&self, document: &UserDocument, reason: Option<&str>) -> Result<UserProposal> {
         if let Some(reason) = reason {
             ClientError::check_public(reason.as_bytes())?;
-            self.require_job_projects("a reason for rejecting a job").await?;
         }
         self.decide_with_reason(document, UserBallot::Rejected, reason).await
     }
@@ -106,19 +86,5 @@ impl Service {
     pub async fn job_rejection(&self, document: &str) -> Result<Option<JobRejection>> {
         let path = format!("/app/userdocuments/{}", path::segment("document", document)?);
         Ok(self.fetch::<JobDraft>(&path, "the document").await?.rejection)
-    }
-
-    /// Gives the same error as a current node, because an older node would report an unknown route or field.
-    async fn require_job_projects(&self, feature: &str) -> Result<()> {
-        if self.supports_job_projects().await? {
-            return Ok(());
-        }
-        Err(ClientError::Refused {
-            status: 400,
-            code: codes::UPGRADE_INCOMPLETE.into(),
-            message: format!(
-                "A node still runs a cgs version that does not support {feature}. Upgrade all nodes, then try again."
-            ),
-        })
     }
 }

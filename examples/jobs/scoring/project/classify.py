@@ -16,7 +16,7 @@ TOPICS = {
 }
 
 encoder = Encoder(cgs_job.inputs["model"])
-messages = pd.read_csv(cgs_job.inputs["messages"], index_col="message", dtype=str, keep_default_na=False)
+messages = cgs_job.table("messages").set_index("message").fillna("")
 similarity = encoder.embed(list(messages["text"])) @ encoder.embed(list(TOPICS.values())).T
 
 scores = pd.DataFrame(similarity, index=messages.index, columns=list(TOPICS))

@@ -18,7 +18,8 @@ SETTINGS = {
     "min_child_weight": 5,
 }
 
-training, test = split(join_tables(cgs_job.inputs["patients"], cgs_job.inputs["claims"]))
+patients, claims = (cgs_job.table(name, classic=True) for name in ("patients", "claims"))
+training, test = split(join_tables(patients, claims))
 model = xgboost.train(SETTINGS, xgboost.DMatrix(training[FEATURES], training[LABEL]), TREES)
 model.save_model(cgs_job.outputs / "model.json")
 

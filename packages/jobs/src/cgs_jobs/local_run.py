@@ -197,11 +197,6 @@ def _read_inputs(options: Sequence[str], unpacked: Path, is_project: bool) -> di
                 raise ValueError(f"--input {identifier}: {path} is one partition. Use its parent directory")
             if link := next((entry for entry in path.rglob("*") if entry.is_symlink()), None):
                 raise ValueError(f"--input {identifier}: {link} is a symbolic link. Replace it with a copy")
-        elif path.is_dir() and name == f"{identifier}.tar":
-            # `cgs data encrypt` also puts the directory's name before each path.
-            with tarfile.open(unpacked / name, "x") as packed:
-                packed.add(path.resolve(), path.resolve().name)
-            path = unpacked / name
         elif not path.is_file():
             raise ValueError(f"--input {identifier}: {path} is not a file")
         elif is_directory:

@@ -248,7 +248,7 @@ class AsyncQuestion:
         """See `Question.is_begun`."""
         return self._question.is_begun
 
-    async def claim(self) -> Lease | None:
+    async def claim(self) -> Lease:
         """See `Question.claim`."""
         return await self._threads.run(self._question.claim)
 
@@ -490,11 +490,12 @@ class AsyncMember:
         private_outputs: Sequence[str] = (),
         engine: str | None = None,
         workers: int | None = None,
+        raw: bool = False,
         sandbox: bool = True,
     ) -> ScriptOutput:
         """See `Member.try_job`. Cancelling the task does not stop the script."""
         project = {"main": main, "include": include, "environment": environment, "private_outputs": private_outputs}
-        options = {"limits": limits, "engine": engine, "workers": workers, "sandbox": sandbox}
+        options = {"limits": limits, "engine": engine, "workers": workers, "raw": raw, "sandbox": sandbox}
         return await self._threads.run(self._member.try_job, script, inputs, parameters, **options, **project)
 
     async def propose_job(

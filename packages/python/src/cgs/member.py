@@ -436,16 +436,19 @@ class Member:
         private_outputs: Sequence[str] = (),
         engine: str | None = None,
         workers: int | None = None,
+        raw: bool = False,
         sandbox: bool = True,
     ) -> ScriptOutput:
         """Runs a script on sample files on this machine, such as `{"ada/patients": "sample.csv"}`.
 
         This runs `cgs job try`, and needs neither an agent nor a service. A script that fails raises no error, so check
         the output's `succeeded`. Pass `sandbox=False` only for your own code, which can then use your files, keys and
-        network. The other arguments are as for `propose_job`.
+        network. Samples that are tables are imported, unless `raw` is set. The other arguments are as for
+        `propose_job`.
         """
         project = project_options(main, include, environment, private_outputs)
         project += [f"--{option}={value}" for option, value in engine_fields(engine, workers).items()]
+        project += ["--raw"] if raw else []
         project += [] if sandbox else ["--no-sandbox"]
         return try_script(script, inputs, parameters or {}, limits or JobLimits(), project)
 
@@ -481,7 +484,7 @@ class Member:
         `"sql"`, `"standard"`, `"ml"`, `"spark"` or the path of a lock file. Each private output has the form
         `model.json=birch:200KiB`, followed by `:` and the recipient's `job_key` unless you are the recipient. With
         `engine="spark"`, the script runs on a driver and `workers` other runners (default: 2), and the limits apply to
-        each runner. With `error_details`, a failed run on imported tables shows whole messages, which can quote rows.
+        each runner. With `error_details`, a failed run shows whole messages, which can quote rows.
         Only you can run the job, unless you list its `askers`. Read the returned job's `notes`.
         """
         body = {

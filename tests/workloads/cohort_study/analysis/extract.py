@@ -3,7 +3,7 @@
 import cgs_job
 import duckdb
 
-patients = duckdb.read_csv(cgs_job.inputs["patients"])
-prescriptions = duckdb.read_csv(cgs_job.inputs["prescriptions"])
+patients = duckdb.read_parquet(str(cgs_job.inputs["patients"]))
+prescriptions = duckdb.read_parquet(str(cgs_job.inputs["prescriptions"]))
 listed = prescriptions.join(duckdb.read_csv("codelist.csv"), "medication")
 patients.join(listed, "person").write_parquet("cohort.parquet")

@@ -79,7 +79,7 @@ pub(crate) struct ProposeArgs {
     /// Party that can request runs; can be repeated [default: you, and the recipient of any private output]
     #[arg(long, value_name = "MEMBER")]
     asker: Vec<String>,
-    /// Ask the owners to let a failed run on imported tables show the error's message, which can quote rows
+    /// Ask the owners to let a failed run show the error's message, which can quote rows
     #[arg(long)]
     error_details: bool,
     /// Job name [default: the script's file name without its extension]

@@ -32,9 +32,10 @@ pub(super) struct SampleArgs {
     /// and the inputs that the script refers to by name are added
     #[arg(long = "input", value_name = "OWNER/NAME[=FILE]", value_parser = parse_input)]
     inputs: Vec<(InputName, Option<PathBuf>)>,
-    /// Import the samples that are tables, as `cgs data provide` does under a contract for jobs
+    /// Give the script its samples as they are, instead of importing those that are tables. An input that the contract
+    /// already has keeps its form
     #[arg(long)]
-    table: bool,
+    raw: bool,
 }
 
 /// What stands in for each input.
@@ -86,12 +87,9 @@ impl SampleArgs {
         } else if inputs.is_empty() && names_inputs {
             notes.push("The script has no inputs. To try it on synthetic rows, add --contract CONTRACT.".into());
         }
-        let purpose = match self.table {
-            true => Some(Purpose::Jobs),
-            false => granted.and_then(|granted| granted.purpose),
-        };
+        let purpose = granted.map_or(Some(Purpose::Jobs), |granted| granted.purpose);
         let samples = inputs.into_iter();
-        let samples = samples.map(|(name, path)| self.sample(name, path, granted, purpose));
+        let samples = samples.map(|(name, path)| self.sample(name, path, granted));
         let mut all = samples.collect::<Result<Vec<Sample>>>()?;
         let names: Vec<InputName> = all.iter().map(|sample| sample.name.clone()).collect();
         for (sample, identifier) in all.iter_mut().zip(identifiers(&names).map_err(CliError::Argument)?) {
@@ -101,13 +99,7 @@ impl SampleArgs {
         Ok(Samples { purpose, all, notes })
     }
 
-    fn sample(
-        &self,
-        name: InputName,
-        path: Option<PathBuf>,
-        granted: Option<&ContractInputs>,
-        purpose: Option<Purpose>,
-    ) -> Result<Sample> {
+    fn sample(&self, name: InputName, path: Option<PathBuf>, granted: Option<&ContractInputs>) -> Result<Sample> {
         // An author can try a sample of data that has not been provided yet.
         let grant = match (granted.map(|granted| granted.find(&name)), &path) {
             (Some(Ok(grant)), _) => Some(grant),
@@ -135,9 +127,7 @@ impl SampleArgs {
             }
             (_, Some(FILE_FORMAT)) => Some(FILE_FORMAT),
             (_, Some(PARTS_FORMAT)) => Some(PARTS_FORMAT),
-            (Some(path), _) if self.table || (grant.is_none() && purpose == Some(Purpose::Jobs)) => {
-                is_table(&Input::path(path, true)).then_some(FILE_FORMAT)
-            }
+            (Some(path), None) if !self.raw => is_table(&Input::path(path, true)).then_some(FILE_FORMAT),
             _ => None,
         };
         Ok(Sample {
@@ -203,7 +193,7 @@ impl Samples {
 fn without_options(error: CliError) -> CliError {
     match error {
         CliError::Usage(why) => {
-            usage!("{why}\nA try imports a sample without any options, so correct the sample itself.")
+            usage!("{why}\nA try imports a sample without any options, so correct the sample itself, or pass --raw.")
         }
         other => other,
     }

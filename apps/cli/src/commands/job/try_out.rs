@@ -21,8 +21,8 @@ use toolkit::{
     program::Program,
 };
 use workflows::jobs::{
-    InputColumns, Lock, PACKED_NOTE, Script, format_of, guess_value, parse_parameters, split_assignment,
-    unpacking_note, unresolved_private_outputs,
+    InputColumns, Lock, Script, format_of, guess_value, parse_parameters, split_assignment, unpacking_note,
+    unresolved_private_outputs,
 };
 
 use super::{
@@ -39,13 +39,14 @@ use crate::context::Context;
 ///
 /// With --contract, each input gets synthetic rows with the columns that its owner shares. To use your
 /// own rows instead, give the input a sample file or directory. Without --contract, the command needs
-/// no service, and every input needs a sample.
+/// no service, and every input needs a sample. A sample that is a table is imported, unless the
+/// contract has that input as a raw file.
 ///
 /// This requires Python 3.11 or later. The libraries are installed automatically if they are missing.
 /// The sandbox requires bubblewrap and user namespaces.
 ///
 ///   cgs job try wards.sql --contract study
-///   cgs job try wards.sql --table --input ada/patients=sample.csv
+///   cgs job try wards.sql --input ada/patients=sample.csv
 ///   cgs job try train.py --input ada/patients=sample.csv
 ///   cgs job try overlap.sql --input ada/patients=a.csv --input birch/claims=b.csv --set youngest=60
 ///   cgs job try project --main score.py --environment ml --input birch/model=model
@@ -64,7 +65,7 @@ pub(crate) struct TryArgs {
     #[command(flatten)]
     engine: EngineArgs,
     #[arg(help = environment_help(
-        "`spark` with Spark, `sql` for other SQL under a contract for jobs or with --table, and otherwise `standard`",
+        "`spark` with Spark, `sql` for other SQL unless --contract is not for jobs, and otherwise `standard`",
     ))]
     #[arg(long, value_name = "NAME|FILE")]
     environment: Option<PathBuf>,
@@ -96,9 +97,8 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     let lock = engine
         .select_lock_for(args.environment.as_deref(), script.kind, samples.purpose)
         .map_err(CliError::Argument)?;
-    let keeps_archives = args.keeps_archives(&script, &samples);
     args.require_separate_samples(&script, &samples)?;
-    for note in notes(&script, &samples, keeps_archives) {
+    for note in notes(&script, &samples) {
         context.note(format!("note: {}", one_line(&note)));
     }
     let directory = temporary_directory("cgs-job-")?;
@@ -107,7 +107,7 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     samples.generate(&tables, context.reporter()).await?;
     for sample in &samples.all {
         let file = sample.file(&tables, context.reporter())?;
-        options.push(args.input_option(sample, &file, keeps_archives)?);
+        options.push(args.input_option(sample, &file)?);
     }
     // The runner gets the text that a proposal would contain, whatever the files' encoding and line endings.
     let mut project = job_runner::project_fields(&script);
@@ -115,12 +115,8 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     project.extend(engine.workers().map(|workers| ("workers".into(), workers.into())));
     // The runner names a single script after this file.
     let name = Some(script.default_name.as_str()).filter(|name| !name.is_empty());
-    let (extension, content) = match keeps_archives {
-        true => ("py", script.text.clone()),
-        false => ("json", Value::Object(project).to_string()),
-    };
-    let copy = directory.path().join(format!("{}.{extension}", name.unwrap_or("script")));
-    fs::write(&copy, content).map_err(CliError::file(&copy))?;
+    let copy = directory.path().join(format!("{}.json", name.unwrap_or("script")));
+    fs::write(&copy, Value::Object(project).to_string()).map_err(CliError::file(&copy))?;
     let sources = directory.path().join("python");
     if engine.is_spark() {
         job_runner::require_java(&sources).await?;
@@ -176,17 +172,13 @@ async fn warn_of_binding_faults(
     Ok(())
 }
 
-fn notes(script: &Script, samples: &Samples, keeps_archives: bool) -> Vec<String> {
+fn notes(script: &Script, samples: &Samples) -> Vec<String> {
     let mut notes = samples.notes.clone();
     if let Some(main) = &script.main {
         let others = script.files.keys().join(", ");
         notes.push(format!("A proposal would publish {main}, {others}."));
     }
     notes.extend(script.left_out_note());
-    if keeps_archives {
-        notes.push(PACKED_NOTE.into());
-        return notes;
-    }
     for sample in &samples.all {
         let format = sample.raw_path().map(|file| format_of(&file.to_string_lossy()));
         notes.extend(format.and_then(|format| unpacking_note(&sample.identifier, &format)));
@@ -213,9 +205,8 @@ impl TryArgs {
         ])
     }
 
-    fn input_option(&self, sample: &Sample, file: &InputFile, keeps_archives: bool) -> Result<OsString> {
-        let is_packed = keeps_archives && sample.raw_path().is_some_and(Path::is_dir);
-        let format = if is_packed { "tar" } else { &file.format };
+    fn input_option(&self, sample: &Sample, file: &InputFile) -> Result<OsString> {
+        let format = &file.format;
         if self.engine.select()?.is_spark() && format == "tar" {
             return Err(argument!(
                 "--input {}: Spark cannot read a tar archive. Pass the unpacked directory",
@@ -224,13 +215,6 @@ impl TryArgs {
         }
         let dot = if format.is_empty() { "" } else { "." };
         Ok(with_path(&format!("--input={}{dot}{format}=", sample.identifier), &file.path))
-    }
-
-    /// Returns whether the script would be proposed in `job_1`, and so gets each directory as a tar file.
-    fn keeps_archives(&self, script: &Script, samples: &Samples) -> bool {
-        let is_archive = |file: &Path| file.is_dir() || format_of(&file.to_string_lossy()) == "tar";
-        let has_new_option = self.environment.is_some() || !self.project.private_outputs.is_empty();
-        script.opens_archives() && !has_new_option && samples.all.iter().filter_map(Sample::raw_path).any(is_archive)
     }
 
     fn private_outputs(&self) -> Result<BTreeMap<String, PrivateOutput>> {
@@ -301,7 +285,7 @@ mod tests {
         let script = Script::new(ScriptKind::Python, "pass").unwrap();
         for sample in &args.samples.resolve_in(None, &script)?.all {
             let file = sample.file(Path::new("unused"), &Reporter::silent())?;
-            options.push(args.input_option(sample, &file, false)?);
+            options.push(args.input_option(sample, &file)?);
         }
         Ok(options)
     }

@@ -11,7 +11,7 @@ from typing import Any
 
 import duckdb
 
-from ..inside.cgs_dialects import identifier
+from ..inside.cgs_script_text import identifier
 from ..model import Script
 from ..source_check import Problem
 from .columns import Column, connect

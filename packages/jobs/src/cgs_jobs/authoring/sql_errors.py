@@ -8,7 +8,7 @@ from itertools import pairwise
 
 import duckdb
 
-from ..inside.cgs_dialects import identifier
+from ..inside.cgs_script_text import identifier
 from .columns import Column
 from .comparisons import Comparison, Operand
 from .sql_text import SqlText, Statement, column_name, using_columns

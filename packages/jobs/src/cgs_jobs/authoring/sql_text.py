@@ -7,7 +7,7 @@ from itertools import groupby, pairwise
 
 import duckdb
 
-from ..inside.cgs_dialects import literal
+from ..inside.cgs_script_text import literal
 
 #: Spaces before the script, which leave room for a prefix such as EXPLAIN.
 _MARGIN = 32

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import duckdb
 
-from ..inside.cgs_dialects import identifier, literal
+from ..inside.cgs_script_text import identifier, literal
 from .columns import Column, connect, parse_columns
 
 ROWS = 2000

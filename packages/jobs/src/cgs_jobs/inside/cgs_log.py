@@ -56,6 +56,14 @@ def note(text: str) -> None:
         print(text, file=log)
 
 
+def note_raw_input(name: str, alternative: str) -> None:
+    """Logs how an SQL script can read an input that has no view."""
+    note(
+        f"The input {name} is a raw file, so it has no view. Have its owner import it with `cgs data provide --table`, "
+        f"or {alternative}."
+    )
+
+
 def advise(pattern: str, text: str) -> None:
     """Adds `text` below a traceback whose message matches. A withheld error gets none, as a row could cause that."""
     _Log.advice = pattern, text

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 import duckdb
-from cgs_dialects import identifier, literal
+from cgs_script_text import identifier, literal
 
 _READER = re.compile(r"(read|sniff)_(single_)?(csv|json|ndjson)(_auto|_file)?", re.IGNORECASE)
 _PARQUET_READERS = ("read_parquet", "parquet_scan")

@@ -8,10 +8,8 @@ from collections.abc import Collection
 from pathlib import Path
 
 import cgs_job
-import cgs_raw
-import cgs_spark_views
-from cgs_dialects import Spark
-from cgs_log import StatementError
+from cgs_log import StatementError, note_raw_input
+from cgs_script_text import refers_to
 from cgs_spark_statements import statements
 from py4j.protocol import Py4JJavaError
 from pyspark.errors import PySparkException
@@ -25,15 +23,10 @@ def run(file_name: str, text: str, tables: Collection[str]) -> None:
     place = file_name
     try:
         spark = SparkSession.builder.getOrCreate()
-        views = []
-        for name, path in cgs_job.inputs.items():
+        for name in sorted(tables):
             place = f"input {name}"
-            if name in tables:
-                cgs_job.table(name).createTempView(f"`{name}`")
-            if name in tables or cgs_spark_views.create(spark, name, path, text):
-                views.append(name)
+            cgs_job.table(name).createTempView(f"`{name}`")
         place = file_name
-        cgs_raw.warn_about_codes(Spark(spark), views, tables, text)
         rows = None
         for number, (line, statement) in enumerate(statements(text), 1):
             if rows is not None and rows.columns:
@@ -44,6 +37,10 @@ def run(file_name: str, text: str, tables: Collection[str]) -> None:
         if rows is not None and rows.columns:
             _write_result(rows)
     except PySparkException as error:
+        if error.getCondition() == "TABLE_OR_VIEW_NOT_FOUND":
+            for name in cgs_job.inputs:
+                if name not in tables and refers_to(text, name):
+                    note_raw_input(name, "use spark.read in a PySpark job")
         message = str(error).partition("\nJVM stacktrace:")[0]
         raise StatementError(place, message.strip()) from error
     except Py4JJavaError as error:

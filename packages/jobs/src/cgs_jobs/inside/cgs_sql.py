@@ -20,6 +20,7 @@ _WITHOUT_ROWS = (duckdb.StatementType.COPY, duckdb.StatementType.EXPORT, duckdb.
 def run(file_name: str, text: str, tables: Collection[str]) -> None:
     """Executes each statement, and writes the last statement's rows to `result.csv`."""
     place = file_name
+    raw = {name: path for name, path in cgs_job.inputs.items() if name not in tables}
     try:
         connection = duckdb.connect(
             config={
@@ -34,7 +35,7 @@ def run(file_name: str, text: str, tables: Collection[str]) -> None:
         connection.execute("SET python_enable_replacements = false")
         connection.execute("SET enable_progress_bar = false")
         connection.execute("SET TimeZone = 'UTC'")
-        cgs_views.create(connection, cgs_job.inputs, tables, text)
+        cgs_views.create(connection, {name: path for name, path in cgs_job.inputs.items() if name in tables})
 
         statements = _parse(connection, text)
         if cgs_reads.reads_indirectly(text, cgs_job.parameters):
@@ -56,7 +57,10 @@ def run(file_name: str, text: str, tables: Collection[str]) -> None:
                 # DuckDB computes only the rows that are read, and would skip a check such as `SELECT error(...)`.
                 target = cgs_job.outputs / "result.csv" if number == len(statements) else os.devnull
                 rows.write_csv(str(target), header=True, use_tmp_file=None if number == len(statements) else False)
+        cgs_views.warn_about_codes(connection, raw, tables, text)
     except (duckdb.Error, UsageError) as error:
+        if isinstance(error, duckdb.CatalogException):
+            cgs_views.explain_missing(connection, raw, text)
         raise StatementError(place, str(error)) from error
 
 

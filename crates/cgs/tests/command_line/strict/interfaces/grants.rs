@@ -111,7 +111,7 @@ fn run_cases(interface: Option<Interface>) {
     check_column_warning(&site, browser.as_ref());
 }
 
-/// A command without a terminal warns and continues, whereas a page waits for the owner's confirmation.
+/// A command needs `--raw`, and a page waits for the owner's confirmation.
 fn check_column_warning(site: &Site, browser: Option<&Client>) {
     let content = "person,amount\n1,12.5\n2,7\n3,pending\n";
     let warning = "holds numbers, but 1 cell is text, first on line 4";
@@ -127,7 +127,10 @@ fn check_column_warning(site: &Site, browser: Option<&Client>) {
     } else {
         site.write("export/rows.csv", content);
         site.owner.run_line("data keygen").expect_exit(0);
-        for line in ["data encrypt export", "data provide second export/rows.csv --allow-trusted-host"] {
+        let refused = site.owner.run_line("data provide second export/rows.csv --allow-trusted-host");
+        assert!(refused.code == 1 && refused.err.contains(warning) && refused.err.contains("--raw"), "{}", refused.err);
+        assert!(site.read("second", "rows").is_err());
+        for line in ["data encrypt export", "data provide second export/rows.csv --allow-trusted-host --raw"] {
             let output = site.owner.run_line(line);
             assert!(output.code == 0 && output.err.contains(warning), "{}", output.err);
         }
