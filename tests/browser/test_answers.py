@@ -81,8 +81,8 @@ def study(browser: Browser) -> Iterator[Study]:
         admit_host(birch, ada, key.with_suffix(".key.pub"))
         room: list[str | Path] = ["room", "run", "study", "--answers", "--trusted-host-key", key, "--data-dir", tables]
         stack.enter_context(running(directory / "room.log", "--profile-dir", directory / "birch", *room))
-        for page, file in zip((ada, birch), write_tables(directory), strict=True):
-            publish(page, file, tables)
+        for page, file, encoding in zip((ada, birch), write_tables(directory), ("windows-1252", ""), strict=True):
+            publish(page, file, tables, encoding)
         yield Study(directory, ada, birch)
 
 
@@ -149,13 +149,16 @@ def write_tables(directory: Path) -> tuple[Path, Path]:
     return patients, claims
 
 
-def publish(page: Page, file: Path, folder: Path) -> None:
+def publish(page: Page, file: Path, folder: Path, encoding: str) -> None:
     """Signs a table's description, and delivers its encrypted file to the folder that the clean room reads."""
     page.goto(DATA)
     page.get_by_text("Choose a folder for your encrypted files").click()
     page.get_by_label("Folder").fill(str(folder))
     page.get_by_role("button", name="Use this folder").click()
     page.get_by_label("To add a table").set_input_files(file)
+    if encoding:
+        page.get_by_text("More options, including countersigning").click()
+        page.get_by_label("Character encoding").select_option(encoding)
     page.get_by_role("button", name="Upload", exact=True).click()
     page.get_by_role("radio", name="Yes. No hardware").check()
     # The signature must cover a name that was typed just before.

@@ -72,7 +72,8 @@ def inputs(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
     """Writes every input, and returns the paths by name."""
     directory = tmp_path_factory.mktemp("inputs")
     for name, (text, _) in TEXT_CASES.items():
-        (directory / f"{name}.csv").write_bytes(text.encode("cp1252"))
+        (directory / f"{name}.csv").write_bytes(text.encode())
+    (directory / "legacy.csv").write_bytes(TEXT_CASES["western"][0].encode("cp1252"))
     (directory / "headerless.csv").write_text(lines("0.5", "9.5", "12.5"))
     for name in ("manifest", "widened", "ragged"):
         (directory / name).mkdir()
@@ -161,7 +162,7 @@ def test_query_engine_receives_what_each_input_means(inputs: dict[str, Path], tm
         assert_values(name, {row["email"]: row["v"] + time_of_day(row.get("v.time")) for row in rows})
 
 
-@pytest.mark.parametrize(("name", "cause"), [("headerless", "header"), ("ragged", '"batch"')])
+@pytest.mark.parametrize(("name", "cause"), [("headerless", "header"), ("ragged", '"batch"'), ("legacy", "line 2")])
 def test_unclear_input_is_refused_for_jobs_and_queries(
     inputs: dict[str, Path], tmp_path: Path, name: str, cause: str
 ) -> None:

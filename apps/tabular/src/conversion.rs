@@ -273,13 +273,12 @@ impl<'a> Field<'a> {
         keys: &mut KeyCensus,
         line: &mut Vec<u8>,
     ) -> Result<Outcome, Reason> {
-        let value = row.field(at).unwrap_or_default();
         match &self.converter {
             Some(column) => match column.write(text, row.milliseconds(at), line) {
-                Err(Reason::NoChoice) if may_be_misdecoded(value, text) => Err(Reason::Encoding),
+                Err(Reason::NoChoice) if text.contains(char::REPLACEMENT_CHARACTER) => Err(Reason::Encoding),
                 converted => converted.map(Outcome::Converted),
             },
-            None if may_be_misdecoded(value, text) => Err(Reason::Encoding),
+            None if text.contains(char::REPLACEMENT_CHARACTER) => Err(Reason::Encoding),
             None => {
                 let Some(key) = keys.read(text, row.line())? else {
                     return Ok(Outcome::Missing);
@@ -289,10 +288,4 @@ impl<'a> Field<'a> {
             }
         }
     }
-}
-
-/// Returns whether decoding may have altered a field, because it is not valid UTF-8 or contains a replacement
-/// character.
-fn may_be_misdecoded(value: &[u8], text: &str) -> bool {
-    !value.is_ascii() && (std::str::from_utf8(value).is_err() || text.contains(char::REPLACEMENT_CHARACTER))
 }

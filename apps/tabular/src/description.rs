@@ -67,8 +67,8 @@ pub struct Table {
     /// The sheet to read if a data file is a workbook.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sheet: Option<String>,
-    /// The character encoding of text files without a byte order mark. If `None`, values that are not UTF-8 are read as
-    /// Windows-1252, with a warning.
+    /// The character encoding of text files without a byte order mark. If `None`, the source's applies, which is UTF-8
+    /// by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encoding: Option<String>,
     /// The remaining columns in order, keyed by name.

@@ -2,6 +2,7 @@
 //! parts.
 
 mod delimited;
+mod earlier_reading;
 mod error;
 mod folder;
 mod gzip;

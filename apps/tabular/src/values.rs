@@ -33,11 +33,8 @@ pub enum Reason {
     /// The row has more fields than the header row.
     #[display("the row has too many fields. If a value contains the separator, enclose the value in quotation marks")]
     LongRow,
-    /// The field is not valid UTF-8, so its intended text is uncertain.
-    #[display(
-        "the value is not valid UTF-8. Save the file as UTF-8 (in Excel, choose \"CSV UTF-8\"), or specify the \
-         \"encoding\" in the description"
-    )]
+    /// The field has a replacement character, so its intended text is uncertain.
+    #[display("the value has the character that marks undecodable text. Export the file again as UTF-8")]
     Encoding,
     /// The value contains a tab, line break or other control character.
     #[display("the value contains a tab, line break or other control character. Remove that character")]

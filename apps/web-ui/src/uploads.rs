@@ -33,6 +33,22 @@ pub(crate) const MAX_FILE_BYTES: u64 = 256 << 20;
 /// sent the whole file.
 pub(crate) const MAX_UPLOAD_BYTES: usize = 16 << 30;
 
+/// The encodings that the forms offer, with their labels.
+pub(crate) const ENCODINGS: [(&str, &str); 12] = [
+    ("utf-8", "Unicode (UTF-8)"),
+    ("utf-16le", "Unicode (UTF-16LE)"),
+    ("windows-1252", "Western European (Windows-1252)"),
+    ("windows-1250", "Central European (Windows-1250)"),
+    ("windows-1251", "Cyrillic (Windows-1251)"),
+    ("windows-1253", "Greek (Windows-1253)"),
+    ("windows-1254", "Turkish (Windows-1254)"),
+    ("windows-1257", "Baltic (Windows-1257)"),
+    ("macintosh", "Mac OS Roman"),
+    ("shift_jis", "Japanese (Shift JIS)"),
+    ("gbk", "Simplified Chinese (GBK)"),
+    ("euc-kr", "Korean (EUC-KR)"),
+];
+
 /// Form field that requests omitting values that do not match the description.
 pub(crate) const LEAVE_OUT: &str = "leave-out";
 /// Form field that confirms storing the new key in the service although the owner's key service holds the current key.
@@ -88,6 +104,8 @@ pub(crate) struct PendingUpload {
     pub(crate) first_read_at: OnceLock<Precondition>,
     /// The owner's earlier decision about the hidden cells of the table that the file replaces.
     pub(crate) earlier_hidden: OnceLock<Option<HiddenChoice>>,
+    /// The encoding that the profile remembers for that table.
+    pub(crate) earlier_encoding: OnceLock<Option<String>>,
     attempt: Mutex<Attempt>,
     /// The file's inferred structure, computed with the most recently selected person column.
     pub(crate) guess: Mutex<Option<InferredStructure>>,
@@ -152,6 +170,7 @@ pub(crate) struct UploadFields {
     /// Whether the file is stored as it is, although the contract would import it as a table.
     pub(crate) is_raw: bool,
     pub(crate) hidden: Option<HiddenChoice>,
+    pub(crate) encoding: Option<String>,
 }
 
 impl UploadFields {
@@ -165,6 +184,7 @@ impl UploadFields {
             "countersign" => self.is_countersigned = true,
             "new-key" => self.rotates_key = true,
             "hidden-cells" => self.hidden = value.parse().ok(),
+            "encoding" => self.encoding = Some(value).filter(|value| !value.is_empty()),
             LEAVE_OUT => self.leaves_out = true,
             MOVE_KEY => self.moves_key = true,
             host_permission::FIELD => self.host_choice = value,
@@ -213,7 +233,11 @@ impl PendingUpload {
 
     /// Returns the uploaded file or folder as the source of a table.
     pub(crate) fn table_source(&self) -> Result<Source<'static>, FileError> {
-        Ok(self.content.table_source()?.with_hidden(self.hidden()))
+        Ok(self.content.table_source()?.with_hidden(self.hidden()).with_encoding(self.encoding()))
+    }
+
+    fn encoding(&self) -> Option<String> {
+        self.fields.encoding.clone().or_else(|| self.earlier_encoding.get()?.clone())
     }
 
     fn hidden(&self) -> Option<HiddenChoice> {
@@ -225,6 +249,7 @@ impl PendingUpload {
         let file = Arc::clone(self);
         let mut original = Original::from_upload(&self.name, move || file.table_source());
         original.hidden = self.hidden();
+        original.encoding = self.encoding();
         original
     }
 }
@@ -337,6 +362,7 @@ impl PendingUploads {
             fields,
             first_read_at: OnceLock::new(),
             earlier_hidden: OnceLock::new(),
+            earlier_encoding: OnceLock::new(),
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),
@@ -462,6 +488,7 @@ pub(crate) mod tests {
             fields: UploadFields::default(),
             first_read_at: OnceLock::new(),
             earlier_hidden: OnceLock::new(),
+            earlier_encoding: OnceLock::new(),
             attempt: Mutex::default(),
             guess: Mutex::default(),
             report: Mutex::default(),

@@ -1,5 +1,4 @@
-//! Reads text files in the encodings that editors commonly write: UTF-8 with or without a byte order mark, and UTF-16,
-//! with any line endings.
+//! Reads text files with any line endings, as UTF-8 unless a byte order mark says that they are UTF-16.
 //!
 //! ```
 //! assert_eq!(strict_input::text::decode(b"\xef\xbb\xbfone\r\ntwo\r\n".to_vec())?, "one\ntwo\n");
@@ -43,7 +42,7 @@ pub enum NotText {
         /// The first invalid byte.
         byte: u8,
     },
-    /// The file has a UTF-16 byte order mark or looks like UTF-16, but is malformed.
+    /// The file has a UTF-16 byte order mark, but is malformed.
     #[display("the file contains invalid UTF-16. Save it with UTF-8 encoding")]
     Utf16,
     /// The file is encrypted, or contains bytes such as NUL that do not occur in text.
@@ -100,14 +99,11 @@ fn utf8(mut bytes: Vec<u8>) -> Result<String, NotText> {
     })
 }
 
-/// Decodes UTF-16, which is detected by a byte order mark or a leading ASCII character. Returns `None` if the input is
-/// not UTF-16.
+/// Decodes UTF-16, or returns `None` if the input lacks its byte order mark.
 fn utf16(bytes: &[u8]) -> Option<Result<String, NotText>> {
     let (from_bytes, text): (fn([u8; 2]) -> u16, _) = match bytes {
         [0xff, 0xfe, text @ ..] => (u16::from_le_bytes, text),
         [0xfe, 0xff, text @ ..] => (u16::from_be_bytes, text),
-        [1..=0x7f, 0, ..] => (u16::from_le_bytes, bytes),
-        [0, 1..=0x7f, ..] => (u16::from_be_bytes, bytes),
         _ => return None,
     };
     let (pairs, rest) = text.as_chunks::<2>();
@@ -147,8 +143,6 @@ mod tests {
             ("with CR", TEXT.replace('\n', "\r").into_bytes()),
             ("UTF-16 LE", utf16(&marked(&windows), u16::to_le_bytes)),
             ("UTF-16 BE", utf16(&marked(TEXT), u16::to_be_bytes)),
-            ("UTF-16 LE without a mark", utf16(TEXT, u16::to_le_bytes)),
-            ("UTF-16 BE without a mark", utf16(&windows, u16::to_be_bytes)),
         ] {
             assert_eq!(decode(bytes).as_deref(), Ok(TEXT), "{saved}");
         }
@@ -166,6 +160,7 @@ mod tests {
             (b"\xff\xfe\x00\xd8", NotText::Utf16),
             (b"\x7fELF\x02\x00\xff", NotText::Binary),
             (b"text with a \0", NotText::Binary),
+            (b"a\0b\0", NotText::Binary),
         ] {
             assert_eq!(decode(bytes.to_vec()), Err(why));
         }

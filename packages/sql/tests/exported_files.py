@@ -80,7 +80,7 @@ STYLES = {
     "MySQL": Style("\t", null="\\N"),
     "SQL Server": Style(null="NULL", time="%Y-%m-%d %H:%M:%S.000", encoding="utf-16", line_end="\r\n"),
     "pandas": Style(whole="{}.0", money=lambda amount: str(float(amount))),
-    "German Excel": Style(";", day="%d.%m.%Y", time="%d.%m.%Y %H:%M", money=german, encoding="cp1252"),
+    "German Excel": Style(";", day="%d.%m.%Y", time="%d.%m.%Y %H:%M", money=german, encoding="utf-8-sig"),
     "American Excel": Style(
         day="%-m/%-d/%Y",
         time="%-m/%-d/%Y %-I:%M %p",

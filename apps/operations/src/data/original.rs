@@ -25,6 +25,8 @@ pub struct Original {
     pub has_quotes: bool,
     /// The decision about the hidden cells of a table for queries.
     pub hidden: Option<HiddenChoice>,
+    /// The encoding of a table for queries whose description names none.
+    pub encoding: Option<String>,
     location: Location,
 }
 
@@ -55,6 +57,7 @@ impl Original {
             size: Some(size),
             has_quotes: true,
             hidden: None,
+            encoding: None,
             location: Location::Path { path: path.to_owned(), follows_links },
         })
     }
@@ -69,6 +72,7 @@ impl Original {
             size: None,
             has_quotes: true,
             hidden: None,
+            encoding: None,
             location: Location::Upload(Arc::new(open)),
         }
     }
@@ -97,7 +101,7 @@ impl Original {
             Location::Path { path, .. } => File::open(path).map(Source::file).map_err(FileError::Read),
             Location::Upload(open) => open(),
         };
-        Ok(source?.with_quotes(self.has_quotes).with_hidden(self.hidden))
+        Ok(source?.with_quotes(self.has_quotes).with_hidden(self.hidden).with_encoding(self.encoding.clone()))
     }
 
     pub(super) fn input(&self) -> typed::Input {

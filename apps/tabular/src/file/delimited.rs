@@ -1,4 +1,4 @@
-//! Reads delimited text as users save it, detecting the encoding and the separator.
+//! Reads delimited text as users save it, detecting the separator.
 
 mod escapes;
 mod validator;
@@ -9,7 +9,7 @@ use std::{
 };
 
 use csv::{ReaderBuilder, Terminator};
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use strict_input::text::NotText;
 
@@ -31,6 +31,32 @@ const BUFFER: usize = 64 << 10;
 /// Field separators in order of preference. The comma comes last, because it also occurs within text and numbers.
 const SEPARATORS: [u8; 4] = [b'\t', b';', b'|', b','];
 
+/// How a file's bytes have been turned into UTF-8.
+#[derive(Clone, Copy)]
+struct Decoding {
+    encoding: &'static Encoding,
+    /// Whether a replacement character shows that the owner has chosen the wrong encoding.
+    refuses_replacements: bool,
+}
+
+impl Decoding {
+    /// Checks decoded text that starts on `first_line`, and returns the line on which it ends. The decoder passes UTF-8
+    /// through unchecked, and replaces what is malformed in any other encoding.
+    fn check(self, text: &[u8], first_line: u64) -> Result<u64, FileError> {
+        let mut last_line = first_line;
+        for (text, line) in text.split(|byte| *byte == b'\n').zip(first_line..) {
+            let is_decoded = std::str::from_utf8(text)
+                .is_ok_and(|text| !self.refuses_replacements || !text.contains(char::REPLACEMENT_CHARACTER));
+            // A longer line may have been cut within a character, and is refused for its length.
+            if !is_decoded && (text.len() as u64) < MAX_ROW_BYTES {
+                return Err(FileError::Undecodable { line, encoding: self.encoding.name() });
+            }
+            last_line = line;
+        }
+        Ok(last_line)
+    }
+}
+
 /// A text file whose separator has not been chosen yet.
 pub(super) struct DelimitedText<'a> {
     /// The start of the file as UTF-8, with `\n` line endings. `rest` continues it.
@@ -38,14 +64,15 @@ pub(super) struct DelimitedText<'a> {
     rest: Box<dyn Read + 'a>,
     separators: Vec<u8>,
     has_quotes: bool,
+    decoding: Decoding,
     pub(super) note: Option<FileNote>,
 }
 
 impl<'a> DelimitedText<'a> {
-    /// Reads the start of a file. A byte order mark takes precedence over `encoding`.
+    /// Reads the start of a file, as UTF-8 unless a byte order mark or else `chosen` says otherwise (D229).
     pub(super) fn open(
         source: Box<dyn Read + 'a>,
-        encoding: Option<&'static Encoding>,
+        chosen: Option<&'static Encoding>,
         has_quotes: bool,
     ) -> Result<Self, FileError> {
         let (first, source) = peek(source, HEADER_SEARCH_BYTES)?;
@@ -53,16 +80,12 @@ impl<'a> DelimitedText<'a> {
             return Err(FileError::NotText(why));
         }
         let marked = Encoding::for_bom(&first).map(|(marked, _)| marked);
-        let note = encoding
-            .filter(|encoding| marked.is_none() && *encoding != UTF_8 && resembles_utf8(&first))
-            .map(|encoding| FileNote::ProbablyUtf8 { encoding: encoding.name() });
-        let encoding = match first.as_slice() {
-            [1..=0x7f, 0, ..] => Some(UTF_16LE),
-            [0, 1..=0x7f, ..] => Some(UTF_16BE),
-            _ => marked.filter(|marked| *marked != UTF_8 || encoding.is_some()).or(encoding),
-        };
+        let encoding = marked.or(chosen).unwrap_or(UTF_8);
+        let is_chosen = marked.is_none() && encoding != UTF_8;
+        let decoding = Decoding { encoding, refuses_replacements: is_chosen };
+        let note = (is_chosen && resembles_utf8(&first)).then(|| FileNote::ProbablyUtf8 { encoding: encoding.name() });
         let text = DecodeReaderBytesBuilder::new()
-            .encoding(encoding)
+            .encoding((encoding != UTF_8).then_some(encoding))
             .utf8_passthru(true)
             .strip_bom(true)
             .build_with_buffer(source, vec![0; BUFFER])
@@ -73,8 +96,13 @@ impl<'a> DelimitedText<'a> {
         // Databases let a stray NUL into a value.
         let nuls = memchr::memchr_iter(0, &beginning).count();
         if nuls > 0 && (nuls * 20 > beginning.len() || std::str::from_utf8(&beginning).is_err()) {
-            return Err(FileError::NotText(NotText::Binary));
+            return Err(match beginning.as_slice() {
+                // This is how UTF-16 without a byte order mark starts, so the owner needs to hear of `--encoding`.
+                [1..=0x7f, 0, ..] | [0, 1..=0x7f, ..] => FileError::Undecodable { line: 1, encoding: encoding.name() },
+                _ => FileError::NotText(NotText::Binary),
+            });
         }
+        decoding.check(&beginning, 1)?;
         // Excel takes the separator from a first line such as `sep=;`, and other programs write that line for Excel's
         // benefit.
         let named = match beginning.as_slice() {
@@ -90,6 +118,7 @@ impl<'a> DelimitedText<'a> {
             rest: Box::new(rest),
             separators: named.map_or(SEPARATORS.to_vec(), |separator| vec![separator]),
             has_quotes,
+            decoding,
             note,
         })
     }
@@ -97,7 +126,8 @@ impl<'a> DelimitedText<'a> {
     /// Returns the first records as parsed with each candidate separator.
     pub(super) fn readings(&self) -> Result<Vec<Reading>, FileError> {
         let read = |separator: &u8| {
-            let mut reader = Records::new(Box::new(self.beginning.as_slice()), *separator, self.has_quotes);
+            let mut reader =
+                Records::new(Box::new(self.beginning.as_slice()), *separator, self.has_quotes, self.decoding);
             let mut record = Record::default();
             let mut rows = Vec::new();
             while rows.len() < MAX_HEADER_ROWS {
@@ -121,7 +151,7 @@ impl<'a> DelimitedText<'a> {
     pub(super) fn into_records(self, separator: u8, keeps_padding: bool) -> Records<'a> {
         // Line numbers are only correct if the last line is terminated too.
         let text = Cursor::new(self.beginning).chain(self.rest).chain(&b"\n"[..]);
-        let mut records = Records::new(Box::new(text), separator, self.has_quotes);
+        let mut records = Records::new(Box::new(text), separator, self.has_quotes, self.decoding);
         records.0.get_mut().keeps_padding = keeps_padding;
         records
     }
@@ -145,11 +175,14 @@ fn resembles_utf8(start: &[u8]) -> bool {
 }
 
 /// The records of a text file.
-pub(super) struct Records<'a>(csv::Reader<RowValidator<Box<dyn Read + 'a>>>);
+pub(super) struct Records<'a>(csv::Reader<RowValidator<Box<dyn Read + 'a>>>, Decoding);
 
 impl<'a> Records<'a> {
-    fn new(text: Box<dyn Read + 'a>, separator: u8, has_quotes: bool) -> Self {
-        Self(builder(separator).quoting(has_quotes).from_reader(RowValidator::new(text, separator, has_quotes)))
+    fn new(text: Box<dyn Read + 'a>, separator: u8, has_quotes: bool, decoding: Decoding) -> Self {
+        Self(
+            builder(separator).quoting(has_quotes).from_reader(RowValidator::new(text, separator, has_quotes)),
+            decoding,
+        )
     }
 
     /// Returns whether the next part of a folder should expect backslash escapes.
@@ -181,6 +214,9 @@ impl<'a> Records<'a> {
         let next_line = self.next_line();
         let line_breaks = memchr::memchr_iter(b'\n', record.fields.as_slice()).count();
         record.line = next_line.saturating_sub(1 + line_breaks as u64);
+        if !record.fields.as_slice().is_ascii() {
+            record.fields.iter().try_fold(record.line, |line, field| self.1.check(field, line))?;
+        }
         let quoted = &mut self.0.get_mut().quoted_fields;
         let own = quoted.iter().take_while(|(line, _)| *line < next_line).count();
         record.quoted.clear();

@@ -71,6 +71,17 @@ pub enum FileError {
     HiddenSheets(Vec<String>),
     #[error(transparent)]
     Encoding(#[from] UnknownEncoding),
+    /// A text file is not in the encoding in which it is read.
+    #[error(
+        "line {line} is not valid {encoding}. Save the file as UTF-8 (in Excel, choose \"CSV UTF-8\"), or specify its \
+         encoding, such as windows-1252, with --encoding"
+    )]
+    Undecodable {
+        /// The first line that shows it.
+        line: u64,
+        /// The name of that encoding.
+        encoding: &'static str,
+    },
     /// The columns are aligned with spaces, which cannot be distinguished from spaces within a value.
     #[error(
         "the file seems to separate its columns with spaces. Export it with commas, semicolons or tabs between the \

@@ -30,9 +30,9 @@ pub enum FileNote {
         if *choice == HiddenChoice::Omit { "left out" } else { "read like the others" }
     )]
     Hidden { cells: HiddenCells, choice: HiddenChoice },
-    /// The file was decoded with the described `encoding`, although it seems to be UTF-8.
+    /// The file was decoded with the table's `encoding`, although it seems to be UTF-8.
     #[display(
-        "The file is read as {encoding}, as its description specifies, but it seems to be UTF-8. If so, its accented \
+        "The file is read as {encoding}, which is the table's encoding, but it seems to be UTF-8. If so, its accented \
          letters are misread. Save it as {encoding}, or as UTF-8 with a byte order mark."
     )]
     ProbablyUtf8 { encoding: &'static str },
@@ -153,13 +153,6 @@ impl NoteTotals {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 #[non_exhaustive]
 pub enum CellChange {
-    /// The text is not UTF-8 and no encoding is specified, so it was read as Windows-1252.
-    #[display(
-        "text that is not UTF-8. It is read in the Western European encoding Windows-1252, which garbles Polish, \
-         Cyrillic and other letters. Check the listed values. To confirm or change the encoding, choose it when you \
-         describe the file (such as --encoding windows-1250), or save the file as UTF-8."
-    )]
-    AssumedEncoding,
     /// The text contains a replacement character.
     #[display("characters that could not be decoded. Check the encoding, or export the file again as UTF-8.")]
     Undecodable,

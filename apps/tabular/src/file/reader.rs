@@ -350,15 +350,9 @@ impl<'a> FileReader<'a> {
             return;
         }
         for (at, field) in self.record.fields.iter().enumerate().take(self.headers.len()) {
-            if field.is_ascii() {
-                continue;
+            if String::from_utf8_lossy(field).contains(char::REPLACEMENT_CHARACTER) {
+                *self.changes.entry((at, CellChange::Undecodable)).or_default() += 1;
             }
-            let change = match std::str::from_utf8(field) {
-                Err(_) => CellChange::AssumedEncoding,
-                Ok(text) if text.contains(char::REPLACEMENT_CHARACTER) => CellChange::Undecodable,
-                Ok(_) => continue,
-            };
-            *self.changes.entry((at, change)).or_default() += 1;
         }
     }
 

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use csv::ByteRecord;
-use encoding_rs::WINDOWS_1252;
 use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quick};
 
 use super::notes::CellChange;
@@ -135,14 +134,13 @@ impl Record {
     }
 }
 
-/// Decodes a field as UTF-8, falling back to Windows-1252. The fallback is a guess, so callers should check the result
-/// against the expected values. The text is normalised to NFC, because some systems write an accented letter as two
-/// characters.
+/// Returns the text of a field, normalised to NFC, because some systems write an accented letter as two characters.
+/// Only a malformed Parquet string can be invalid here, and gets replacement characters, which the report counts.
 pub(crate) fn decode(field: &[u8]) -> Cow<'_, str> {
     let text = match std::str::from_utf8(field) {
         Ok(text) if text.is_ascii() => return Cow::Borrowed(text),
         Ok(text) => Cow::Borrowed(text),
-        Err(_) => WINDOWS_1252.decode_without_bom_handling(field).0,
+        Err(_) => String::from_utf8_lossy(field),
     };
     if is_nfc_quick(text.chars()) == IsNormalized::Yes { text } else { text.nfc().collect::<String>().into() }
 }

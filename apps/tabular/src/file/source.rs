@@ -100,10 +100,10 @@ impl<'a> Source<'a> {
     }
 
     /// Chooses the character encoding of a text file, by its name in the WHATWG Encoding Standard. Other formats ignore
-    /// the choice.
+    /// the choice, and `None` keeps any earlier one.
     #[must_use]
     pub fn with_encoding(mut self, encoding: Option<String>) -> Self {
-        self.encoding = encoding;
+        self.encoding = encoding.or(self.encoding.take());
         self
     }
 

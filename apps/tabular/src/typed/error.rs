@@ -77,12 +77,6 @@ pub enum ImportError {
     SeveralSheets(Vec<String>),
     #[error("{}", FileError::HiddenCells(.0.clone()))]
     HiddenCells(HiddenCells),
-    /// The text is not in the chosen or assumed encoding. Holds the first line that shows it.
-    #[error(
-        "line {0} cannot be decoded reliably. Specify the file's encoding with --encoding, such as utf-8, \
-         windows-1252, windows-1251 or shift_jis, or save the whole file as UTF-8"
-    )]
-    Encoding(u64),
     /// The file seems to be UTF-8, unlike the previous one. Holds the agreed encoding.
     #[error("the table was imported as {0}, but this file seems to be UTF-8. Confirm its encoding with --encoding")]
     OtherEncoding(&'static str),

@@ -8,10 +8,7 @@ use std::{collections::BTreeMap, io::Write};
 
 use flate2::Crc;
 
-use self::{
-    fields::{Decoder, Field},
-    notes::FileNotes,
-};
+use self::{fields::Field, notes::FileNotes};
 use super::{
     Options,
     cell::{Cell, Value},
@@ -118,7 +115,7 @@ fn read_parts(
                 known.clone_from(&layout.headers);
                 findings.stored_partitions.clone_from(&own.stored_partitions);
             }
-            let mut rows = Rows::new(start, layout, position.has_header, settings)?;
+            let mut rows = Rows::new(start, layout, position.has_header)?;
             notes::check_source(&rows.reader.notes(), options)?;
             if is_first {
                 findings.columns = resolve(&own, options, &rows.reader)?;
@@ -138,7 +135,7 @@ fn read_parts(
                     .doubt
                     .get_or_insert(Doubt::swallowed_rows(Place { part, line }));
             }
-            notes.add(&rows.reader, rows.decoder.assumed, rows.dropped, listing.name(part));
+            notes.add(&rows.reader, rows.dropped, listing.name(part));
             drop(rows);
             Ok(PartFacts { rows: count, checksum: checksum.sum(), layout: Some(position), is_unchanged: false })
         })?;
@@ -190,7 +187,7 @@ fn survey(
                     continue;
                 }
             };
-            let field = rows.decoder.field(&row, at, survey.reading.has(Flag::Verbatim))?;
+            let field = row.field(at, survey.reading.has(Flag::Verbatim));
             survey.trimmed += u64::from(field.is_trimmed);
             survey.recomposed += u64::from(field.is_recomposed);
             survey.line_breaks += u64::from(rows.is_text && row.has_line_break && field.text.contains('\n'));
@@ -259,7 +256,7 @@ pub(super) fn write(
     let slots = own.slots(plan.sources.iter()).ok_or(ImportError::Changed)?;
     let readings = schema.columns.iter().map(|column| (&column.name, &column.reading));
     let filters = own.row_filters(readings.chain(&schema.removed));
-    let mut rows = Rows::new(start, layout, position.has_header, schema)?;
+    let mut rows = Rows::new(start, layout, position.has_header)?;
     let mut buffers: Vec<ColumnBuffer> = schema.columns().map(|(_, kind)| ColumnBuffer::new(kind)).collect();
     let (mut count, mut buffered) = (0, 0);
     while rows.advance(&filters)? {
@@ -267,7 +264,7 @@ pub(super) fn write(
         let row = fields::Row::new(&rows.reader.record);
         for ((slot, column), buffer) in slots.iter().zip(&schema.columns).zip(&mut buffers) {
             let field = match *slot {
-                Slot::Field(at) => rows.decoder.field(&row, at, column.reading.has(Flag::Verbatim))?,
+                Slot::Field(at) => row.field(at, column.reading.has(Flag::Verbatim)),
                 Slot::Partition(value) => Field::plain(value),
             };
             let value = field.cell().convert(column.kind, &column.reading);
@@ -323,7 +320,6 @@ fn start<'a>(
 /// The data rows of a part.
 struct Rows<'a> {
     reader: FileReader<'a>,
-    decoder: Decoder,
     is_text: bool,
     /// The number of fields up to the last named column of a text file.
     required_fields: usize,
@@ -332,13 +328,12 @@ struct Rows<'a> {
 }
 
 impl<'a> Rows<'a> {
-    fn new(mut start: FileStart<'a>, layout: Layout, has_header: bool, settings: &Schema) -> Result<Self, ImportError> {
+    fn new(mut start: FileStart<'a>, layout: Layout, has_header: bool) -> Result<Self, ImportError> {
         start.has_header = has_header;
         let is_text = start.format.is_none();
         let last_named = layout.headers.iter().rposition(|header| is_text && !header.is_empty());
         Ok(Self {
             reader: FileReader::new(start, layout, None)?,
-            decoder: Decoder::new(is_text && settings.encoding.is_some()),
             is_text,
             required_fields: last_named.map_or(0, |at| at + 1),
             dropped: None,
@@ -366,16 +361,13 @@ impl<'a> Rows<'a> {
     fn is_dropped(&self, slot: Slot<'_>, reading: &ColumnChoice) -> bool {
         let row = fields::Row::new(&self.reader.record);
         let (field, is_label) = match slot {
-            // The value must not be counted twice, and an invalid one is reported when its row is read.
-            Slot::Field(at) => (Decoder::new(false).field(&row, at, false).ok(), row.first_filled() == Some(at)),
-            Slot::Partition(value) => (Some(Field::plain(value)), false),
+            Slot::Field(at) => (row.field(at, false), row.first_filled() == Some(at)),
+            Slot::Partition(value) => (Field::plain(value), false),
         };
-        field.is_some_and(|field| {
-            let is_empty = matches!(field.cell().convert(ValueType::Text, reading), Some(Value::Null));
-            (reading.has(Flag::DropEmpty) && is_empty)
-                || (reading.has(Flag::DropTotals) && is_label && is_total(&field.text))
-                || (reading.has(Flag::DropSubtotals) && is_label && is_subtotal(&field.text))
-        })
+        let is_empty = matches!(field.cell().convert(ValueType::Text, reading), Some(Value::Null));
+        (reading.has(Flag::DropEmpty) && is_empty)
+            || (reading.has(Flag::DropTotals) && is_label && is_total(&field.text))
+            || (reading.has(Flag::DropSubtotals) && is_label && is_subtotal(&field.text))
     }
 }
 

@@ -68,6 +68,11 @@ impl Schema {
         Self { columns: columns.collect(), ..Self::default() }
     }
 
+    /// Returns the encoding that the owner has chosen for the table's text files.
+    pub fn encoding(&self) -> Option<&str> {
+        self.encoding.as_deref()
+    }
+
     /// Returns the name and type of each column, in order.
     pub fn columns(&self) -> impl ExactSizeIterator<Item = (&str, ValueType)> + Clone {
         self.columns.iter().map(|column| (column.name.as_str(), column.kind))

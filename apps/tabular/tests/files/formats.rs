@@ -371,11 +371,27 @@ fn damaged_files_are_rejected() {
 }
 
 #[test]
-fn legacy_encoding_is_stated_or_chosen() {
+fn other_encodings_are_refused_unless_chosen() {
     let file = [&b"email,city\n"[..], b"ann@ada.example,\xa3\xf3d\x9f\n"].concat();
     let mut table = described("email", "email", &json!({ "city": { "type": "text", "choices": ["Łódź", "£ódŸ"] } }));
-    let assumed = vec![cells("city", CellChange::AssumedEncoding, 1)];
-    assert_eq!(read(&table, file.as_slice()), ("ann@ada.example\t£ódŸ\n".into(), assumed));
+    let refused_line = |table: &Table, file: &[u8]| match convert_leaving_out(table, file, Vec::new()) {
+        Err(FileError::Undecodable { line, .. }) => Some(line),
+        _ => None,
+    };
+    assert_eq!(refused_line(&table, &file), Some(2));
+    assert!(matches!(guess(file.as_slice(), u64::MAX, None), Err(FileError::Undecodable { line: 2, .. })));
+    // The bytes are far from the start, and would be UTF-8 without the separator between them.
+    let late = [&b"email,city\n"[..], &b"ann@ada.example,\n".repeat(20_000), b"\"b\nb\xc3\",\xa9\n"].concat();
+    assert_eq!(refused_line(&table, &late), Some(20_003));
+    let utf16: Vec<u8> = "email,city\nann@ada.example,Łódź\n".encode_utf16().flat_map(u16::to_be_bytes).collect();
+    assert_eq!(refused_line(&table, &utf16), Some(1));
+    let chosen = |encoding: &str| Table { encoding: Some(encoding.into()), ..table.clone() };
+    assert_eq!(converted(&chosen("utf-16be"), &utf16).unwrap(), "email\tcity\nann@ada.example\tŁódź\n");
+    assert_eq!(refused_line(&chosen("shift_jis"), &file), Some(2));
+    // A description without an encoding leaves it to the source.
+    let mut text = Vec::new();
+    convert(&table, Source::from(file.as_slice()).with_encoding(Some("windows-1252".into())), &mut text).unwrap();
+    assert_eq!(text, "email\tcity\nann@ada.example\t£ódŸ\n".as_bytes());
 
     let source = Source::from(file.as_slice()).with_encoding(Some("windows-1250".into()));
     table.encoding = guess(source, u64::MAX, None).unwrap().table("ada/t", "privacy").unwrap().encoding;
@@ -387,6 +403,21 @@ fn legacy_encoding_is_stated_or_chosen() {
     assert!(unmarked.unwrap().warnings.contains(&TableWarning::File(doubt)));
     table.encoding = Some("polish".into());
     assert_eq!(table.check().unwrap_err().field, "table.encoding");
+}
+
+#[test]
+fn only_western_text_keeps_the_reading_of_earlier_versions() {
+    let is_kept = |file: &[u8]| Source::from(file).was_read_as_windows_1252().unwrap();
+    assert!(is_kept(b"city\nK\xf6ln\nBonn\n") && is_kept(&gzip(b"city\nK\xf6ln\n")));
+    for other in [
+        &b"city\nBonn\n"[..],
+        b"city\nK\xc3\xb6ln\n",
+        b"city\nK\xf6ln\nK\xc3\xb6ln\n",
+        b"city\n\xca\xe8\xe5\xe2\n",
+        b"\xff\xfea\0",
+    ] {
+        assert!(!is_kept(other), "{other:?}");
+    }
 }
 
 #[test]

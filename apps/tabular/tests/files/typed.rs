@@ -251,13 +251,15 @@ fn files_are_read_as_people_save_them() {
     let plain = "city,amount\nKöln,1.5\n\"a \"\"b\"\", c\",2\n";
     let expected = "city text, amount decimal(19,1) / Köln|1.5 / a \"b\", c|2.0";
     let utf16 = format!("\u{feff}{plain}").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let latin = plain.chars().map(|c| c as u8).collect();
+    let latin: Vec<u8> = plain.chars().map(|c| c as u8).collect();
+    let western = Options { encoding: Some("windows-1252".into()), ..Options::default() };
+    let chosen = plan(&upload(latin), &western).unwrap();
+    assert_eq!((&*content(&chosen), counts(&chosen)), (expected, vec![(Code::Encoding, 1)]));
     let text = |text: &str| text.as_bytes().to_vec();
     for (file, reported) in [
         (text(plain), vec![]),
         (gzip(plain.as_bytes()), vec![]),
         (utf16, vec![]),
-        (latin, vec![(Code::Encoding, 1)]),
         (text(&format!("Payments\n\n{}", plain.replace('\n', "\r\n"))), vec![(Code::TitleRows, 1)]),
         (text(&plain.replace("\"\"", "\\\"")), vec![(Code::Quoting, 1)]),
         (
@@ -288,12 +290,17 @@ fn doubtful_rows_and_encodings_are_refused() {
     assert!(matches!(refusal("\n", &none), ImportError::Empty));
     assert!(matches!(refusal("a,b\n1,2\n3,4,5\n6,7\n", &none), ImportError::LongRow(3)));
     assert!(matches!(refusal("a,b\n1,2\n3,4\n(2 rows)\n", &none), ImportError::ShortRow(4)));
-    assert!(matches!(refusal(b"a,b\n1,K\xc3\xb6ln\n2,K\xf6ln\n", &none), ImportError::Encoding(3)));
+    let undecodable = |file: &[u8], options: &Options| match refusal(file, options) {
+        ImportError::File(tabular::FileError::Undecodable { line, .. }) => Some(line),
+        _ => None,
+    };
+    assert_eq!(undecodable(b"a,b\n1,K\xf6ln\n", &none), Some(2));
+    assert_eq!(undecodable(b"a,b\n1,K\xc3\xb6ln\n2,K\xf6ln\n", &none), Some(3));
 
     let cyrillic = b"a,b\n1,\xca\xe8\xe5\xe2\n";
-    assert!(matches!(refusal(cyrillic, &none), ImportError::Encoding(2)));
+    assert_eq!(undecodable(cyrillic, &none), Some(2));
     let encoding = |name: &str| Options { encoding: Some(name.into()), ..Options::default() };
-    assert!(matches!(refusal(cyrillic, &encoding("utf-8")), ImportError::Encoding(2)));
+    assert_eq!(undecodable(cyrillic, &encoding("utf-8")), Some(2));
     let first = plan(&upload(cyrillic), &encoding("windows-1251")).unwrap();
     assert_eq!(import(cyrillic, &after(&first, "")), "a integer, b text / 1|Киев");
     assert!(matches!(refusal("a,b\n1,Киев\n", &after(&first, "")), ImportError::OtherEncoding(_)));

@@ -76,6 +76,10 @@ impl ImportFields {
         }
     }
 
+    fn has_encoding(&self, encoding: &str) -> bool {
+        self.encoding == encoding
+    }
+
     fn options(&self) -> Result<Options, String> {
         let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
         Ok(Options {

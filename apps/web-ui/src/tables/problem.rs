@@ -73,7 +73,7 @@ impl Problem {
             FileError::HiddenCells(cells) => Ok(Self::new(ask_about_hidden(file, &cells))),
             FileError::Write(why) => Err(disk_refusal(&why)),
             FileError::Read(why) if why.kind() != io::ErrorKind::InvalidData => Err(disk_refusal(&why)),
-            why => Ok(Self::new(format!("{file}: {why}."))),
+            why => Ok(Self::new(explain(file, &why))),
         }
     }
 
@@ -95,6 +95,11 @@ impl Problem {
         });
         shown.collect()
     }
+}
+
+/// Returns an error's own message, which names the upload form's field instead of the command line's option.
+pub(super) fn explain(file: &str, why: &FileError) -> String {
+    format!("{file}: {}.", why.to_string().replace("--encoding", "“Character encoding” under “More options”"))
 }
 
 pub(super) fn ask_about_hidden(file: &str, cells: &HiddenCells) -> String {

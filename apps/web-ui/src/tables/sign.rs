@@ -8,7 +8,7 @@ use std::sync::Arc;
 use agent::Failure;
 use client::Precondition;
 use operations::data::{
-    provide::{self, Content, KnownExclusions, Request},
+    provide::{self, Content, KnownExclusions, RecordedData, Request},
     services::KeyChoices,
     table::CheckedTable,
 };
@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     context::PageContext,
-    error_page::Result,
+    error_page::{Refusal, Result},
     owner::{AgentOwner, failed, to_client_error},
     uploads::PendingUpload,
 };
@@ -80,6 +80,36 @@ pub(super) async fn recall_hidden(visit: &PageContext, file: &PendingUpload, nam
         let owner = AgentOwner::new(&visit.site.agent);
         let known = Box::pin(KnownExclusions::read(&file.contract, name, &owner.on(visit.service()))).await;
         let _ = file.earlier_hidden.set(known.map_err(failed)?.all.hidden);
+    }
+    Ok(())
+}
+
+/// Applies the remembered encoding to a new file for the table `name`, unless the owner or its description names one.
+pub(super) async fn recall_encoding(
+    visit: &PageContext,
+    file: &Arc<PendingUpload>,
+    name: &str,
+    description: &Table,
+) -> Result<()> {
+    match (&file.fields.encoding, &description.encoding) {
+        (Some(chosen), Some(described)) if chosen != described => {
+            let why = format!(
+                "The table's description specifies the encoding {described}. Save the file in that encoding, or as \
+                 \"CSV UTF-8\" in Excel, and upload it without choosing an encoding. To change the description, use \
+                 `cgs data provide --encoding`."
+            );
+            return Err(Refusal::invalid("The table has another encoding.", why));
+        }
+        (None, None) if file.earlier_encoding.get().is_none() => {
+            let owner = AgentOwner::new(&visit.site.agent);
+            let recorded = Box::pin(RecordedData::read(&file.contract, name, &owner.on(visit.service()))).await;
+            if let Some(granted) = recorded.map_err(failed)?.granted {
+                let original = file.original();
+                let encoding = granted.encoding_of(&original).await.map_err(failed)?;
+                let _ = file.earlier_encoding.set(encoding);
+            }
+        }
+        _ => {}
     }
     Ok(())
 }

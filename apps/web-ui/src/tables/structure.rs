@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 
 use super::{
     fields::{FileFields, TableFields},
-    problem::ask_about_hidden,
+    problem::{ask_about_hidden, explain},
 };
 use crate::{
     error_page::{Refusal, Result},
@@ -92,7 +92,7 @@ async fn read_structure(
             FileError::HiddenCells(cells) => {
                 return Refusal::invalid("This workbook has hidden cells.", ask_about_hidden(&file.name, &cells));
             }
-            why => format!("{}: {why}.", file.name),
+            why => explain(&file.name, &why),
         };
         Refusal::invalid(UNREADABLE, why)
     })?;

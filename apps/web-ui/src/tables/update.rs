@@ -19,7 +19,7 @@ use super::{
     delivery::Destination,
     owner_view::needs_new_key,
     problem::Problem,
-    sign::{NewVersion, check_file, recall_hidden},
+    sign::{NewVersion, check_file, recall_encoding, recall_hidden},
     table_url,
 };
 use crate::{
@@ -94,6 +94,7 @@ async fn use_file(
         return reject(Problem::new(KEY_WOULD_MOVE)).await;
     }
     recall_hidden(visit, file, name).await?;
+    recall_encoding(visit, file, name, &found.0.table).await.inspect_err(|_| files.remove(&file.id))?;
     let changing = files.changing.lock().await;
     let mut table = match check_file(found.0.table.clone(), file, file.fields.leaves_out).await? {
         Ok(table) => table,

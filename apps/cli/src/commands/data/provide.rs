@@ -63,7 +63,7 @@ pub(crate) struct ProvideArgs {
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
 
-    /// Character encoding of the text to import, such as windows-1250 [default: UTF-8 or UTF-16, otherwise Windows-1252]
+    /// Character encoding of the text to import, such as windows-1250 [default: as before, or else UTF-8]
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
 

@@ -55,7 +55,7 @@ pub(crate) struct DescribeArgs {
     /// Sheet of the workbook to read [default: the first large visible sheet]
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
-    /// Character encoding of a text file, such as windows-1250 [default: UTF-8 or UTF-16, otherwise Windows-1252]
+    /// Character encoding of a text file, such as windows-1250 [default: UTF-8]
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
     /// Read quotation marks as ordinary characters, for a text file that never quotes its values

@@ -116,6 +116,7 @@ impl<'a> OldTable<'a> {
                 has_key_service: false,
             }),
             import: None,
+            encoding: None,
             source: String::new(),
             root: None,
             transaction: note.key.map(|key| key.transaction),

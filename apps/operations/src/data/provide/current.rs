@@ -213,12 +213,24 @@ impl CurrentData {
         // The importer trusts agreed names, but the previous import may only have assumed them.
         let is_doubtful = options.header.is_none() && self.import().is_some_and(|import| import.is_header_doubtful);
         let described = self.earlier_table.as_ref().map(|table| described_headers(table).map(str::to_owned).collect());
-        let options = Options { agreed: self.agreed_schema(), excluded: self.exclusions.clone(), described, ..options };
+        let mut options =
+            Options { agreed: self.agreed_schema(), excluded: self.exclusions.clone(), described, ..options };
+        if options.encoding.is_none() && self.import().is_some_and(|import| import.schema.encoding().is_none()) {
+            options.encoding = self.encoding_of(&original).await?;
+        }
         let mut inspected = ImportedTable::inspect(original, options).await?;
         if let Ok(table) = &mut inspected {
             table.is_header_doubtful |= is_doubtful;
         }
         Ok(inspected)
+    }
+
+    /// Returns the encoding that this machine remembers for `next`, the table's next file, unless that is UTF-8.
+    pub async fn encoding_of(&self, next: &Original) -> Result<Option<String>> {
+        match &self.recorded {
+            Some(recorded) => recorded.encoding_of(next).await,
+            None => Ok(None),
+        }
     }
 
     fn import(&self) -> Option<&ImportRecord> {

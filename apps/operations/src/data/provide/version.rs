@@ -5,10 +5,14 @@ use std::{collections::BTreeSet, path::PathBuf};
 use crypto::age::Recipient;
 use serde::{Deserialize, Serialize};
 use tabular::typed::Schema;
+use toolkit::{error::Result, new_file::InterruptibleWork};
 use workflows::owner_store::ProfileStore;
 
 use super::delivery::is_outbox;
-use crate::data::owner::Owner;
+use crate::data::{Original, owner::Owner, table::with_progress};
+
+/// What a record states as the encoding of a table for which none has been chosen.
+pub(super) const DEFAULT_ENCODING: &str = "utf-8";
 
 /// What the owner's machine has recorded about a data set.
 #[derive(Debug, Default)]
@@ -38,6 +42,9 @@ pub struct ProvidedData {
     /// Present for a table that was imported for jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<ImportRecord>,
+    /// The encoding of a table whose description or schema names none. Records of 0.4 and earlier lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) encoding: Option<String>,
     /// The name of the owner's file or folder.
     pub(super) source: String,
     /// The transaction that stored the grant.
@@ -73,6 +80,25 @@ pub struct ImportRecord {
 }
 
 impl ProvidedData {
+    /// Returns the encoding of `next`, the table's next file, unless that is UTF-8. If the record states none, the file
+    /// settles it (D229).
+    pub async fn encoding_of(&self, next: &Original) -> Result<Option<String>> {
+        if let Some(chosen) = self.import.as_ref().and_then(|import| import.schema.encoding()) {
+            return Ok(Some(chosen.to_owned()));
+        }
+        if self.encoding.is_some() || (self.table.is_none() && self.import.is_none()) {
+            return Ok(self.encoding.clone().filter(|encoding| encoding != DEFAULT_ENCODING));
+        }
+        let next = next.clone();
+        InterruptibleWork::run(move |work| {
+            let found =
+                next.open().and_then(|source| with_progress(source, work, |source| source.was_read_as_windows_1252()));
+            // The import reports why the file cannot be read.
+            Ok(matches!(found, Ok(true)).then(|| "windows-1252".to_owned()))
+        })
+        .await
+    }
+
     /// Returns the path of the encrypted file, if the data set is a single file on this machine.
     pub fn local_file(&self) -> Option<PathBuf> {
         match &self.store {

@@ -41,9 +41,9 @@ pub(super) struct FileNotes {
 }
 
 impl FileNotes {
-    /// Adds the notes about a part, in which `assumed` values were read as Windows-1252. `dropped` holds the
-    /// number of rows that the owner has left out, and the line of the first.
-    pub(super) fn add(&mut self, rows: &FileReader<'_>, assumed: u64, dropped: Option<(u64, u64)>, part: Option<&str>) {
+    /// Adds the notes about a part. `dropped` holds the number of rows that the owner has left out, and the line of the
+    /// first.
+    pub(super) fn add(&mut self, rows: &FileReader<'_>, dropped: Option<(u64, u64)>, part: Option<&str>) {
         self.files += 1;
         let mut add = |code, count: u64, noun, rest: &str, line: Option<u64>| {
             let part = part.map(|part| format!(" of {part:?}")).unwrap_or_default();
@@ -54,8 +54,6 @@ impl FileNotes {
             add(Code::DroppedRows, rows, "row", "left out by drop-totals, drop-subtotals or drop-empty", Some(line));
         }
         add(Code::EmptyRows, rows.empty_rows, "empty row", "skipped", None);
-        let rest = "not UTF-8, and read as Windows-1252. If the file has another encoding, use --encoding";
-        add(Code::Encoding, assumed, "value", rest, None);
         for note in rows.notes() {
             match note {
                 FileNote::AboveHeader { rows, .. } => {

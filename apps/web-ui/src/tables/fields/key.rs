@@ -1,22 +1,8 @@
 //! The fields of the description form that say how the file is read and how its people are matched.
 
-use tabular::{
-    CellChange, ContractKey, FileNote, Guess, JoinKey, LetterCase, Matching, PersonKind, Removal, TableWarning,
-};
+use tabular::{ContractKey, FileNote, Guess, JoinKey, LetterCase, Matching, PersonKind, Removal, TableWarning};
 
-/// The encodings that the form offers, with their labels.
-const ENCODINGS: [(&str, &str); 10] = [
-    ("windows-1252", "Western European (Windows-1252)"),
-    ("windows-1250", "Central European (Windows-1250)"),
-    ("windows-1251", "Cyrillic (Windows-1251)"),
-    ("windows-1253", "Greek (Windows-1253)"),
-    ("windows-1254", "Turkish (Windows-1254)"),
-    ("windows-1257", "Baltic (Windows-1257)"),
-    ("macintosh", "Mac OS Roman"),
-    ("shift_jis", "Japanese (Shift JIS)"),
-    ("gbk", "Simplified Chinese (GBK)"),
-    ("euc-kr", "Korean (EUC-KR)"),
-];
+use crate::uploads::ENCODINGS;
 
 /// Every kind of identifier, with its form value.
 const KINDS: [(PersonKind, &str); 5] = [
@@ -34,7 +20,7 @@ pub(crate) struct FileFields {
     /// The sheets to choose from. Empty unless several sheets contain data.
     pub(crate) sheets: Vec<String>,
     pub(crate) encoding: Option<String>,
-    /// The encodings to choose from. Empty if the file is UTF-8 or not text.
+    /// The encodings to choose from. Empty unless the owner has chosen one for the upload.
     pub(crate) encodings: &'static [(&'static str, &'static str)],
 }
 
@@ -42,20 +28,14 @@ impl FileFields {
     pub(crate) fn new(guess: &Guess) -> Self {
         let mut sheet = guess.sheet.clone();
         let mut sheets = Vec::new();
-        let mut is_legacy = guess.encoding.is_some();
         for note in &guess.notes {
-            match note {
-                TableWarning::File(FileNote::Sheets { read, others, .. }) => {
-                    sheet = Some(read.clone());
-                    sheets = std::iter::once(read).chain(others).cloned().collect();
-                }
-                TableWarning::File(FileNote::Cells { change, .. }) => {
-                    is_legacy |= *change == CellChange::AssumedEncoding
-                }
-                _ => {}
+            if let TableWarning::File(FileNote::Sheets { read, others, .. }) = note {
+                sheet = Some(read.clone());
+                sheets = std::iter::once(read).chain(others).cloned().collect();
             }
         }
-        Self { sheet, sheets, encoding: guess.encoding.clone(), encodings: if is_legacy { &ENCODINGS } else { &[] } }
+        let encoding = guess.encoding.clone();
+        Self { sheet, sheets, encodings: if encoding.is_some() { &ENCODINGS } else { &[] }, encoding }
     }
 
     /// Returns the value of the field `read-as`, which records the choices with which the form was rendered.

@@ -32,7 +32,7 @@ pub(super) struct QueryTableArgs {
     #[arg(long, value_name = "COLUMN")]
     person: Option<String>,
     /// Sign this description instead of a suggested one. `cgs table describe` writes one for you to edit
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["person", "widen", "sheet", "encoding"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["person", "widen", "sheet"])]
     pub(super) description: Option<PathBuf>,
     /// Extend the published description to the file's new values and ranges
     #[arg(long)]
@@ -68,7 +68,16 @@ pub(super) async fn check(
     original.has_quotes = !args.unquoted;
     let published = current.table.as_ref().map(|table| &table.newest().table);
     let is_restored = is_restored(args.queries.restore, current, session, context).await?;
-    let given = args.queries.description.as_deref().map(read).transpose()?;
+    let mut given = args.queries.description.as_deref().map(read).transpose()?;
+    if let Some(given) = given.as_mut().filter(|_| args.encoding.is_some()) {
+        given.encoding.clone_from(&args.encoding);
+    }
+    if args.encoding.is_none() && given.as_ref().or(published).is_some_and(|table| table.encoding.is_none()) {
+        original.encoding = current.encoding_of(&original).await?;
+        if let Some(encoding) = &original.encoding {
+            context.note(format!("note: the file is read as {encoding}. To change that, pass --encoding"));
+        }
+    }
     original.hidden = args.hidden_cells.or(current.exclusions.hidden);
     let sheet = args.sheet.clone().or_else(|| given.as_ref().or(published)?.sheet.clone());
     if confirmation::has_terminal()

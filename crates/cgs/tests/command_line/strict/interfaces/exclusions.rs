@@ -87,6 +87,30 @@ fn d208_exclusions_of_an_older_profile_hold_and_reach_the_service() {
 
 #[test]
 #[ignore = "slow"]
+fn d229_only_a_table_of_an_older_profile_is_read_as_windows_1252_unasked() {
+    for (contract, first) in [("lab", ""), ("study", " --person email --publish-values")] {
+        let site = site();
+        let rows: Vec<String> = (0..120).map(|number| format!("p{number}@ada.example,Köln\n")).collect();
+        let text = format!("email,city\n{}", rows.concat());
+        let refresh = format!("data provide {contract} towns.csv --allow-trusted-host");
+        site.write("towns.csv", &text);
+        site.owner.run_json(&format!("{refresh}{first}"));
+        let western: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap()).collect();
+        fs::write(site.path("towns.csv"), western).unwrap();
+        let said = site.owner.run_line(&refresh).expect_exit(1);
+        assert!(said.contains("line 2") && said.contains("--encoding"), "{said}");
+
+        edit_record(&site, |record| {
+            record["granted"].as_object_mut().unwrap().remove("encoding").unwrap();
+        });
+        // The first refresh settles the encoding, and the second relies on its record.
+        site.owner.run_json(&refresh);
+        site.owner.run_json(&refresh);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn d208_grant_without_a_reply_is_adopted_only_if_the_service_has_it() {
     let site = site();
     let unconfirm = |root: Option<&str>| {

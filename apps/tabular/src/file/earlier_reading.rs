@@ -1,0 +1,58 @@
+//! Settles the encoding of a table whose record is from cgs 0.4 or earlier, and so does not state one (D229).
+
+use std::io::{BufRead as _, BufReader, Read as _};
+
+use super::{
+    error::FileError,
+    record::MAX_ROW_BYTES,
+    source::{Content, Source},
+};
+
+/// Western European text hardly ever has this many accented letters in a row, unlike Cyrillic, Greek or Japanese text.
+const FOREIGN_RUN: usize = 4;
+/// NUL, which UTF-16 is full of, and the bytes that Windows-1252 leaves undefined.
+const FOREIGN_BYTES: [u8; 6] = [0, 0x81, 0x8d, 0x8f, 0x90, 0x9d];
+
+/// What a text shows about its encoding. A later variant overrides an earlier one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Letters {
+    Ascii,
+    Western,
+    Other,
+}
+
+impl Source<'_> {
+    /// Returns whether cgs 0.4 read such a source as Windows-1252: it is text beyond ASCII, of which nothing is UTF-8 or
+    /// clearly in another encoding.
+    ///
+    /// # Errors
+    /// Fails if the source cannot be read.
+    pub fn was_read_as_windows_1252(self) -> Result<bool, FileError> {
+        Ok(letters(self)? == Letters::Western)
+    }
+}
+
+fn letters(source: Source<'_>) -> Result<Letters, FileError> {
+    let mut found = Letters::Ascii;
+    if let Some(folder) = source.as_folder() {
+        for part in &folder.parts {
+            found = found.max(letters(folder.open_part(part)?)?);
+        }
+        return Ok(found);
+    }
+    let Content::Text(text) = source.into_content()? else { return Ok(Letters::Other) };
+    let mut text = BufReader::new(text);
+    let mut line = Vec::new();
+    while found != Letters::Other
+        && text.by_ref().take(MAX_ROW_BYTES).read_until(b'\n', &mut line).map_err(FileError::from_read)? > 0
+    {
+        if !line.is_ascii() {
+            let is_other = line.utf8_chunks().any(|chunk| !chunk.valid().is_ascii())
+                || line.split(u8::is_ascii).any(|run| run.len() >= FOREIGN_RUN)
+                || line.iter().any(|byte| FOREIGN_BYTES.contains(byte));
+            found = if is_other { Letters::Other } else { Letters::Western };
+        }
+        line.clear();
+    }
+    Ok(found)
+}
