@@ -316,7 +316,7 @@ def test_a_draft_that_stays_keeps_its_comments(browser: Browser, consortium: Con
         ada.get_by_role("button", name=re.compile("^Remove version")).click()
 
     remove("/ui/contracts/annexed")
-    expect(ada.get_by_role("alert")).to_contain_text("The draft still has the document annex")
+    expect(ada.get_by_role("alert")).to_contain_text("would inherit document 'annex'")
     ada.goto("/ui/contracts/annexed")
     expect(ada.get_by_role("region", name="Comments")).to_contain_text("Which prices?")
     remove("/ui/documents/annex")

@@ -1,7 +1,7 @@
 """Has the program go on with a service of three nodes that an earlier release has stored.
 
 Without options, the disks in `tests/data/released` start at the same time, as after a power cut: all that was answered
-is there, and each node keeps its id. `--earlier BINARY` creates a service with the program of a release, and upgrades
+is there, and each node keeps its id. `--earlier BINARY` creates a service with the previous release, and upgrades
 its nodes one after the other under load. `--store FILE` keeps its disks for the first form instead.
 """
 
@@ -91,10 +91,10 @@ def create(service: Service, earlier: Path) -> None:
 
 
 def format_level(service: Service) -> int:
-    """Returns the format level in use, or 0 for a release that does not report it."""
+    """Returns the format level in use."""
     version = service.ask(service.leader(), "/app/version")
     assert version.is_done, version
-    return int(version.answer.get("formatLevel", 0))
+    return int(version.answer["formatLevel"])
 
 
 def upgrade_under_load(trial: Trial, earlier: Path) -> list[str]:

@@ -320,14 +320,7 @@ async fn remove(kind: TextKind, visit: PageContext, id: String, read: RemovalFor
         let why = "The draft has changed since you opened it. Go back and review the latest version.";
         return Err(Refusal::conflict("Nothing was removed.", why));
     }
-    match delete(&visit, &now).await {
-        // Older service versions refuse to remove a contract that has documents, and comments are documents.
-        Err(why) if why.code().as_deref() == Some("ContractInUse") => {
-            comments::remove_all(&visit, &id).await?;
-            delete(&visit, &now).await?;
-        }
-        deleted => deleted?,
-    }
+    delete(&visit, &now).await?;
     Ok(redirect_to(kind.collection()))
 }
 

@@ -21,7 +21,7 @@ use operations::data::{
 use toolkit::error::CliError;
 use workflows::{
     TextKind, data_sets::other_contracts_note, jobs::AffectedJob, owner_store::ProfileStore, purpose::Purpose,
-    tables::removal_effect,
+    tables::REMOVAL_EFFECT,
 };
 
 use crate::{
@@ -95,7 +95,7 @@ pub(crate) async fn own_data(visit: &PageContext, contract: &str, secrets: &[Str
     let section = OwnDataSection {
         address: TextKind::Contract.address(contract),
         form_token: visit.site.form_token(),
-        removal_effect: if listed.is_empty() { "" } else { removal_effect(visit.service()).await },
+        removal_effect: REMOVAL_EFFECT,
         elsewhere: if listed.is_empty() { None } else { other_contracts_note(visit.service(), contract).await },
         data_sets: listed,
         agent: &visit.site.agent,

@@ -94,10 +94,9 @@ fn questions_url(contract: &str) -> String {
     format!("/ui/contracts/{}/questions", segment(contract))
 }
 
-/// Returns the default value if the service responds with 404 or 405, as it does for contracts that are not accepted
-/// and on older service versions.
+/// Returns the default value if the service responds with 404, as it does for contracts that are not accepted.
 fn default_if_missing<T: Default>(answer: client::Result<T>) -> client::Result<T> {
-    workflows::if_available(answer).map(Option::unwrap_or_default)
+    workflows::if_found(answer).map(Option::unwrap_or_default)
 }
 
 // The questions section of the Analyses tab.

@@ -27,7 +27,7 @@ use http::StatusCode;
 use tabular::ConversionSummary;
 use workflows::{
     data_sets::other_contracts_note,
-    tables::{TableState, removal_effect},
+    tables::{REMOVAL_EFFECT, TableState},
 };
 
 use crate::{
@@ -225,7 +225,6 @@ impl LoadedTable {
         } else {
             None
         };
-        let removal_effect = removal_effect(visit.service()).await;
         let has_withdrawn = own.is_some() && !row.state.has_consent();
         let elsewhere = if has_withdrawn { other_contracts_note(visit.service(), contract).await } else { None };
         let waiting = files.for_current_user(contract, Some(&row.name));
@@ -244,7 +243,7 @@ impl LoadedTable {
             problem,
             report,
             read_at: self.1,
-            removal_effect,
+            removal_effect: REMOVAL_EFFECT,
             elsewhere,
         }))
     }

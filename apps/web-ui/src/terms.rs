@@ -22,9 +22,9 @@ use crate::{
 
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// Returns a contract's terms, or `None` if it has not been accepted or the service is too old to report them.
+/// Returns a contract's terms, or `None` if it has not been accepted.
 pub(crate) async fn status(service: &Service, contract: &str) -> client::Result<Option<TermsStatus>> {
-    workflows::if_available(service.contract_terms(contract).await)
+    workflows::if_found(service.contract_terms(contract).await)
 }
 
 /// One contract term for display: a label, and a description of what the service enforces.

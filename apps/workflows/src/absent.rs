@@ -9,12 +9,3 @@ pub fn if_found<T>(response: client::Result<T>) -> client::Result<Option<T>> {
         response => response.map(Some),
     }
 }
-
-/// Returns `None` if the service responded with 404 or 405, as it does for contracts that are not accepted and for
-/// routes that an older version lacks.
-pub fn if_available<T>(response: client::Result<T>) -> client::Result<Option<T>> {
-    match response {
-        Err(ClientError::Refused { status: 405, .. }) => Ok(None),
-        response => if_found(response),
-    }
-}

@@ -76,7 +76,7 @@ impl DataSets {
     /// Fails if a request to the service fails, with code `NotParty` unless the caller is a party.
     pub async fn read(service: &Service, contract: &str) -> client::Result<Self> {
         let (inputs, pauses) = tokio::join!(service.described_inputs(contract), service.secret_pauses(contract));
-        let inputs = crate::if_available(inputs)?;
+        let inputs = crate::if_found(inputs)?;
         let status = service.contract_terms(contract).await?;
         let terms = in_force(&status);
         let mut tables = Vec::new();

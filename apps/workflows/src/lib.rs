@@ -88,7 +88,7 @@ pub mod terms;
 mod text;
 pub mod versions;
 
-pub use absent::{if_available, if_found};
+pub use absent::if_found;
 pub use actions::{
     contract_of, ends_with_rejection, needs_one_party, replace_same_value, replaced_value, request, request_with,
 };

@@ -2,7 +2,7 @@
 
 use client::{ClientError, Contract, Result, Service};
 
-use crate::if_available;
+use crate::if_found;
 
 /// Returns whether the caller's vote is among those that accepted the contract.
 pub fn has_voted_for(service: &Service, accepted: &Contract) -> bool {
@@ -26,7 +26,7 @@ impl Versions {
         let mut next = match service.contract_terms(contract).await {
             // Withdrawals also accept IDs that only other clients can create.
             Err(ClientError::Name { .. }) => None,
-            status => if_available(status)?.and_then(|status| status.replaced_by),
+            status => if_found(status)?.and_then(|status| status.replaced_by),
         };
         // A custom constitution could accept a cycle.
         while let Some(id) = next.filter(|id| !versions.ids.contains(id)) {

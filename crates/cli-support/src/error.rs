@@ -81,7 +81,7 @@ pub fn client_exit_code(error: &ClientError) -> Exit {
         ClientError::Refused { status: 503, code, .. } if matches!(code.as_str(), "NodeBehind" | "ServiceResuming") => {
             Exit::NotYet
         }
-        ClientError::Refused { .. } | ClientError::PersonalDataNotSupported => Exit::Refused,
+        ClientError::Refused { .. } => Exit::Refused,
         ClientError::NotYet { .. } | ClientError::Recovering { .. } => Exit::NotYet,
         ClientError::ServiceChanged { .. } => Exit::ServiceChanged,
         ClientError::Forked { .. } => Exit::Forked,

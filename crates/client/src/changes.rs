@@ -1,7 +1,5 @@
 //! Metadata about the most recent change to each record: its time, transaction and author.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
 use crate::{Pages, Result, Service, application::path, error::if_found};
@@ -106,9 +104,8 @@ impl ChangeKind {
 impl Service {
     /// Returns the most recent change to every record of a kind, newest first (`GET /app/changes`).
     ///
-    /// The order comes from the ledger, but the times come from the nodes' clocks, which their hosts control. Older
-    /// services report no changes. A service that is still rebuilding its index reports changes without a time or
-    /// author.
+    /// The order comes from the ledger, but the times come from the nodes' clocks, which their hosts control. A service
+    /// that is not open reports no changes, and one that is still rebuilding its index reports no time or author.
     ///
     /// # Errors
     /// Returns [`ClientError::Name`](crate::ClientError::Name) if the contract ID is invalid.
@@ -123,19 +120,6 @@ impl Service {
     pub async fn changes_to(&self, kind: &ChangeKind, ids: &[&str]) -> Result<Vec<Change>> {
         let changes = self.select_ids(&kind.path()?, ids, |change: &Change| &change.id, LIST).await;
         Ok(if_found(changes)?.unwrap_or_default())
-    }
-
-    /// Sorts records so that the most recently changed comes first.
-    pub(crate) async fn sort_by_last_change<T>(
-        &self,
-        kind: ChangeKind,
-        records: &mut [T],
-        id_of: fn(&T) -> &str,
-    ) -> Result<()> {
-        let ids = self.changes(kind).await?.into_iter().map(|change| change.id);
-        let ranks: BTreeMap<String, usize> = ids.zip(0..).collect();
-        records.sort_by_key(|record| ranks.get(id_of(record)).copied().unwrap_or(usize::MAX));
-        Ok(())
     }
 
     /// Returns the newest [change](Self::changes) of a kind without fetching the full list, or `None` if there are no

@@ -75,7 +75,7 @@ struct RecordedLink {
     link: Position,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 struct Chains {
     value: Vec<ChainStatus>,
     seen: Option<SeenTransaction>,
@@ -135,7 +135,7 @@ impl Profiles {
 }
 
 impl Service {
-    /// Returns the state of each contract that has countersigners. The list is empty if the node is too old for them.
+    /// Returns the state of each contract that has countersigners.
     pub async fn countersigners(&self) -> Result<Vec<ChainStatus>> {
         Ok(self.chains(&ChainQuery::default()).await?.value)
     }
@@ -336,12 +336,7 @@ impl Service {
     }
 
     async fn chains(&self, query: &ChainQuery) -> Result<Chains> {
-        let answer = match self.connection().post_idempotent(STATUS_PATH, Body::Json(json!(query))).await {
-            Err(why) if why.code() == Some(codes::RESOURCE_NOT_FOUND) && query.seen.is_none() => {
-                return Ok(Chains::default());
-            }
-            answer => answer?,
-        };
+        let answer = self.connection().post_idempotent(STATUS_PATH, Body::Json(json!(query))).await?;
         if answer.status == 202 {
             return Err(ClientError::NotYet { what: "the pinned receipt".into() });
         }

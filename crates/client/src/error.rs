@@ -227,13 +227,6 @@ pub enum ClientError {
         /// Why the reason is invalid.
         why: String,
     },
-    /// The service runs an older version that would publish personal data in the ledger. Nothing was stored.
-    #[error(
-        "nothing was proposed, because the service runs an older cgs version that cannot keep names and addresses \
-         out of the ledger. Ask the operator to upgrade the service, or pass --public to include the names and \
-         addresses in plaintext, which leaves them permanently readable in the ledger"
-    )]
-    PersonalDataNotSupported,
     /// A name, such as a contract or profile name, is malformed.
     #[error("invalid {what} name {name:?}: use 1 to 128 characters from A-Z a-z 0-9 . _ - and do not start with a dot")]
     Name {
@@ -494,7 +487,7 @@ fn informativeness(error: &ClientError) -> u8 {
     }
 }
 
-/// Returns `None` for a 404 response: the resource does not exist, or the node is too old to have the route.
+/// Returns `None` for a 404 response: the resource does not exist, or the service is not open.
 pub(crate) fn if_found<T>(outcome: Result<T>) -> Result<Option<T>> {
     match outcome {
         Err(ClientError::Refused { status: 404, .. }) => Ok(None),

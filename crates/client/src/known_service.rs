@@ -46,8 +46,8 @@ impl KnownService {
         Self { addresses: Vec::new(), left, preferred: None, ..self }
     }
 
-    /// Merges in freshly fetched information, keeping the cached value for anything that could not be fetched. An older
-    /// or busy service is not an error. `url` is the profile's URL.
+    /// Merges in freshly fetched information, keeping the cached value for anything that could not be fetched. A busy
+    /// service is not an error. `url` is the profile's URL.
     pub(crate) fn with_refreshed(
         self,
         url: &str,

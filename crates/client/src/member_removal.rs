@@ -44,14 +44,14 @@ struct MemberContractsResponse {
 }
 
 impl Service {
-    /// Returns the pending removals, by member ID. Older services report none.
+    /// Returns the pending removals, by member ID.
     pub async fn removals(&self) -> Result<BTreeMap<String, Removal>> {
         let members: Vec<MemberRemovalEntry> =
             self.get_governance("service/members").await?.list("/gov/service/members")?;
         Ok(members.into_iter().filter_map(|member| Some((member.member_id, member.removal?))).collect())
     }
 
-    /// Returns the contracts that would stop if a member left. Older services report none.
+    /// Returns the contracts that would stop if a member left.
     pub async fn contracts_of_member(&self, member: &str) -> Result<MemberContracts> {
         let path = format!("/gov/service/members/{}?{API_VERSION}&contracts=true", segment("member", member)?);
         let answer = self.connection().get(&path).await?;

@@ -27,7 +27,7 @@ pub async fn with_precondition<T>(precondition: Option<Precondition>, requests: 
 }
 
 impl Precondition {
-    /// Appends the precondition to a path that has no query string. Older nodes ignore the parameter.
+    /// Appends the precondition to a path that has no query string.
     pub fn add_to(self, path: &str) -> String {
         format!("{path}?if_unchanged_since={self}")
     }

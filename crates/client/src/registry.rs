@@ -115,9 +115,6 @@ impl Service {
 
     /// Returns the public records that contain private keys (`GET /gov/service/private-keys`). The caller must be a
     /// member.
-    ///
-    /// # Errors
-    /// Older services respond with 404.
     pub async fn exposed_records(&self) -> Result<Vec<ExposedRecord>> {
         self.get_governance("service/private-keys").await?.list("/gov/service/private-keys")
     }
@@ -184,10 +181,6 @@ impl Witnesses {
 
 impl SignedWitnesses {
     /// Fetches the node-signed member list from a service.
-    ///
-    /// # Errors
-    /// [`ClientError::Refused`](crate::ClientError::Refused) if the service is too old to have this endpoint, or a
-    /// connection error.
     pub async fn of(service: &Service) -> Result<Self> {
         let path = "/node/service/witnesses";
         service.connection().get(path).await?.json(path)

@@ -1,4 +1,5 @@
 mod profile;
+mod version;
 
 use std::{
     collections::BTreeMap,

@@ -372,11 +372,7 @@ impl Service {
     /// transaction ID, so it could come from another copy than the pinned one.
     async fn corroborate_refusal(&self, withdrawal: &AccessWithdrawal) -> Result<Option<TxId>> {
         let pinned = self.pins()?.last().and_then(crate::pin::Pin::tx_id);
-        let answer = match self.connection().get("/app/permissions").await {
-            // An older node has no such list.
-            Err(why) if why.code() == Some(codes::RESOURCE_NOT_FOUND) => return Ok(pinned),
-            answer => answer?,
-        };
+        let answer = self.connection().get("/app/permissions").await?;
         let permissions: Vec<Permission> = answer.list("the list of consents and secrets")?;
         let is_granted = permissions.iter().any(|Permission { contract, kind, name }| {
             withdrawal.has_subject_of(&match kind {

@@ -7,8 +7,7 @@ use http::Method;
 use percent_encoding::percent_decode_str;
 
 use crate::{
-    Credentials, Link, Result, SidecarError, link::Retry, path, pending_retries::UnansweredRequests,
-    question_cache::QuestionCache,
+    Credentials, Link, Result, SidecarError, path, pending_retries::UnansweredRequests, question_cache::QuestionCache,
 };
 
 /// Initial delay between attempts to prepare the clean room. The delay doubles up to `MAX_BACKOFF`.
@@ -70,7 +69,7 @@ impl CleanRoom {
     /// Returns any error that the first request would have returned.
     pub async fn prepare(&self) -> Result<()> {
         self.credentials.proof().await?;
-        self.link.send((Method::GET, "/node/network"), Body::Empty, None, Retry::Idempotent).await?;
+        self.link.send((Method::GET, "/node/network"), Body::Empty, None).await?;
         Ok(())
     }
 

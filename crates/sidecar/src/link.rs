@@ -58,15 +58,6 @@ pub enum Trust {
     Discovery(Discovery),
 }
 
-/// Whether a request can be retried when its outcome is unknown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Retry {
-    /// The request is always safe to retry, because repeating it has no further effect.
-    Idempotent,
-    /// The request can be retried only if the service has definitely not processed it.
-    IfRejected,
-}
-
 /// A connection to the service. It opens on the first request, and checks that the service's history contains the
 /// pinned receipt.
 #[derive(Debug)]
@@ -184,18 +175,17 @@ impl Link {
         self.source().state.lock().pin.clone()
     }
 
-    /// Sends a request, with retries. If the service is still waiting for members to confirm a restart when the retries
-    /// run out, the error lists those members.
+    /// Sends a request, which must be idempotent, with retries. If the service is still waiting for members to confirm a
+    /// restart when the retries run out, the error lists those members.
     pub(crate) async fn send(
         &self,
         (method, path): (Method, &str),
         body: Body,
         token: Option<&Secret>,
-        retry: Retry,
     ) -> Result<Answer> {
         let token = token.map(Secret::as_text).transpose()?;
         // The future is boxed because callers nest it in their own, and the compiler limits the nesting depth of types.
-        let sending: BoxFuture<'_, _> = Box::pin(self.send_to_known_copy((&method, path), &body, token, retry));
+        let sending: BoxFuture<'_, _> = Box::pin(self.send_to_known_copy((&method, path), &body, token));
         match sending.await?.success() {
             Err(ClientError::Refused { status, code, message }) if code == RESUMING_CODE => {
                 let message = match self.unconfirmed_members().await {
@@ -215,12 +205,11 @@ impl Link {
         (method, path): (&Method, &str),
         body: &Body,
         token: Option<&str>,
-        retry: Retry,
     ) -> Result<Answer> {
         let mut deadline = None;
         loop {
             let known = self.source().chain.head();
-            let (answer, reported) = self.send_expecting(known, (method, path), body, token, retry).await?;
+            let (answer, reported) = self.send_expecting(known, (method, path), body, token).await?;
             let refusal = answer.clone().success().err();
             let is_unprocessed = refusal.as_ref().and_then(ClientError::code) == Some(CUSTODY_CHANGED);
             if refusal.is_some() && !is_unprocessed {
@@ -244,11 +233,7 @@ impl Link {
             match continuity {
                 Continuity::Extends if !is_unprocessed || !has_time => return Ok(answer),
                 Continuity::Extends if reported != known => {}
-                Continuity::Extends | Continuity::Behind
-                    if has_time && (is_unprocessed || retry == Retry::Idempotent) =>
-                {
-                    tokio::time::sleep(LAG_PAUSE).await;
-                }
+                Continuity::Extends | Continuity::Behind if has_time => tokio::time::sleep(LAG_PAUSE).await,
                 _ => {
                     let fork = Fork::OtherCopy { known, reported };
                     return self.source().remember_fork(Err(ClientError::Forked { fork }));
@@ -264,7 +249,6 @@ impl Link {
         (method, path): (&Method, &str),
         body: &Body,
         token: Option<&str>,
-        retry: Retry,
     ) -> Result<(Answer, CustodyHead)> {
         let is_repeated = AtomicBool::new(false);
         let reported = &Mutex::new(CustodyHead::default());
@@ -277,7 +261,7 @@ impl Link {
             }
             let sending: BoxFuture<'_, _> = Box::pin(async move {
                 let connection = service.connection();
-                let is_repeatable = retry == Retry::Idempotent && method != Method::GET;
+                let is_repeatable = method != Method::GET;
                 match token {
                     Some(token) if is_repeatable => connection.send_repeatable_as(token, method, path, body).await,
                     Some(token) => connection.send_as(token, method, path, body).await,
@@ -299,7 +283,7 @@ impl Link {
                 answer
             }
         };
-        let mut answer = self.live.send(retry == Retry::Idempotent, request).await?;
+        let mut answer = self.live.send(true, request).await?;
         // A temporary refusal can use up the request's nonce, so that the retry fails for that reason instead.
         if let Some(cause) = unavailable.lock().take()
             && answer.clone().success().is_err_and(|why| why.code() == Some(NONCE_UNKNOWN))
@@ -477,6 +461,8 @@ impl PinnedSource {
             service.check_seen().await
         };
         self.remember_fork(self.unless_changed(generation, checked.await))?;
+        let version: BoxFuture<'_, _> = Box::pin(service.check_version());
+        self.unless_changed(generation, version.await)?;
         let mut state = self.state.lock();
         if state.generation != generation {
             return Err(self.changed_meanwhile().into());

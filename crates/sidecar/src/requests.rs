@@ -20,7 +20,6 @@ use strict_input::visible::{one_line, visible};
 use crate::{
     CleanRoom, Committed, Result, Secret, SidecarError,
     credentials::BodyFields,
-    link::Retry,
     path::{query, segment},
     pending_retries::{DEDUPLICATION_WINDOW, PendingRequest},
 };
@@ -36,9 +35,6 @@ const MAX_NONCES: usize = 2;
 
 /// Maximum length of a workload-supplied request ID, in bytes.
 const MAX_ID_BYTES: usize = 200;
-
-/// The HTTP status with which the service rejects an unsupported method.
-const METHOD_NOT_ALLOWED: u16 = 405;
 
 /// The parties' consent status for an operation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,8 +84,7 @@ impl CleanRoom {
             secret_id: String,
         }
         let path = format!("secrets/{}", segment("secret name", name)?);
-        let answer =
-            self.send_signed(Method::PUT, &path, &serde_json::json!({ "value": value }), Retry::Idempotent).await?;
+        let answer = self.send_signed(Method::PUT, &path, &serde_json::json!({ "value": value })).await?;
         Ok(parse::<StoreSecretResponse>(&answer)?.map(|stored| stored.secret_id))
     }
 
@@ -104,7 +99,7 @@ impl CleanRoom {
         let kind = segment("delegate type", kind)?;
         let id = segment("delegate ID", id)?;
         let path = format!("cleanroompolicy/delegates/{kind}/{id}");
-        Ok(without_value(&self.send_signed(Method::PUT, &path, change, Retry::Idempotent).await?))
+        Ok(without_value(&self.send_signed(Method::PUT, &path, change).await?))
     }
 
     /// Checks the parties' consent for a contract option: `execution`, `logging` or `telemetry`.
@@ -175,15 +170,7 @@ impl CleanRoom {
         let path = self.path(&format!("events{}", query(&given)?))?;
         let item = format!("{path} {}", crypto::sha256_hex(data.to_string()));
         let body = self.credentials.signed_body(data, unix_time().as_millis()).await?;
-        match self.send_once(&item, path.clone(), body.clone(), request).await {
-            Err(SidecarError::Service(ClientError::Refused { status: METHOD_NOT_ALLOWED, .. })) => {
-                // Fall back to `PUT` for older services. They do not deduplicate events, so retry only if the request
-                // was definitely rejected.
-                let answer = self.send(Method::PUT, &path, body, Retry::IfRejected).await?;
-                Ok(without_value(&answer))
-            }
-            answer => recorded_event(&answer?),
-        }
+        recorded_event(&self.send_once(&item, path, body, request).await?)
     }
 
     /// Requests an ID token that is valid for five minutes and signed with the algorithm that the members have
@@ -266,16 +253,12 @@ impl CleanRoom {
     /// See [`Self::secret`].
     pub async fn members(&self) -> Result<Committed<Value>> {
         let path = format!("/gov/service/members?{API_VERSION}");
-        let public = self.link.send((Method::GET, &path), Body::Empty, None, Retry::Idempotent);
+        let public = self.link.send((Method::GET, &path), Body::Empty, None);
         match public.await {
             Err(closed) if closed.has_code("SignInNeeded") => {
                 // The future is boxed because callers nest it deeply, and the compiler limits the depth of types.
                 let attested: BoxFuture<'_, _> = Box::pin(self.fetch("members"));
-                match attested.await {
-                    // An older node has no such route.
-                    Err(why) if why.has_code("ResourceNotFound") => Err(closed),
-                    members => members,
-                }
+                attested.await
             }
             answer => parse(&answer?),
         }
@@ -287,7 +270,7 @@ impl CleanRoom {
     /// See [`Self::secret`].
     pub async fn user_status(&self, token: &Secret) -> Result<Committed<Value>> {
         let request = (Method::POST, "/app/users/identities/self/status");
-        parse(&self.link.send(request, Body::Empty, Some(token), Retry::Idempotent).await?)
+        parse(&self.link.send(request, Body::Empty, Some(token)).await?)
     }
 
     /// Sends a request with evidence and decrypts the response.
@@ -326,7 +309,7 @@ impl CleanRoom {
 
     async fn send_pending(&self, pending: PendingRequest<'_>, mut body: BodyFields) -> Result<Answer> {
         body.insert("requestId".into(), pending.request.id.as_str().into());
-        let outcome = self.send(Method::POST, &pending.request.path, body, Retry::Idempotent).await;
+        let outcome = self.send(Method::POST, &pending.request.path, body).await;
         pending.settle(outcome)
     }
 
@@ -335,29 +318,29 @@ impl CleanRoom {
         let path = self.path(rest)?;
         // The key shows the service which anchor the evidence declares, if any (D152).
         let body = self.credentials.body_with_key().await?;
-        parse(&self.send(Method::POST, &path, body, Retry::Idempotent).await?)
+        parse(&self.send(Method::POST, &path, body).await?)
     }
 
     /// Sends signed data with evidence.
-    async fn send_signed(&self, method: Method, rest: &str, data: &Value, retry: Retry) -> Result<Answer> {
+    async fn send_signed(&self, method: Method, rest: &str, data: &Value) -> Result<Answer> {
         let path = self.path(rest)?;
         let body = self.credentials.signed_body(data, unix_time().as_millis()).await?;
-        self.send(method, &path, body, retry).await
+        self.send(method, &path, body).await
     }
 
     /// Sends a request, retrying once if the service rejects the evidence and newer evidence is available. The policy
     /// may require a firmware update that the machine has already received.
-    async fn send(&self, method: Method, path: &str, mut body: BodyFields, retry: Retry) -> Result<Answer> {
-        self.send_with(method, path, &mut body, retry).await
+    async fn send(&self, method: Method, path: &str, mut body: BodyFields) -> Result<Answer> {
+        self.send_with(method, path, &mut body).await
     }
 
     /// Like [`Self::send`], but updates `body` with the evidence that the service finally accepted.
-    async fn send_with(&self, method: Method, path: &str, body: &mut BodyFields, retry: Retry) -> Result<Answer> {
-        match self.send_with_nonce(method.clone(), path, body, retry).await {
+    async fn send_with(&self, method: Method, path: &str, body: &mut BodyFields) -> Result<Answer> {
+        match self.send_with_nonce(method.clone(), path, body).await {
             Err(why) if why.rejects_evidence() => match self.credentials.replacement_proof().await {
                 Some(members) => {
                     body.extend(members);
-                    self.send_with_nonce(method, path, body, retry).await
+                    self.send_with_nonce(method, path, body).await
                 }
                 None => Err(why),
             },
@@ -367,10 +350,10 @@ impl CleanRoom {
 
     /// Sends a request, retrying with nonce-bound evidence if the policy requires fresh evidence. The rejected attempt
     /// has no effect.
-    async fn send_with_nonce(&self, method: Method, path: &str, body: &mut BodyFields, retry: Retry) -> Result<Answer> {
+    async fn send_with_nonce(&self, method: Method, path: &str, body: &mut BodyFields) -> Result<Answer> {
         let token = self.credentials.token().await?;
         let send = async |body: &BodyFields| {
-            self.link.send((method.clone(), path), Body::Json(body.clone().into()), token.as_ref(), retry).await
+            self.link.send((method.clone(), path), Body::Json(body.clone().into()), token.as_ref()).await
         };
         let mut lost = None;
         let attempts = async {
@@ -379,7 +362,7 @@ impl CleanRoom {
                     Err(why) if why.needs_nonce() => {}
                     // A temporary refusal may have used up the nonce.
                     Err(SidecarError::Service(why @ ClientError::Refused { status: 503, .. }))
-                        if body.contains_key("nonce") && (retry == Retry::Idempotent || !why.is_outcome_unknown()) =>
+                        if body.contains_key("nonce") =>
                     {
                         if why.is_outcome_unknown() {
                             lost = Some(why);
@@ -402,7 +385,7 @@ impl CleanRoom {
         struct NonceResponse {
             nonce: String,
         }
-        let answer = self.link.send((Method::GET, "/app/nonce"), Body::Empty, None, Retry::Idempotent).await?;
+        let answer = self.link.send((Method::GET, "/app/nonce"), Body::Empty, None).await?;
         let nonce = BASE64_STANDARD
             .decode(parse::<NonceResponse>(&answer)?.value.nonce)
             .map_err(SidecarError::invalid_response)?;

@@ -22,8 +22,8 @@ pub(crate) struct ChangeDates {
 }
 
 impl ChangeDates {
-    /// Fetches the most recent changes to records of one kind. The result is empty if the service runs an older
-    /// version, or if the caller can see the list but not its changes.
+    /// Fetches the most recent changes to records of one kind. The result is empty if the caller can see the list
+    /// but not its changes.
     pub(crate) async fn fetch(session: &Session, kind: ChangeKind) -> Result<Self> {
         Ok(Self::new(changes(session, kind).await?))
     }

@@ -41,5 +41,5 @@ pub(super) async fn last_change(contract: &str, secret_id: &str, service: &Servi
 /// Returns the contract that has replaced `contract`, and has inherited its secrets.
 pub(super) async fn successor(contract: &str, service: &Service) -> Result<Option<String>> {
     // A contract has no terms until it is accepted.
-    Ok(workflows::if_available(service.contract_terms(contract).await)?.and_then(|terms| terms.replaced_by))
+    Ok(workflows::if_found(service.contract_terms(contract).await)?.and_then(|terms| terms.replaced_by))
 }

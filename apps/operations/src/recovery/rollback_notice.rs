@@ -20,11 +20,6 @@ pub fn print_report(report: RollbackReport, profile: &ActiveProfile<'_>) {
             let _ = profile.profiles.forget(&profile.name, REVIEWED_FILE);
             profile.reporter.remark(DATA_WITHHELD_NOTICE);
         }
-        RollbackReport::Unsupported => profile.reporter.remark(
-            "warning: the node runs an older cgs version that cannot withhold your data. If you withdrew consent in \
-             a lost transaction, that consent will be back in force as soon as the service resumes key releases. \
-             Check each contract with `cgs consent show CONTRACT`",
-        ),
         RollbackReport::NotHeld if profile.pin == PinPolicy::Forget => profile.reporter.remark(
             "warning: the service is not waiting for your confirmation. If you withdrew consent in a lost \
              transaction, that consent is back in force. Check your consents with `cgs member review`",

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use axum::extract::Path;
 pub(crate) use client::is_comment;
-use client::{Change, ChangeKind, ClientError, ContractState, DraftId, Service, TxId};
+use client::{Change, ChangeKind, ClientError, DraftId, Service, TxId};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -14,13 +14,12 @@ use workflows::{CurrentText, Seal, TextKind};
 
 use crate::{
     authors::TransactionAuthors,
-    context::{MAX_CONCURRENT_FETCHES, PageContext},
+    context::PageContext,
     document_view::clause_id,
     error_page::{Refusal, Result},
     form::Form,
     page::redirect_to,
     read_marks::shown,
-    text::list,
     text_pages::TextPages as _,
 };
 
@@ -307,11 +306,7 @@ pub(super) async fn remove(visit: PageContext, Path(id): Path<String>, Form(name
     if !named.comment.starts_with(&prefix_of(&id)) {
         return Err(Refusal::invalid("Nothing was removed.", "That comment does not belong to this contract."));
     }
-    remove_one(&visit, &id, &named.comment).await?;
-    Ok(redirect_to(&format!("{}#comments", TextKind::Contract.address(&id))))
-}
-
-async fn remove_one(visit: &PageContext, contract: &str, comment: &str) -> Result<()> {
+    let (contract, comment) = (id.as_str(), named.comment.as_str());
     visit
         .session
         .signed(|service| async move {
@@ -320,70 +315,7 @@ async fn remove_one(visit: &PageContext, contract: &str, comment: &str) -> Resul
             workflows::if_found(service.delete_draft(draft, None).await).map(drop)
         })
         .await?;
-    Ok(())
-}
-
-/// Removes all comments on a draft that is being removed, because a later contract with the same name would inherit
-/// them. Only older service versions need this.
-///
-/// # Errors
-/// Returns 409 if anything else is attached to the draft. The draft and its comments are then left in place.
-pub(super) async fn remove_all(visit: &PageContext, contract: &str) -> Result<()> {
-    let DraftAttachments { comments, others } = DraftAttachments::fetch(contract, visit.service()).await?;
-    if !others.is_empty() {
-        let why = format!(
-            "The draft still has {}, which a new contract with the same name would inherit. Remove everything \
-             attached to the draft first.",
-            list(&others)
-        );
-        return Err(Refusal::conflict("Nothing was removed.", why));
-    }
-    for comment in comments {
-        remove_one(visit, contract, &comment).await?;
-    }
-    Ok(())
-}
-
-struct DraftAttachments {
-    /// Ids of the comments that can be removed.
-    comments: Vec<String>,
-    /// Descriptions of all attached items other than removable comments.
-    others: Vec<String>,
-}
-
-impl DraftAttachments {
-    async fn fetch(contract: &str, service: &Service) -> client::Result<Self> {
-        let (secrets, of_members, of_users) =
-            tokio::join!(service.secrets(contract), service.member_documents(), service.user_documents(None));
-        let prefix = prefix_of(contract);
-        let may_belong = |id: &String| !is_comment(id) || id.starts_with(&prefix);
-        let of_members = of_members?.into_iter().filter(may_belong);
-        let mut documents: Vec<(TextKind, String)> = of_members.map(|id| (TextKind::Document, id)).collect();
-        documents.extend(of_users?.into_keys().map(|id| (TextKind::UserDocument, id)));
-        let mut found = Self {
-            comments: Vec::new(),
-            others: match secrets?.len() {
-                0 => Vec::new(),
-                1 => vec!["1 key".to_owned()],
-                keys => vec![format!("{keys} keys")],
-            },
-        };
-        for some in documents.chunks(MAX_CONCURRENT_FETCHES) {
-            let read = some.iter().map(|(kind, id)| kind.read(service, id));
-            for document in join_all(read.collect::<Vec<_>>()).await {
-                let document = document?;
-                if document.contract.as_deref() != Some(contract) {
-                    continue;
-                }
-                if document.id.starts_with(&prefix) && document.state == ContractState::Draft {
-                    found.comments.push(document.id);
-                } else {
-                    found.others.push(format!("the document {}", document.id));
-                }
-            }
-        }
-        Ok(found)
-    }
+    Ok(redirect_to(&format!("{}#comments", TextKind::Contract.address(&id))))
 }
 
 #[cfg(test)]

@@ -66,9 +66,7 @@ pub async fn check_replacement(terms: &Terms, service: &Service) -> client::Resu
     let Some(status) = status.filter(|status| status.replaced_by.is_none()) else {
         return Ok(Vec::new());
     };
-    // A node of 0.2.0 deletes all answers of a replaced contract.
-    let keeps_approved = terms.keeps_parties_of(&crate::terms::in_force(&status))
-        && unless_refused(service.retains_results().await)? == Some(true);
+    let keeps_approved = terms.keeps_parties_of(&crate::terms::in_force(&status));
     let questions = unless_refused(service.questions(contract).await)?.unwrap_or_default();
     let results = unless_refused(service.results(contract).await)?.unwrap_or_default();
     let earlier = unless_refused(check_earlier_contracts(contract, terms, service).await)?.unwrap_or_default();

@@ -6,7 +6,7 @@ use client::{Result, Service};
 use itertools::Itertools;
 use protocol::codes::CONTRACT_ENDED;
 
-use crate::{batches::fetch_all, if_available, versions::Versions};
+use crate::{batches::fetch_all, if_found, versions::Versions};
 
 /// Returns the sentence that lists the other contracts which can still use the caller's data, if there are any. A failure
 /// becomes a sentence too, so that it neither fails a withdrawal nor passes for an empty list.
@@ -38,8 +38,7 @@ async fn describe_use(service: &Service, holder: &str, except: &str, me: &str) -
     }
     let (terms, consent, secrets) =
         tokio::join!(service.contract_terms(contract), service.contract_consent(contract), service.secrets(contract));
-    let is_in_force =
-        if_available(terms)?.is_some_and(|terms| terms.reason.is_none_or(|why| why.code != CONTRACT_ENDED));
+    let is_in_force = if_found(terms)?.is_some_and(|terms| terms.reason.is_none_or(|why| why.code != CONTRACT_ENDED));
     if !is_in_force || consent?.disabled_by.iter().any(|id| id == me) {
         return Ok(None);
     }

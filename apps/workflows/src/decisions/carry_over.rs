@@ -14,7 +14,7 @@ use super::{DocumentBallot, digest, text::draft_in};
 use crate::{
     TextKind,
     check::unless_refused,
-    if_available, if_found,
+    if_found,
     jobs::{CarriedJob, NewJob},
     tables::{
         CarryOver, accepted_documents,
@@ -155,7 +155,7 @@ async fn read_items(contract: &str, proposed: Terms, service: &Service) -> clien
     let (Some(me), Some(replaced)) = (caller(service), proposed.replaces.clone()) else {
         return Ok(Vec::new());
     };
-    let (terms, current) = match if_available(service.contract_terms(contract).await)? {
+    let (terms, current) = match if_found(service.contract_terms(contract).await)? {
         Some(status) if status.replaced_by.is_some() => return Ok(Vec::new()),
         Some(status) => (in_force(&status), contract),
         None => (proposed, replaced.as_str()),

@@ -193,7 +193,7 @@ pub async fn replaced_contracts(service: &Service, contract: &str) -> client::Re
 
 /// Returns a contract's terms in force, which are empty unless the contract is accepted.
 pub async fn read_terms(service: &Service, contract: &str) -> client::Result<Terms> {
-    let status = crate::if_available(service.contract_terms(contract).await)?;
+    let status = crate::if_found(service.contract_terms(contract).await)?;
     Ok(status.as_ref().map(crate::terms::in_force).unwrap_or_default())
 }
 

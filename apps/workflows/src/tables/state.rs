@@ -68,17 +68,8 @@ impl TableState {
     }
 }
 
-/// Says what removing data means for the results that were computed from it. Call it before the removal, which is final
-/// only if all nodes support that by then.
-pub async fn removal_effect(service: &Service) -> &'static str {
-    match service.closes_removed_results().await {
-        Ok(true) => "Answers and job outputs that were computed from this data can never be opened again.",
-        _ => {
-            "Unless all nodes have been upgraded, providing this data again reopens the answers and job outputs that \
-             were computed from it."
-        }
-    }
-}
+/// What removing data means for the results that were computed from it.
+pub const REMOVAL_EFFECT: &str = "Answers and job outputs that were computed from this data can never be opened again.";
 
 /// Returns whether the secret `id` is the table's key.
 fn is_key(table: &PublishedTable, id: &str) -> bool {

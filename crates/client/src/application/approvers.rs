@@ -13,8 +13,7 @@ impl Service {
     /// contract's parties, or all Active voting members if the contract lists no parties.
     pub async fn usual_approvers(&self, contract: &str, data: &Value) -> Result<Vec<Approver>> {
         let terms = match self.contract_terms(contract).await {
-            // Continue without terms if the service refuses to return them: the contract has not been accepted yet, or
-            // the service runs an older version of cgs.
+            // Continue without terms if the service refuses to return them, as it does before the contract is accepted.
             Err(ClientError::Refused { .. } | ClientError::Name { .. }) => None,
             status => status?.terms,
         };

@@ -20,7 +20,7 @@ pub struct InactiveDelegate {
     pub reason: String,
 }
 
-/// The response that lists a contract's delegates. Older versions of the service omit `inactive`.
+/// The response that lists a contract's delegates.
 #[derive(Deserialize)]
 struct DelegateList {
     #[serde(default)]

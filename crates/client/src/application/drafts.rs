@@ -152,8 +152,7 @@ impl Service {
     /// `documents`. If `version` is given, the contract must still be at that version.
     ///
     /// # Errors
-    /// The same as [`Self::delete_draft`]. Older versions of the service reject any contract that has documents with
-    /// 409 `ContractInUse`.
+    /// The same as [`Self::delete_draft`].
     pub async fn delete_contract_with(&self, contract: &str, documents: &str, version: Option<TxId>) -> Result<()> {
         let version = version.map(|version| version.to_string());
         let query = path::query(&[("version", version.as_deref()), ("documents", Some(documents))])?;

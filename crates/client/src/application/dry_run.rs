@@ -57,12 +57,12 @@ impl Service {
     /// from the first step that would fail, or `None` if every step would succeed.
     ///
     /// # Errors
-    /// 400 `TooManySteps`, and 404 if the service does not support dry runs.
+    /// 400 `TooManySteps`.
     pub async fn dry_run(&self, steps: &[DryRunStep]) -> Result<Option<Reason>> {
         Ok(self.evaluate_steps(steps).await?.refusal)
     }
 
-    /// Returns the caller's deposits that `step` would newly withhold. An older service reports none.
+    /// Returns the caller's deposits that `step` would newly withhold.
     pub async fn withheld_after(&self, step: DryRunStep) -> Result<Vec<Deposit>> {
         Ok(self.evaluate_steps(&[step]).await?.withheld)
     }

@@ -80,8 +80,7 @@ impl Service {
     /// key service and storage.
     ///
     /// # Errors
-    /// 404 `ContractNotFound` if the contract has not been accepted, and 404 `ResourceNotFound` if the node runs a cgs
-    /// version without owner tokens.
+    /// 404 `ContractNotFound` if the contract has not been accepted.
     pub async fn owner_identity(&self, contract: &str) -> Result<OwnerIdentity> {
         let path = format!("{}/ownerIdentity", path::contract(contract)?);
         self.fetch(&path, "the owner's identity").await

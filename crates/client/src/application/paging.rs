@@ -34,27 +34,6 @@ impl<T> Default for ListPage<T> {
     }
 }
 
-impl<T> ListPage<T> {
-    /// Cuts a page from a complete list. The cursors of such pages are offsets.
-    pub(crate) fn from_complete_list(all: Vec<T>, limit: usize, after: Option<&str>) -> Self {
-        let total = all.len();
-        let start: usize = after.and_then(|after| after.parse().ok()).unwrap_or_default();
-        let end = start.saturating_add(limit);
-        Self {
-            items: all.into_iter().skip(start).take(limit).collect(),
-            total,
-            next: (end < total).then(|| end.to_string()),
-        }
-    }
-}
-
-/// The response to a request for one page.
-pub(crate) enum PageResponse<T> {
-    Page(ListPage<T>),
-    /// The complete list in the order of the IDs, from an older service that ignores the paging parameters.
-    Complete(Vec<T>),
-}
-
 impl Service {
     /// Requests one page of a list, newest first. `list` is the list's path with any query parameters of its own.
     pub(crate) async fn newest_page<T: DeserializeOwned>(
@@ -62,18 +41,16 @@ impl Service {
         list: &str,
         (limit, after): (usize, Option<&str>),
         what: &'static str,
-    ) -> Result<PageResponse<T>> {
+    ) -> Result<ListPage<T>> {
         let limit = limit.to_string();
         let query = [("limit", Some(&*limit)), ("order", Some("newest")), ("after", after)];
         let page: Page<T> = self.fetch(&with_query(list, &query)?, what).await?;
-        let Some(total) = page.total else {
-            return Ok(PageResponse::Complete(page.value));
-        };
+        let total = page.total.ok_or_else(|| ClientError::malformed(what, "the total is missing"))?;
         let cursor = |link: String| {
             let cursor = link.split(['?', '&']).find_map(|pair| pair.strip_prefix("after="));
             cursor.map(str::to_owned)
         };
-        Ok(PageResponse::Page(ListPage { items: page.value, total, next: page.next_link.and_then(cursor) }))
+        Ok(ListPage { items: page.value, total, next: page.next_link.and_then(cursor) })
     }
 
     /// Returns the records of a list that have the given IDs. `id_of` returns a record's ID.
@@ -100,14 +77,8 @@ impl Service {
         }
         let lists: Vec<Result<Vec<T>>> = join_all(reads).await;
         let mut found = Vec::new();
-        for (selection, listed) in selections.iter().zip(lists) {
-            let listed = listed?;
-            // An older service ignores the selection and returns the complete list.
-            let is_selected = |record: &T| selection.iter().any(|ids| ids.split(',').any(|id| id == id_of(record)));
-            if !listed.iter().all(is_selected) {
-                return Ok(listed.into_iter().filter(is_wanted).collect());
-            }
-            found.extend(listed);
+        for listed in lists {
+            found.extend(listed?.into_iter().filter(is_wanted));
         }
         Ok(found)
     }

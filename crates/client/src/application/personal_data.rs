@@ -186,9 +186,6 @@ fn verify(actions: &[Action], openings: Vec<DigestOpening>) -> Result<Vec<Person
 
 impl Service {
     /// Submits a proposal without writing its personal values to the ledger.
-    ///
-    /// # Errors
-    /// Returns [`ClientError::PersonalDataNotSupported`] if the service is too old.
     pub async fn propose_privately(&self, actions: &PrivateActions) -> Result<Proposal> {
         if actions.values.is_empty() {
             return self.propose(&actions.actions).await;
@@ -198,12 +195,7 @@ impl Service {
         let message = self.connection().identity()?.sign_request("proposal", None, payload.as_bytes()).await?;
         let body = json!({ "proposal": STANDARD.encode(message), "personalData": actions.values });
         let path = format!("/gov/members/proposals:createWithPersonalData?{API_VERSION}");
-        match self.connection().post(&path, Body::Json(body)).await {
-            Err(ClientError::Refused { status: 404, code, .. }) if code == "ResourceNotFound" => {
-                Err(ClientError::PersonalDataNotSupported)
-            }
-            answer => answer?.json("the proposal"),
-        }
+        self.connection().post(&path, Body::Json(body)).await?.json("the proposal")
     }
 
     /// Fetches a proposal's personal values as a member, and verifies them against the digests in `actions`. Sends no

@@ -103,7 +103,7 @@ impl Service {
         self.read(&path, "the clean room policy").await
     }
 
-    /// Like [`Self::policy_status`], but also asks for `digest` and `withheld`, which an older service omits.
+    /// Like [`Self::policy_status`], but also asks for `digest` and `withheld`.
     pub async fn policy_details(&self, contract: &str) -> Result<PolicyStatus> {
         self.read(&(path::contract(contract)? + "/cleanroompolicy?details=true"), "the clean room policy").await
     }

@@ -1,15 +1,13 @@
 //! Questions, which ask a clean room to run an approved analysis with specific parameter values. The answer is a result
 //! with the same ID as the question.
 
-use std::collections::BTreeMap;
-
 use http::Method;
 use protocol::jobs::GroupProgress;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json, value::RawValue};
 
 use super::{
-    paging::{FULL_PAGE, ListPage, PageResponse, Pages},
+    paging::{FULL_PAGE, ListPage, Pages},
     path,
 };
 use crate::{Body, ClientError, ContractState, Reason, Result, Service};
@@ -109,11 +107,9 @@ pub struct ChargedQuestions {
     pub count: usize,
 }
 
-/// A list of questions. An older service omits `charged`, and always lists all questions.
 #[derive(Deserialize)]
-struct ListWithCharges {
-    value: Vec<Question>,
-    charged: Option<Vec<ChargedQuestions>>,
+struct Charges {
+    charged: Vec<ChargedQuestions>,
 }
 
 /// An accepted analysis document, with its data exactly as the service serialised it.
@@ -174,7 +170,6 @@ impl Service {
 
     /// Returns a question, or `None` if the contract has no question with this ID.
     pub async fn question(&self, contract: &str, id: &str) -> Result<Option<Question>> {
-        // Older services have no route for a single question, but all services answer a request for the list.
         Ok(self.questions_with_ids(contract, &[id]).await?.pop())
     }
 
@@ -191,13 +186,7 @@ impl Service {
         limit: usize,
         after: Option<&str>,
     ) -> Result<ListPage<Question>> {
-        match self.newest_page(&list_path(contract)?, (limit, after), LIST).await? {
-            PageResponse::Page(page) => Ok(page),
-            PageResponse::Complete(mut all) => {
-                all.sort_by(|first: &Question, other| (&other.time, &other.id).cmp(&(&first.time, &first.id)));
-                Ok(ListPage::from_complete_list(all, limit, after))
-            }
-        }
+        self.newest_page(&list_path(contract)?, (limit, after), LIST).await
     }
 
     /// Returns the contract's questions that may still be answered, sorted by ID.
@@ -230,8 +219,7 @@ impl Service {
     /// Returns how many questions each member has charged to the contract's budgets with each analysis.
     pub async fn charged_questions(&self, contract: &str) -> Result<Vec<ChargedQuestions>> {
         let path = format!("{}?limit=1&charged=true", list_path(contract)?);
-        let list: ListWithCharges = self.fetch(&path, LIST).await?;
-        Ok(list.charged.unwrap_or_else(|| count_charged(list.value)))
+        Ok(self.fetch::<Charges>(&path, LIST).await?.charged)
     }
 }
 
@@ -249,15 +237,6 @@ fn keep_identical(mut questions: Vec<Question>, analysis: &str, parameters: &Map
     questions
 }
 
-fn count_charged(questions: Vec<Question>) -> Vec<ChargedQuestions> {
-    let mut counts: BTreeMap<(String, String), usize> = BTreeMap::new();
-    for question in questions.into_iter().filter(|question| question.begun.is_some()) {
-        *counts.entry((question.by, question.analysis)).or_default() += 1;
-    }
-    let entry = |((by, analysis), count)| ChargedQuestions { by, analysis, count };
-    counts.into_iter().map(entry).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -270,9 +249,8 @@ mod tests {
         .unwrap()
     }
 
-    /// An older service returns all questions, whatever the request selects.
     #[test]
-    fn complete_list_is_filtered_by_content_and_counted() {
+    fn identical_questions_are_matched_by_content() {
         let all = vec![
             question("wards-60", "Answered", "wards", 0),
             question("b", "Answered", "costs", 60),
@@ -280,16 +258,8 @@ mod tests {
             question("a", "Failed", "wards", 60),
             question("c", "Answered", "wards", 60),
         ];
-        let identical = keep_identical(all.clone(), "wards", json!({"low": 60}).as_object().unwrap());
+        let identical = keep_identical(all, "wards", json!({"low": 60}).as_object().unwrap());
         assert_eq!(Vec::from_iter(identical.iter().map(|question| &question.id)), ["c", "d"]);
-        let charged = json!([
-            {"by": "birch", "analysis": "costs", "count": 1}, {"by": "birch", "analysis": "wards", "count": 2},
-        ]);
-        assert_eq!(json!(count_charged(all.clone())), charged);
-        let first = ListPage::from_complete_list(all.clone(), 3, None);
-        let second = ListPage::from_complete_list(all.clone(), 3, first.next.as_deref());
-        assert_eq!((first.total, second.next), (5, None));
-        assert_eq!([first.items, second.items].concat(), all);
     }
 
     #[test]

@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{
-    paging::{FULL_PAGE, ListPage, PageResponse, Pages},
+    paging::{FULL_PAGE, ListPage, Pages},
     path::{self, Range},
 };
-use crate::{Body, ChangeKind, ClientError, Reason, Result, Service};
+use crate::{Body, ClientError, Reason, Result, Service};
 
 /// Message type of a signed review decision.
 const MESSAGE_TYPE: &str = "result_decision";
@@ -174,13 +174,7 @@ impl Service {
         after: Option<&str>,
     ) -> Result<ListPage<CleanRoomResult>> {
         let list = format!("{}/results?answers=true", path::contract(contract)?);
-        let mut all: Vec<CleanRoomResult> = match self.newest_page(&list, (limit, after), LIST).await? {
-            PageResponse::Page(page) => return Ok(page),
-            PageResponse::Complete(all) => all,
-        };
-        let kind = ChangeKind::Results(contract.to_owned());
-        self.sort_by_last_change(kind, &mut all, |result| &result.id).await?;
-        Ok(ListPage::from_complete_list(all, limit, after))
+        self.newest_page(&list, (limit, after), LIST).await
     }
 
     /// Returns a result. If the caller may read the description, it is verified against the commitment.

@@ -9,9 +9,6 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{Reason, consent::signed_body, path};
 use crate::{AccessWithdrawal, Answer, Body, Result, Service};
 
-/// Reason codes indicating that a party has withdrawn its consent.
-const CONSENT_WITHDRAWN_CODES: [&str; 2] = ["ContractDisabled", "UserDocumentRuntimeOptionDisabled"];
-
 /// Whether a runtime option is enabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -56,32 +53,17 @@ pub struct Consent {
     pub disabled_by: Vec<String>,
 }
 
-impl Consent {
-    /// Fills in `disabled_by` for older services, which list the IDs only in the reason message, such as `Contract has
-    /// been disabled by the following member(s): m[ID,ID].`
-    fn with_ids_from_reason(mut self) -> Self {
-        let reason = self.status.reason.as_ref().filter(|_| self.disabled_by.is_empty());
-        let reason = reason.filter(|reason| CONSENT_WITHDRAWN_CODES.contains(&reason.code.as_str()));
-        let ids = reason.and_then(|reason| reason.message.rsplit_once("m[")?.1.strip_suffix("]."));
-        self.disabled_by = match ids {
-            Some(ids) => ids.split(',').map(str::to_owned).collect(),
-            None => self.disabled_by,
-        };
-        self
-    }
-}
-
 impl Service {
     /// Returns whether all parties consent to a contract's execution, and which parties have withdrawn consent.
     pub async fn contract_consent(&self, contract: &str) -> Result<Consent> {
         let path = option_path(&path::stored_contract(contract)?, "execution", "status")?;
-        Ok(self.read_option::<Consent>(&path).await?.with_ids_from_reason())
+        self.read_option(&path).await
     }
 
     /// Returns whether all approvers consent to the use of a user document, and which approvers have withdrawn consent.
     pub async fn document_consent(&self, contract: &str, document: &str) -> Result<Consent> {
         let path = option_path(&document_path(contract, document)?, "execution", "status")?;
-        Ok(self.read_option::<Consent>(&path).await?.with_ids_from_reason())
+        self.read_option(&path).await
     }
 
     /// Returns the status of a contract's runtime option: `execution` (the consent of all members), `logging` or
@@ -180,28 +162,4 @@ fn option_path(of: &str, option: &str, what: &str) -> Result<String> {
 
 fn document_path(contract: &str, document: &str) -> Result<String> {
     Ok(format!("{}/userdocuments/{}", path::stored_contract(contract)?, path::stored_segment("document", document)?))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    fn disabled_by(answer: Value) -> Vec<String> {
-        serde_json::from_value::<Consent>(answer).unwrap().with_ids_from_reason().disabled_by
-    }
-
-    #[test]
-    fn consent_lists_parties_that_withdrew() {
-        let text = "Contract has been disabled by the following member(s): m[ab,cd].";
-        let reason = json!({"code": "ContractDisabled", "message": text});
-        let answer = json!({"status": "disabled", "reason": reason, "disabledBy": ["ab", "cd"]});
-        assert_eq!(disabled_by(answer), ["ab", "cd"]);
-        // Older services list the IDs only in the reason message.
-        assert_eq!(disabled_by(json!({"status": "disabled", "reason": reason})), ["ab", "cd"]);
-        let other = json!({"code": "PartyMissing", "message": "The contract needs m[ab]."});
-        assert!(disabled_by(json!({"status": "disabled", "reason": other})).is_empty());
-        assert!(disabled_by(json!({"status": "enabled"})).is_empty());
-    }
 }

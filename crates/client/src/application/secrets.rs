@@ -94,8 +94,7 @@ impl Service {
     /// storing the same value without [`SecretOptions::allow_trusted_host`] withdraws that permission.
     ///
     /// # Errors
-    /// See [`Self::put_secret`] and [`Self::put_new_secret`]. Includes `TrustedHostNotSupported` if trusted hosts are
-    /// to be allowed, but the service runs an older cgs version.
+    /// See [`Self::put_secret`] and [`Self::put_new_secret`].
     pub async fn put_secret_with(
         &self,
         contract: &str,
@@ -104,11 +103,19 @@ impl Service {
         options: SecretOptions,
     ) -> Result<String> {
         self.check_secret(value).await?;
-        if options.is_replacing {
-            self.store(contract, name, value, options).await
-        } else {
-            self.put_new(contract, name, value, options).await
+        let field = if options.is_replacing { "value" } else { "valueIfAbsent" };
+        let mut body = Map::from_iter([(field.to_owned(), value.into())]);
+        if options.is_base64 {
+            body.insert("encoding".into(), "base64".into());
         }
+        if options.allows_trusted_host {
+            body.insert("allowTrustedHost".into(), true.into());
+        }
+        // This client creates only IDs that every other client can use.
+        path::contract(contract)?;
+        path::segment("secret", name)?;
+        let answer = self.send_secret(contract, name, body).await?;
+        Ok(answer.success()?.json::<SecretIdResponse>("the response to the secret request")?.secret_id)
     }
 
     /// Sends a request body that stores a secret, for a program that relays requests, and returns the response whatever
@@ -182,56 +189,6 @@ impl Service {
         }
     }
 
-    async fn put_new(&self, contract: &str, name: &str, value: &str, options: SecretOptions) -> Result<String> {
-        match self.store(contract, name, value, options).await {
-            // Older nodes do not support the `valueIfAbsent` field, and reject the request without storing anything.
-            // Fall back to checking on the client whether the secret exists.
-            Err(ClientError::Refused { code, .. }) if code == "ValueMissing" && !value.is_empty() => {
-                // A secret's ID is its owner's ID, an underscore and its name. The client does not know the ID of a
-                // token-authenticated user, so for such a user another owner's secret with the same name may match.
-                let owner = self.connection().identity().map(crate::Identity::id).unwrap_or_default();
-                let end = format!("{owner}_{name}");
-                if self.secrets(contract).await?.iter().any(|id| id.ends_with(&end)) {
-                    let message = format!(
-                        "The secret '{end}' already has a value, and this node cannot compare it with the new one."
-                    );
-                    return Err(ClientError::Refused { status: 409, code: "SecretExists".into(), message });
-                }
-                self.store(contract, name, value, options.replace(true)).await
-            }
-            stored => stored,
-        }
-    }
-
-    async fn store(&self, contract: &str, name: &str, value: &str, options: SecretOptions) -> Result<String> {
-        let field = if options.is_replacing { "value" } else { "valueIfAbsent" };
-        let mut body = Map::from_iter([(field.to_owned(), value.into())]);
-        if options.is_base64 {
-            body.insert("encoding".into(), "base64".into());
-        }
-        if options.allows_trusted_host {
-            body.insert("allowTrustedHost".into(), true.into());
-        }
-        // This client creates only IDs that every other client can use.
-        path::contract(contract)?;
-        path::segment("secret", name)?;
-        let answer = self.send_secret(contract, name, body).await?;
-        let stored: SecretIdResponse = answer.success()?.json("the response to the secret request")?;
-        // Older nodes ignore the field, and therefore do not confirm it.
-        if options.allows_trusted_host && !stored.allow_trusted_host {
-            return Err(ClientError::Refused {
-                status: 400,
-                code: "TrustedHostNotSupported".into(),
-                message: format!(
-                    "The secret '{}' was stored, but trusted hosts cannot receive it, because the node runs a cgs \
-                     version that does not support them. Upgrade the nodes, then store the secret again.",
-                    stored.secret_id
-                ),
-            });
-        }
-        Ok(stored.secret_id)
-    }
-
     /// Deletes the caller's secret with this name and returns its ID. Clean rooms can no longer receive the secret.
     /// A member signs the deletion if it can. The profile keeps a deletion that is not final, and
     /// [sends it again](Self::resend_withdrawals).
@@ -287,14 +244,13 @@ impl Service {
     /// are sorted by secret ID.
     ///
     /// # Errors
-    /// 403 `NotParty`, 404 `ContractNotFound` if the contract has not been accepted, and 404 `ResourceNotFound` if the
-    /// node runs a cgs version without jobs.
+    /// 403 `NotParty`, or 404 `ContractNotFound` if the contract has not been accepted.
     pub async fn granted_inputs(&self, contract: &str) -> Result<Vec<GrantedInput>> {
         let inputs = self.described_inputs(contract).await?;
         Ok(inputs.into_iter().map(|described| described.input).collect())
     }
 
-    /// Like [`Self::granted_inputs`], with the columns that the owners share. Older nodes report no columns.
+    /// Like [`Self::granted_inputs`], with the columns that the owners share.
     ///
     /// # Errors
     /// See [`Self::granted_inputs`].

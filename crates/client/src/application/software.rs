@@ -81,9 +81,6 @@ pub struct TrustedLedger {
 impl Service {
     /// Returns the software versions that have become current for a contract's clean rooms, and the software that
     /// parties have withdrawn.
-    ///
-    /// # Errors
-    /// Older services respond with 404.
     pub async fn software(&self, contract: &str) -> Result<SoftwareStatus> {
         let path = path::contract(contract)? + "/software";
         self.fetch(&path, "the software versions").await

@@ -148,9 +148,9 @@ impl Service {
     /// Returns a contract's current parties, or `None` if the contract lists no parties or has not been accepted.
     pub async fn parties_in_force(&self, contract: &str) -> Result<Parties> {
         match self.contract_terms(contract).await {
-            // Missing terms are not an error: a policy can be proposed together with its contract, a draft can replace
-            // a contract that never existed, and older services do not support terms.
-            Err(ClientError::Refused { status: 404 | 405, .. } | ClientError::Name { .. }) => Ok(None),
+            // Missing terms are not an error: a policy can be proposed together with its contract, and a draft can
+            // replace a contract that never existed.
+            Err(ClientError::Refused { status: 404, .. } | ClientError::Name { .. }) => Ok(None),
             status => Ok(status?.terms.and_then(|terms| terms.parties)),
         }
     }

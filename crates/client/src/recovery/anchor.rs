@@ -61,7 +61,7 @@ impl Service {
         let (custody, members, is_supported) =
             tokio::try_join!(self.custody(), self.members(), self.has_format_level(continuity::LEVEL))?;
         if !is_supported {
-            return Ok(Err("the service runs an older version of cgs".into()));
+            return Ok(Err("the service has not finished its upgrade".into()));
         }
         let voters =
             members.into_iter().filter(|member| member.decides() && signers.is_none_or(|ids| ids.contains(&member.id)));

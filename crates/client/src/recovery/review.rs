@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use protocol::AckStatement;
 use serde::{Deserialize, Serialize};
 
-use crate::{ClientError, Result, Service};
+use crate::{Result, Service, error::if_found};
 
 /// A consent or secret through which a member lets clean rooms use its data. A rollback can restore a permission that
 /// the member had withdrawn or deleted.
@@ -44,24 +44,13 @@ struct PermissionList {
 
 impl Service {
     /// Returns the caller's current consents and stored secrets.
-    ///
-    /// # Errors
-    /// Older nodes respond with 404.
     pub async fn permissions(&self) -> Result<BTreeSet<Permission>> {
-        let unsupported = || ClientError::Refused {
-            status: 404,
-            code: "ResourceNotFound".into(),
-            message:
-                "The node runs an older cgs version that cannot list your consents. Check each contract with `cgs \
-                 consent show` and `cgs secret list`."
-                    .into(),
-        };
-        Ok(self.permission_list().await?.ok_or_else(unsupported)?.value)
+        Ok(self.permission_list().await?.value)
     }
 
     /// Returns whether the service is withholding the caller's data until the caller confirms its consents.
     pub async fn awaits_consent_review(&self) -> Result<bool> {
-        let list = self.permission_list().await?;
+        let list = if_found(self.permission_list().await)?;
         Ok(list.is_some_and(|list| list.awaits_confirmation))
     }
 
@@ -69,8 +58,8 @@ impl Service {
     /// includes every current permission, and returns the confirmed permissions.
     ///
     /// # Errors
-    /// See [`Self::permissions`] and [`Self::keep_pin`]. Returns [`ClientError::NotYet`] while no receipt is available.
-    /// The inner error lists the permissions that were not reviewed.
+    /// See [`Self::keep_pin`]. Returns [`ClientError::NotYet`](crate::ClientError::NotYet) while no receipt is
+    /// available. The inner error lists the permissions that were not reviewed.
     pub async fn confirm_permissions(
         &self,
         reviewed: &BTreeSet<Permission>,
@@ -92,12 +81,7 @@ impl Service {
         Ok(Ok(current))
     }
 
-    /// Fetches the caller's consents and stored secrets. Returns `None` if the node runs an older version without this
-    /// endpoint. Such a node never withholds a member's data after a rollback.
-    async fn permission_list(&self) -> Result<Option<PermissionList>> {
-        match self.connection().get("/app/permissions").await {
-            Err(ClientError::Refused { status: 404, .. }) => Ok(None),
-            answer => answer?.json("the list of consents and secrets").map(Some),
-        }
+    async fn permission_list(&self) -> Result<PermissionList> {
+        self.connection().get("/app/permissions").await?.json("the list of consents and secrets")
     }
 }

@@ -328,6 +328,7 @@ async fn profile_remembers_last_responding_node() {
     let profiles = test_support::service::profiles(directory.path(), &lost, &keys.service);
     let id = keys.service.public_key().unwrap().id();
     profiles.remember("me", "service.json", &json!({ "serviceKey": id, "addresses": [server.url] })).unwrap();
+    profiles.remember("me", "version-checked.json", &id).unwrap();
     for first_asked in [&lost, &server.url] {
         let service = Service::open(&profiles, "me", PinPolicy::Enforce).await.unwrap();
         assert_eq!(service.connection().url(), first_asked);

@@ -19,3 +19,4 @@ mod precondition;
 mod recovery;
 mod redirects;
 mod resume;
+mod version;

@@ -191,8 +191,7 @@ impl CleanRoom {
     }
 }
 
-/// Returns whether the service refused access because there is no grant that names an owner's storage. A service that
-/// predates such grants responds in the same way, because it lacks the route.
+/// Returns whether the service refused access because there is no grant that names an owner's storage.
 fn names_no_store(why: &SidecarError) -> bool {
     matches!(why, SidecarError::Service(ClientError::Refused { status: 404, .. }))
 }

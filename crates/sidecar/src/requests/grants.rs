@@ -29,11 +29,7 @@ fn secret_text<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Zeroizing<St
 impl CleanRoom {
     /// Returns the name of the encrypted file, if the grant `id` states it. No key is released.
     pub(crate) async fn sent_file(&self, id: &str) -> Result<Option<String>> {
-        match self.fetch::<SentFile>(&format!("secrets/{}/file", segment("secret ID", id)?)).await {
-            // An older node has no such route.
-            Err(why) if why.has_code("ResourceNotFound") => Ok(None),
-            sent => Ok(sent?.value.name),
-        }
+        Ok(self.fetch::<SentFile>(&format!("secrets/{}/file", segment("secret ID", id)?)).await?.value.name)
     }
 
     /// Requests access to the services that the grant `id` names. When this returns, the service has checked consent and

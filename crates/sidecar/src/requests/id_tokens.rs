@@ -2,11 +2,8 @@
 
 use std::time::Duration;
 
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use serde::Deserialize;
-
 use super::{TokenRequest, unix_time};
-use crate::{CleanRoom, Committed, Result, Secret, SidecarError, path::query};
+use crate::{CleanRoom, Committed, Result, Secret, path::query};
 
 const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_secs(5 * 60);
 
@@ -58,7 +55,7 @@ impl CleanRoom {
     /// members have accepted.
     ///
     /// # Errors
-    /// Returns [`SidecarError::Input`] if this client is not bound to a contract.
+    /// Returns [`SidecarError::Input`](crate::SidecarError::Input) if this client is not bound to a contract.
     pub fn token_for(&self, audience: &str) -> Result<TokenRequest> {
         let contract = self.contract_id()?;
         Ok(TokenRequest { subject: contract.clone(), tenant_id: contract, audience: audience.to_owned(), issuer: None })
@@ -67,8 +64,7 @@ impl CleanRoom {
     /// Requests an ID token with the given options.
     ///
     /// # Errors
-    /// See [`Self::secret`]. Returns [`SidecarError::Answer`] if the service's software version does not support the
-    /// requested algorithm.
+    /// See [`Self::secret`].
     pub async fn token_with(&self, wanted: &TokenRequest, options: &TokenOptions) -> Result<Committed<Secret>> {
         let now = unix_time().as_secs();
         let lifetime = options.lifetime.unwrap_or(DEFAULT_TOKEN_LIFETIME);
@@ -85,51 +81,6 @@ impl CleanRoom {
         let path = self.path(&format!("oauth/token{}", query(&asked)?))?;
         let body = self.credentials.body_with_key().await?;
         let item = format!("{} {wanted:?} {options:?}", self.path("oauth/token")?);
-        let token = self.unwrap(&self.send_counted(&item, path, body, lifetime / 4).await?)?;
-        match options.algorithm {
-            Some(algorithm) => check_algorithm(algorithm, token.value.as_text()?).map(|()| token),
-            None => Ok(token),
-        }
-    }
-}
-
-/// Checks that a token uses the requested algorithm. An older service ignores the `alg` parameter, and the relying
-/// party would then reject the token without explanation.
-fn check_algorithm(wanted: TokenAlgorithm, token: &str) -> Result<()> {
-    #[derive(Deserialize)]
-    struct TokenHeader {
-        alg: String,
-    }
-    let header = token.split('.').next().and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
-    let header = header.and_then(|header| serde_json::from_slice::<TokenHeader>(&header).ok());
-    let header = header.ok_or_else(|| SidecarError::invalid_response("the decrypted value is not a token"))?;
-    if header.alg == wanted.name() {
-        return Ok(());
-    }
-    let found = header.alg;
-    let wanted = wanted.name();
-    Err(SidecarError::invalid_response(format!(
-        "the token is signed with {found}, because the service's cgs version does not support {wanted}"
-    )))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn token_with_wrong_algorithm_is_rejected() {
-        let token = |header: &str| format!("{}.e30.AA", URL_SAFE_NO_PAD.encode(header));
-        let check = |header: &str| check_algorithm(TokenAlgorithm::Rs256, &token(header));
-        check(r#"{"alg":"RS256","kid":"k"}"#).unwrap();
-        assert!(
-            check(r#"{"alg":"PS256"}"#)
-                .unwrap_err()
-                .to_string()
-                .contains("PS256, because the service's cgs version does not support RS256")
-        );
-        for invalid in ["", "{}", "alg"] {
-            assert!(check(invalid).unwrap_err().to_string().contains("not a token"), "{invalid}");
-        }
+        self.unwrap(&self.send_counted(&item, path, body, lifetime / 4).await?)
     }
 }

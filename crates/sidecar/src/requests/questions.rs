@@ -11,7 +11,6 @@ use serde_json::{Map, Value};
 use super::{AnalysisRun, parse, without_value};
 use crate::{
     CleanRoom, Committed, Result, SidecarError,
-    link::Retry,
     path::{query, segment},
     question_cache::{CACHE_TTL, RUNNER_CACHE_TTL},
 };
@@ -58,7 +57,7 @@ impl CleanRoom {
     }
 
     /// Like [`Self::questions`], but returns only the questions whose analysis is written in one of `languages`. An
-    /// empty list is the same as [`Self::questions`]. A service that predates this filter returns all questions.
+    /// empty list is the same as [`Self::questions`].
     ///
     /// # Errors
     /// See [`Self::secret`]. Returns 400 `InvalidQueryParameterValue` if a language is not an identifier.
@@ -85,7 +84,7 @@ impl CleanRoom {
         }
         let proof = self.credentials.body_with_key().await?;
         let mut sent = proof.clone();
-        let answer = self.send_with(Method::POST, &path, &mut sent, Retry::Idempotent).await?;
+        let answer = self.send_with(Method::POST, &path, &mut sent).await?;
         let questions = parse::<QuestionsResponse>(&answer)?.map(|questions| questions.value);
         // The service required fresh evidence for this request. Cache the question list, so that the clean room does
         // not have to attest again on every poll.
@@ -190,7 +189,7 @@ impl CleanRoom {
 
     async fn change_question(&self, id: &str, change: &str, data: &Value) -> Result<Answer> {
         let path = format!("questions/{}/{change}", segment("query ID", id)?);
-        let answer = self.send_signed(Method::POST, &path, data, Retry::Idempotent).await;
+        let answer = self.send_signed(Method::POST, &path, data).await;
         // Invalidate the cached question list even if the request failed, since the service may still have changed the
         // question's state.
         self.kept_questions.forget(&self.path("questions")?);

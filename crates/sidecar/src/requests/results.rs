@@ -7,9 +7,7 @@ use crypto::{Zeroizing, streaming_aead::Plaintext};
 use http::Method;
 use serde_json::{Value, json};
 
-use crate::{
-    CleanRoom, Committed, Result, SidecarError, link::Retry, path::segment, pending_retries::DEDUPLICATION_WINDOW,
-};
+use crate::{CleanRoom, Committed, Result, SidecarError, path::segment, pending_retries::DEDUPLICATION_WINDOW};
 
 /// Length of a result's encryption key, in bytes.
 const KEY_BYTES: usize = 32;
@@ -82,7 +80,7 @@ impl CleanRoom {
     /// See [`Self::secret`].
     pub async fn announce_result(&self, result: &NewResult) -> Result<Announced> {
         let path = format!("results/{}", segment("result ID", &result.id)?);
-        let answer = self.send_signed(Method::PUT, &path, &result.data, Retry::Idempotent).await?;
+        let answer = self.send_signed(Method::PUT, &path, &result.data).await?;
         let released = self.unwrap(&answer)?;
         let parts = released.value.as_bytes().split_first_chunk::<KEY_BYTES>();
         let (key, commitment) = parts.ok_or_else(|| SidecarError::invalid_response("the result key is too short"))?;

@@ -101,7 +101,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     }
     let mut terms = Table::pairs();
     let is_accepted = now.state == ContractState::Accepted;
-    let status = if is_accepted { workflows::if_available(session.contract_terms(id).await)? } else { None };
+    let status = if is_accepted { workflows::if_found(session.contract_terms(id).await)? } else { None };
     let withdrawn = if is_accepted { withdrawn_by(id, session).await? } else { Vec::new() };
     if !withdrawn.is_empty() {
         let who = list_members(&withdrawn, people.names());

@@ -23,7 +23,7 @@ pub(super) async fn run(contract: &str, session: &Session, context: &Context) ->
     if data.all.iter().any(DataSet::hides_columns) {
         context.note(format!(
             "note: to share a table's column names and types, its owner runs: cgs data provide {contract} PATH \
-             --share-columns. Older nodes report no columns"
+             --share-columns"
         ));
     }
     if data.has_only_tables {

@@ -34,11 +34,9 @@ pub(super) async fn run(args: &RemoveArgs, context: &Context) -> Result {
     let asking = async |session: &Session| {
         let name = args.own_name(session).await?;
         let owner = context.owner(session)?;
-        let (removal, effect) =
-            tokio::join!(Removal::plan(&args.contract, name, &owner), tables::removal_effect(session));
-        let removal = removal?;
+        let removal = Removal::plan(&args.contract, name, &owner).await?;
         if decision.confirm(&removal.contract, &removal.key, name, session).await? {
-            remove(&removal, name, effect, session, context).await?;
+            remove(&removal, name, session, context).await?;
         }
         Ok(())
     };
@@ -68,8 +66,7 @@ async fn remove_unasked(args: &RemoveArgs, context: &Context) -> Result {
     let work = async |session: &Session| {
         let name = args.own_name(session).await?;
         let owner = context.owner(session)?;
-        let (removal, effect) = tokio::join!(Removal::plan(contract, name, &owner), tables::removal_effect(session));
-        let removal = removal?;
+        let removal = Removal::plan(contract, name, &owner).await?;
         for withdrawal in &assumed {
             // The key's deletion stays as typed, because the host can show a replacement that the real service lacks.
             let is_key = *withdrawal == AccessWithdrawal::secret(contract, assumed_name);
@@ -81,17 +78,17 @@ async fn remove_unasked(args: &RemoveArgs, context: &Context) -> Result {
             }
         }
         context.confirm_restart(session).await?;
-        remove(&removal, name, effect, session, context).await
+        remove(&removal, name, session, context).await
     };
     context.withdrawing(&assumed, work).await
 }
 
-async fn remove(removal: &Removal<'_>, name: &str, effect: &str, session: &Session, context: &Context) -> Result {
+async fn remove(removal: &Removal<'_>, name: &str, session: &Session, context: &Context) -> Result {
     let contract = &removal.contract;
     let deleted = removal.run().await?;
     crate::support::guarantee::note_withdrawals(contract, &removal.withdrawals, session, context).await;
     show_removal(contract, name, removal.is_table, deleted, context)?;
-    context.note(format!("note: {effect}"));
+    context.note(format!("note: {}", tables::REMOVAL_EFFECT));
     Ok(())
 }
 

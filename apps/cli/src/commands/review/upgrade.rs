@@ -134,7 +134,7 @@ impl WaitingUpgrade {
         Ok(match why.or(self.retires_anchors.then_some("the upgrade fixes a vulnerability")) {
             Some(why) => format!(
                 "all anchors will be retired, because {why}. Their clean rooms will need new anchors and policies, \
-                     and so may clean rooms with Azure's sidecar or that of cgs 0.2"
+                     and so may clean rooms with Azure's sidecar"
             ),
             None => "clean rooms with an anchor will continue, and still trust the old key. If the upgrade fixes a \
                      vulnerability, add --retire-anchors"

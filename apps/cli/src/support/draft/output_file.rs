@@ -68,8 +68,7 @@ impl TextTarget<'_> {
             return Ok(false);
         }
         let draft = || current.as_ref().map_or(self.kind.draft(None, self.id), CurrentText::draft);
-        // Older services cannot list a draft's versions, so treat the history as empty.
-        let versions = workflows::if_available(self.session.draft_versions(draft())?.all().await)?.unwrap_or_default();
+        let versions = workflows::if_found(self.session.draft_versions(draft())?.all().await)?.unwrap_or_default();
         for version in versions.iter().rev() {
             match fetch_version(draft(), &version.version, self.session).await {
                 Ok(previous) if is_same(&self.text_of(previous.data.clone())) => return Ok(false),

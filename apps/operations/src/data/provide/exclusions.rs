@@ -6,7 +6,7 @@ use client::ContractState;
 use protocol::terms::Terms;
 use tabular::typed::Exclusions;
 use toolkit::error::{Result, usage};
-use workflows::{TextKind, if_available};
+use workflows::{TextKind, if_found};
 
 use super::{journal, lineage::Lineage};
 use crate::data::{
@@ -34,7 +34,7 @@ impl KnownExclusions {
             service.exclusions(contract, name)
         );
         let mut lineages = vec![lineage?];
-        let mut stored = if_available(stored)?;
+        let mut stored = if_found(stored)?;
         let mut amended = None;
         // An amendment inherits nothing until it is accepted, but its data can be provided before that.
         if found?.state != ContractState::Accepted
