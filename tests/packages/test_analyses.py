@@ -61,19 +61,27 @@ INTEGERS = {
     "python": """
 from cgs import CleanRoom, Member
 from cgs.testing import FakeCleanRoom
-with FakeCleanRoom(budgets={"privacy": "2", "money": "2", "time": "2"}):
-    print("left", CleanRoom().charge({"privacy": 1}).left["privacy"])
-    Member().propose_analysis("trial", "count", {"language": "sql", "text": "1", "amounts": {"money": 250}})
-    CleanRoom().charge({"time": "1"})
+with FakeCleanRoom(budgets={"privacy": "2", "money": "2"}):
+    for call in (
+        lambda: CleanRoom().charge({"privacy": 1}),
+        lambda: Member().propose_analysis("trial", "n", {"language": "sql", "text": "1", "amounts": {"money": 250}}),
+        lambda: FakeCleanRoom(budgets={"time": 2}),
+    ):
+        try:
+            call()
+        except TypeError as error:
+            print(error)
+    print("left", CleanRoom().charge({"privacy": "1"}).left["privacy"])
 """,
     "node": """
 import { CleanRoom, Member } from "cgs";
 import { FakeCleanRoom } from "cgs/testing";
-process.on("warning", (warning) => console.log(String(warning)));
-const fake = await FakeCleanRoom.start({ budgets: { privacy: "2", money: "2", time: "2" } });
-console.log("left", (await new CleanRoom().charge({ privacy: 1 })).left.privacy);
-await new Member().proposeAnalysis("trial", "count", { language: "sql", text: "1", amounts: { money: 250 } });
-await new CleanRoom().charge({ time: "1" });
+const fake = await FakeCleanRoom.start({ budgets: { privacy: "2", money: "2" } });
+const say = (error) => console.log(error.message);
+await new CleanRoom().charge({ privacy: 1 }).catch(say);
+await new Member().proposeAnalysis("trial", "n", { language: "sql", text: "1", amounts: { money: 250 } }).catch(say);
+await FakeCleanRoom.start({ budgets: { time: 2 } }).catch(say);
+console.log("left", (await new CleanRoom().charge({ privacy: "1" })).left.privacy);
 await fake.close();
 """,
 }
@@ -223,13 +231,11 @@ def test_charges_are_exact_and_count_once_although_each_answer_is_lost(
 
 
 @pytest.mark.parametrize("language", ["python", "node"])
-def test_integer_amounts_count_as_thousandths_and_warn(
-    installed: tools.Installed, tmp_path: Path, language: str
-) -> None:
+def test_integer_amounts_are_refused(installed: tools.Installed, tmp_path: Path, language: str) -> None:
     said = installed.run(INTEGERS[language], language, tmp_path, {})
-    assert "left 1.999" in said
-    warned = re.findall(r"Warning: the integer amount (\d+) for the budget .(\w+). .* means ([0-9.]+)\. ", said)
-    assert warned == [("1", "privacy", "0.001"), ("250", "money", "0.250")], said
+    assert "left 1.000" in said
+    refused = re.findall(r'integer amount (\d+) for the budget .(\w+). .* or "([0-9.]+)" for thousandths', said)
+    assert refused == [("1", "privacy", "0.001"), ("250", "money", "0.250"), ("2", "time", "0.002")], said
 
 
 @pytest.mark.parametrize("language", ["python", "node"])
@@ -336,7 +342,7 @@ for case in map(json.loads, cases):
         print(json.dumps([end, *[str(budget.left) for budget in CleanRoom().budgets()]]))
 """
 SINCE = {"since": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"}}
-AMOUNTS = {"privacy of people": 500}
+AMOUNTS = {"privacy of people": "0.5"}
 # What is approved, the given parameters, and a part of the reason why that cannot run.
 CANNOT_RUN: list[tuple[dict[str, Any], dict[str, Any], str]] = [
     ({"text": "select ward, count(*) from vitals group by ward"}, {}, "SELECT person, GROUP FROM people WHERE"),

@@ -175,8 +175,8 @@ impl Link {
         self.source().state.lock().pin.clone()
     }
 
-    /// Sends a request, which must be idempotent, with retries. If the service is still waiting for members to confirm a
-    /// restart when the retries run out, the error lists those members.
+    /// Sends a request, which must be idempotent, with retries. If the service is still waiting for members to confirm
+    /// a restart when the retries run out, the error lists those members.
     pub(crate) async fn send(
         &self,
         (method, path): (Method, &str),

@@ -3,17 +3,17 @@
 import { Refused } from "./errors.js";
 import { member } from "./http.js";
 
-/**
- * A decimal string, such as `"0.5"`. Integers are deprecated and count as thousandths. Other numbers are rejected
- * because they are inexact.
- */
-export type Amount = string | number;
+/** A decimal string, such as `"0.5"`. Integers are rejected as ambiguous, and other numbers as inexact. */
+export type Amount = string;
+
+/** An amount in JSON: thousandths, or a text where these are too coarse. */
+export type Written = string | number;
 
 /** Amounts keyed by budget name, such as `{ "privacy of vitals-2025": "0.500" }`. */
 export type Amounts = Readonly<Record<string, string>>;
 
 /** Returns an amount as the service takes it: thousandths, or a text where these are too coarse. */
-export function written(amount: Amount): Amount {
+export function written(amount: Written): Written {
   if (typeof amount === "number") {
     if (!Number.isSafeInteger(amount)) {
       throw new TypeError(`${amount} is not an exact amount. Use a decimal such as "0.5"`);
@@ -28,19 +28,13 @@ export function written(amount: Amount): Amount {
   return decimals.length > 3 ? `${found[1]}.${decimals}` : Number(`${found[1]}${decimals.padEnd(3, "0")}`);
 }
 
-/** Budgets for which this process has already been warned. */
-const warned = new Set<string>();
-
-/** Warns about integer amounts, which are easily mistaken for whole units, once for each budget. */
-export function warnAboutIntegers(amounts: unknown): void {
+/** Throws a `TypeError` for an integer amount, which the service would read as thousandths instead of whole units. */
+export function refuseIntegers(amounts: unknown): void {
   for (const [budget, amount] of Object.entries(amounts ?? {})) {
-    if (Number.isSafeInteger(amount) && Number(amount) > 0 && !warned.has(budget)) {
-      warned.add(budget);
-      const meant = shown(amount, undefined);
-      process.emitWarning(
-        `the integer amount ${amount} for the budget ${JSON.stringify(budget)} counts as thousandths and means ${meant}. ` +
-          `Integer amounts are deprecated: write "${meant}" to keep this amount, or "${amount}" for whole units`,
-        "DeprecationWarning",
+    if (Number.isSafeInteger(amount) && Number(amount) > 0) {
+      throw new TypeError(
+        `The integer amount ${amount} for the budget ${JSON.stringify(budget)} is ambiguous. ` +
+          `Write "${amount}" for whole units, or "${shown(amount, undefined)}" for thousandths`,
       );
     }
   }

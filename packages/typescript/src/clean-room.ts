@@ -3,7 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { basename } from "node:path";
 
-import { type Amount, warnAboutIntegers, written } from "./amounts.js";
+import { type Amount, refuseIntegers, written } from "./amounts.js";
 import { type Analysis, analysisOf, type Budget, budgetsOf, type Charge, chargeOf } from "./budgets.js";
 import { type DataFile, filesOf, type OpenData } from "./data.js";
 import { Refused, Unavailable } from "./errors.js";
@@ -242,7 +242,7 @@ export class CleanRoom {
    * budgets are charged only once.
    */
   async charge(amounts: Readonly<Record<string, Amount>>, purpose?: string, request?: string): Promise<Charge> {
-    warnAboutIntegers(amounts);
+    refuseIntegers(amounts);
     const exact = Object.fromEntries(Object.entries(amounts).map(([name, amount]) => [name, written(amount)]));
     return chargeOf(await this.#charge(["budgets", "charge"], { amounts: exact, purpose }, request));
   }

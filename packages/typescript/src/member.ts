@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { warnAboutIntegers } from "./amounts.js";
+import { refuseIntegers } from "./amounts.js";
 import { type Budget, budgetsOf, type Spending, spendingOf } from "./budgets.js";
 import { Refused } from "./errors.js";
 import { Endpoint, list, member, path, text } from "./http.js";
@@ -196,7 +196,7 @@ export class Member {
    * default, those owners are the only approvers.
    */
   async proposeAnalysis(contract: string, id: string, analysis: object, approvers: readonly string[] = []): Promise<Document> {
-    warnAboutIntegers(member(analysis, "amounts"));
+    refuseIntegers(member(analysis, "amounts"));
     const named = approvers.map((approverId) => ({ approverId, approverIdType: "member" }));
     const { transaction: version } = await this.#agent.ask({
       method: "PUT",

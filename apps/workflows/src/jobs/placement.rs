@@ -50,8 +50,7 @@ impl Admission {
             next: status.next,
             on_trusted_hosts,
             delegated: of_secrets.map(|delegate| delegate.id).collect(),
-            // An older service does not say, but only a test build of cgs connects to a simulated service.
-            accepts_simulated: simulated.unwrap_or(attestation::snp::ACCEPTS_SIMULATED_PROCESSOR),
+            accepts_simulated: simulated,
         }))
     }
 

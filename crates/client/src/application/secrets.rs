@@ -39,7 +39,8 @@ impl SecretOptions {
         Self { is_replacing, ..self }
     }
 
-    /// Marks the value as base64, as [`Service::put_encoded_secret`] does.
+    /// Marks the value as base64. Confidential Containers pods receive the decoded bytes, and other clean rooms receive
+    /// the base64 string.
     #[must_use]
     pub fn base64(self, is_base64: bool) -> Self {
         Self { is_base64, ..self }
@@ -65,36 +66,12 @@ impl Service {
         self.put_secret_with(contract, name, value, options).await
     }
 
-    /// Stores a secret without overwriting a different value that the caller stored under this name, and returns the
-    /// secret's ID. Storing the same value again succeeds.
-    ///
-    /// # Errors
-    /// See [`Self::put_secret`]. Includes 409 `SecretExists` if a different value is stored.
-    pub async fn put_new_secret(&self, contract: &str, name: &str, value: &str) -> Result<String> {
-        self.put_secret_with(contract, name, value, SecretOptions::default()).await
-    }
-
-    /// Stores a base64-encoded secret. Confidential Containers pods receive the decoded bytes, and other clean rooms
-    /// receive the base64 string. An existing value is replaced only if `is_replacing` is set.
-    ///
-    /// # Errors
-    /// See [`Self::put_secret`] and [`Self::put_new_secret`].
-    pub async fn put_encoded_secret(
-        &self,
-        contract: &str,
-        name: &str,
-        value: &str,
-        is_replacing: bool,
-    ) -> Result<String> {
-        let options = SecretOptions::default().base64(true).replace(is_replacing);
-        self.put_secret_with(contract, name, value, options).await
-    }
-
     /// Stores a secret and returns its ID. Every call decides anew whether trusted hosts may receive the secret, so
     /// storing the same value without [`SecretOptions::allow_trusted_host`] withdraws that permission.
     ///
     /// # Errors
-    /// See [`Self::put_secret`] and [`Self::put_new_secret`].
+    /// See [`Self::put_secret`]. Without [`SecretOptions::replace`], also 409 `SecretExists` if a different value is
+    /// stored.
     pub async fn put_secret_with(
         &self,
         contract: &str,

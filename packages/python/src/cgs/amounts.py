@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import warnings
 from collections.abc import Mapping
 from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
 from numbers import Integral
@@ -13,15 +12,15 @@ from typing import Any, Union
 from .errors import Refused
 from .transport import get
 
-Amount = Union[int, str, Decimal]
-"""`"0.5"` or `Decimal("0.5")`. Integers are deprecated and count as thousandths. Inexact floats are rejected."""
+Amount = Union[str, Decimal]
+"""`"0.5"` or `Decimal("0.5")`. Integers are rejected as ambiguous, and floats as inexact."""
 Written = Union[int, str]
 """An amount in JSON: thousandths, or a text where these are too coarse."""
 
 TEXT = re.compile(r"([0-9]+)(?:\.([0-9]{1,9})0*)?")
 
 
-def written(amount: Amount) -> Written:
+def written(amount: Amount | Written) -> Written:
     """Returns an amount as the service takes it."""
     if isinstance(amount, (str, Decimal)):
         found = TEXT.fullmatch(f"{amount:f}" if isinstance(amount, Decimal) else amount)
@@ -37,17 +36,14 @@ def written(amount: Amount) -> Written:
     raise TypeError(f'{amount!r} is not an exact amount. Use a decimal such as "0.5" or Decimal("0.5")')
 
 
-def warn_about_integers(amounts: object) -> None:
-    """Warns the caller of a public method about integer amounts, which are easily mistaken for whole units."""
+def refuse_integers(amounts: object) -> None:
+    """Raises `TypeError` for an integer amount, which the service would read as thousandths instead of whole units."""
     for budget, amount in amounts.items() if isinstance(amounts, Mapping) else ():
         if isinstance(amount, Integral) and not isinstance(amount, bool) and int(amount) > 0:
-            meant = shown(int(amount))
-            message = (
-                f"the integer amount {amount} for the budget {budget!r} counts as thousandths and means {meant}. "
-                f'Integer amounts are deprecated: write "{meant}" to keep this amount, or "{amount}" for whole units'
+            raise TypeError(
+                f"The integer amount {amount} for the budget {budget!r} is ambiguous. "
+                f'Write "{amount}" for whole units, or "{shown(int(amount))}" for thousandths'
             )
-            # Python hides a DeprecationWarning unless the caller is the main module.
-            warnings.warn(message, FutureWarning, stacklevel=3)
 
 
 def shown(amount: Written) -> Decimal:

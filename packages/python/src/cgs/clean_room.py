@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar, Union
 
-from .amounts import Amount, warn_about_integers, written
+from .amounts import Amount, refuse_integers, written
 from .budgets import Analysis, Budget, Charge, Parameter, analysis_of, budget_of, charge_of
 from .data import Data, address, opened, require_version
 from .errors import Refused, Unavailable
@@ -281,7 +281,7 @@ class CleanRoom:
         have been made, so do not start computing. If you retry with the same amounts and purpose within ten minutes,
         the budgets are charged only once.
         """
-        warn_about_integers(amounts)
+        refuse_integers(amounts)
         body: dict[str, Any] = {"amounts": {name: written(amount) for name, amount in amounts.items()}}
         if purpose is not None:
             body["purpose"] = purpose

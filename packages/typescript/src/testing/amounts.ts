@@ -1,6 +1,6 @@
 /** Amounts of a fake, in billionths. */
 
-import { type Amount, exact, written } from "../amounts.js";
+import { type Written, exact, written } from "../amounts.js";
 import { type Fields, invalid } from "./server.js";
 
 const THOUSANDTH = 1_000_000n;
@@ -8,7 +8,7 @@ const PLACES = 9;
 const MAX_AMOUNT = 1_000_000_000n * 1000n * THOUSANDTH;
 
 /** Takes an amount as programs and parties write it. */
-export function billionths(amount: Amount): bigint {
+export function billionths(amount: Written): bigint {
   const exactly = written(amount);
   if (typeof exactly === "number") {
     return BigInt(exactly) * THOUSANDTH;
@@ -18,11 +18,11 @@ export function billionths(amount: Amount): bigint {
 }
 
 /** Takes the amounts of a charge, by the names of budgets. */
-export function exactly(amounts: readonly (readonly [string, Amount])[]): ReadonlyMap<string, bigint> {
+export function exactly(amounts: readonly (readonly [string, Written])[]): ReadonlyMap<string, bigint> {
   return new Map(amounts.map(([name, amount]) => [name, amountOf(name, amount)]));
 }
 
-function amountOf(name: string, amount: Amount): bigint {
+function amountOf(name: string, amount: Written): bigint {
   try {
     const found = billionths(amount);
     if (found > 0n && found <= MAX_AMOUNT) {

@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 
-import { type Amount, written } from "../amounts.js";
+import { type Written, written } from "../amounts.js";
 import { exactly, spent } from "./amounts.js";
 import type { Contract } from "./contract.js";
 import { type Fields, Refusal } from "./server.js";
@@ -46,7 +46,7 @@ export function runOf(contract: Contract, id: string, given: unknown, asker?: st
   checkAsker(analysis, asker);
   const parameters = checked((analysis["parameters"] ?? {}) as Ranges, (given ?? {}) as Fields);
   checkUnits(contract, analysis, 403);
-  const amounts = exactly(Object.entries((analysis["amounts"] ?? {}) as Readonly<Record<string, Amount>>));
+  const amounts = exactly(Object.entries((analysis["amounts"] ?? {}) as Readonly<Record<string, Written>>));
   const digest = createHash("sha256").update(JSON.stringify({ analysis })).digest("hex");
   const { language, text, smallestGroup } = analysis;
   return {
@@ -201,7 +201,7 @@ function faultOf(analysis: Fields): string | undefined {
   if (until !== undefined && !isMoment(until)) {
     return `${JSON.stringify(until)} is not a valid UTC time. Use the format 2027-06-30T00:00:00Z`;
   }
-  const amounts = Object.entries((analysis["amounts"] ?? {}) as Readonly<Record<string, Amount>>);
+  const amounts = Object.entries((analysis["amounts"] ?? {}) as Readonly<Record<string, Written>>);
   if (!amounts.every(([, amount]) => isAmount(amount))) {
     return 'an amount must be an integer (in thousandths) or a string with up to nine decimal places, such as "0.000001"';
   }
@@ -240,7 +240,7 @@ function faultOf(analysis: Fields): string | undefined {
   return nothing && `amounts: the amount for "${nothing[0]}" must be greater than zero`;
 }
 
-function isAmount(amount: Amount): boolean {
+function isAmount(amount: Written): boolean {
   try {
     written(amount);
     return true;

@@ -11,7 +11,7 @@
  * It responds with the same error codes and messages as `cgs dev`.
  */
 
-import type { Amount } from "../amounts.js";
+import { type Amount, refuseIntegers } from "../amounts.js";
 import { Member } from "../member.js";
 import { agent } from "./agent.js";
 import { billionths } from "./amounts.js";
@@ -79,6 +79,7 @@ export class FakeCleanRoom {
     for (const [id, content] of Object.entries(data)) {
       contract.addData(...parts(id), content);
     }
+    refuseIntegers(budgets);
     for (const [name, amount] of Object.entries(budgets)) {
       contract.budgets.set(name, { most: billionths(amount), left: billionths(amount) });
     }

@@ -15,6 +15,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Any
 
+from ..amounts import refuse_integers
 from ..member import Member
 from .agent import AGENT_ROUTES, Agent
 from .contract import Content, Contract, content_of
@@ -71,6 +72,7 @@ class FakeCleanRoom:
         for id, content in (data or {}).items():
             owner, _, name = id.partition("/")
             self._contract.add_data(owner, name, content)
+        refuse_integers(budgets)
         for budget, amount in (budgets or {}).items():
             self._contract.add_budget(budget, amount)
         for budget, unit in (budget_units or {}).items():
