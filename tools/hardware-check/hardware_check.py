@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Check whether cgs gives its whole guarantee on your SEV-SNP hardware, and write a report.
 
-The script founds a throwaway strict service with three nodes and three members. It runs a job and a query, withdraws
+The script founds a throwaway service with three nodes and three members. It runs a job and a query, withdraws
 consent, restarts the nodes, recovers the service and audits the ledger. It uses temporary keys and profiles, and does
 not touch your own profiles or services.
 

@@ -122,7 +122,7 @@ class KvmHost(RoomPlatform):
 
 def binding(room: Room) -> list[str]:
     """Returns the options of `cgs deployment guest` that bind a clean room to its service and contract."""
-    return ["--service-cert", str(room.directory / "service_cert.pem"), "--contract", room.contract, "--strict"]
+    return ["--service-cert", str(room.directory / "service_cert.pem"), "--contract", room.contract]
 
 
 def find_manifests(images: Path) -> dict[str, Path]:

@@ -1,4 +1,4 @@
-"""The steps of the check: the life of a strict service, from its founding to an audit after its recovery."""
+"""The steps of the check: the life of a service, from its founding to an audit after its recovery."""
 
 import json
 import secrets

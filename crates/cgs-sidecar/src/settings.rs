@@ -33,7 +33,7 @@ pub(super) struct Settings {
     /// Service certificate, as base64-encoded PEM
     #[arg(long, env = "serviceCert", value_name = "BASE64", hide_env_values = true)]
     service_cert_base64: Option<String>,
-    /// Refuse certificate discovery, which a host can redirect, and a service certificate that is set twice
+    /// Refuse certificate discovery even with --allow-discovery, and a service certificate that is set twice
     #[arg(long, env = "ccrgovStrict", value_parser = BoolishValueParser::new())]
     strict: bool,
     #[command(flatten)]
@@ -76,7 +76,10 @@ pub(super) struct PinHandover {
 /// Settings for discovering the certificate of the service from an attested node.
 #[derive(Debug, clap::Args)]
 struct DiscoverySettings {
-    /// Discover the service certificate from the attested node at this URL
+    /// Allow certificate discovery, with which a host can substitute its own service
+    #[arg(long, env = "ccrgovAllowDiscovery", value_parser = BoolishValueParser::new())]
+    allow_discovery: bool,
+    /// Discover the service certificate from the attested node at this URL. This needs --allow-discovery
     #[arg(long, env = "serviceCertDiscoveryEndpoint", value_name = "URL")]
     discovery_endpoint: Option<String>,
     /// Require the node at --discovery-endpoint to attest to this host data (64 hexadecimal digits)
@@ -162,11 +165,15 @@ impl Settings {
         };
         match (certificate, self.discovery.read()?) {
             (Some((certificate, anchor)), None) => Ok((Trust::Certificate(certificate), anchor)),
-            (None, Some(discovery)) => Ok((Trust::Discovery(discovery), None)),
-            (None, None) => Err(missing_setting_error(
-                "the service certificate",
-                "--service-cert (serviceCertPath, serviceCert) or --discovery-endpoint (serviceCertDiscoveryEndpoint)",
+            (None, Some(discovery)) if self.discovery.allow_discovery => Ok((Trust::Discovery(discovery), None)),
+            (None, Some(_)) => Err(argument!(
+                "certificate discovery lets a host substitute its own service. Replace --discovery-endpoint \
+                 (serviceCertDiscoveryEndpoint) with --service-cert, or accept that risk with --allow-discovery \
+                 (ccrgovAllowDiscovery=true)"
             )),
+            (None, None) => {
+                Err(missing_setting_error("the service certificate", "--service-cert (serviceCertPath, serviceCert)"))
+            }
             _ => Err(argument!("a service certificate cannot be used together with certificate discovery",)),
         }
     }
@@ -301,6 +308,9 @@ mod tests {
             "sidecar --discovery-endpoint https://node.example --discovery-skip-digests --discovery-host-data {}",
             "0".repeat(64)
         );
+        let unrequested = trust(&discovery).unwrap_err().to_string();
+        assert!(unrequested.contains("--allow-discovery"), "{unrequested}");
+        let discovery = format!("{discovery} --allow-discovery");
         for (line, reason) in
             [(discovery, "refuses certificate discovery"), (format!("{given} --service-cert other.pem"), "exactly one")]
         {

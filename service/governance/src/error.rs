@@ -80,6 +80,8 @@ pub enum GovernanceError {
     /// Recovery shares cannot be issued.
     #[error("Failed to issue recovery shares: {0}")]
     Shares(String),
+    // Ledgers record the next messages as the reasons of failed proposals, and audits compare them. Their wording is
+    // therefore fixed.
     /// A strict service would remove a member without its vote, although the others are not a recovery quorum (D64).
     #[error(
         "a strict service cannot remove member m[{member}] without its vote, because the members who agree do not hold \

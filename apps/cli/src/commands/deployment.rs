@@ -10,7 +10,6 @@ mod node;
 mod release_files;
 mod standalone_images;
 mod status;
-mod strict;
 
 use std::path::PathBuf;
 

@@ -17,7 +17,7 @@ use crate::context::Context;
 /// it. If they contain only leftovers from a previous service, such as its certificate, you must pass
 /// --new-service to create a new one. Press Ctrl-C or send SIGTERM to stop the node cleanly.
 ///
-///   cgs node init my-service --strict
+///   cgs node init my-service
 ///   cd my-service && cgs node check node.json
 ///   cgs node --config node.json
 ///   cgs node list

@@ -1,4 +1,4 @@
-//! Prepares, starts and stops the first node of a strict service, in steps that can be repeated after an interruption.
+//! Prepares, starts and stops the first node of a new service, in steps that can be repeated after an interruption.
 
 use std::{
     fs, io,

@@ -95,10 +95,11 @@ fn has_key_of(service: &Service, offer: &Offer) -> bool {
 pub async fn consequences(service: &Service, offer: &Offer) -> Result<String> {
     let mut text = format!("{} will replace all nodes, with a new service certificate", describe(offer));
     if offer.key.origin.binding.is_some() && Witnesses::of(service).await?.binding.is_none() {
-        text += "\nthe service will be strict, and its new key will be bound. The token, signing and event keys will be \
-                 replaced, and each CA will be reported as stale until you rotate it";
+        text += "\nthe service will gain any protection that it lacks, and its new key will be bound. The token, \
+                 signing and event keys will be replaced, and each CA will be reported as stale until you rotate it";
     } else if !service.custody().await?.chain.is_strict() {
-        text += "\nthe service will be strict, and will replace its stale token, signing and event keys";
+        text += "\nthe service will hide its governance from unauthenticated callers, restrict the removal of members, \
+                 and replace its stale token, signing and event keys";
     }
     Ok(text)
 }

@@ -40,12 +40,10 @@ pub struct NewNode<'a> {
 /// The rules with which a new service starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServiceKind {
-    /// A strict service (D63), which also has members-only governance.
-    Strict,
-    /// Only authenticated callers can read members, proposals and contracts.
-    MembersOnly,
-    /// Anyone who can reach a node can read them.
-    Public,
+    /// A service with every protection (D232).
+    Standard,
+    /// A service for Microsoft's own containers, which read its governance anonymously and cannot confirm a restart.
+    AzureContainers,
 }
 
 /// The name of a new service's first member.
@@ -82,13 +80,11 @@ impl NewNode<'_> {
     ) -> Result<FoundingFiles> {
         let stem = founder.file_stem();
         let mut configuration = with_founder(published_at(self.address, self.published_address), &stem);
-        files::extend(
-            &mut configuration,
-            "/command/start",
-            json!({ "members_only_governance": kind != ServiceKind::Public }),
-        );
-        if kind == ServiceKind::Strict {
-            make_strict(&mut configuration);
+        match kind {
+            ServiceKind::Standard => make_strict(&mut configuration),
+            ServiceKind::AzureContainers => {
+                files::extend(&mut configuration, "/command/start", json!({ "resume": "auto" }));
+            }
         }
         let text = self.render(configuration);
         let readme = README.replace("ADDRESS", self.published_address).replace("FOUNDER", &stem);

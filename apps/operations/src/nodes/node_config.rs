@@ -18,10 +18,9 @@ pub fn configuration(address: &str) -> Value {
     with_founder(published_at(address, address), DEFAULT_FOUNDER)
 }
 
-/// Makes the service that `configuration` creates strict. Returns `false` if it has no settings for a new service.
-pub fn make_strict(configuration: &mut Value) -> bool {
+/// Sets `command.start.strict`, which gives a new service every protection (D232).
+pub fn make_strict(configuration: &mut Value) {
     extend(configuration, "/command/start", json!({ "strict": true, "members_only_governance": true }));
-    configuration.pointer("/command/start").is_some_and(Value::is_object)
 }
 
 /// Sets the founding member's file names in the configuration, matching those that `cgs member keygen` writes.
@@ -105,6 +104,11 @@ pub(super) fn with_host(address: &str, new_host: &str) -> String {
 /// Returns whether `host` is a DNS name that can lead to another machine.
 pub(super) fn is_dns_name(host: &str) -> bool {
     ip_address(host).is_none() && host != "localhost"
+}
+
+/// Returns whether `address` (`HOST:PORT`) can be reached only from its own machine.
+pub fn is_loopback(address: &str) -> bool {
+    host(address) == "localhost" || ip_address(host(address)).is_some_and(|ip| ip.is_loopback())
 }
 
 /// Returns the subject alternative name for `host`.

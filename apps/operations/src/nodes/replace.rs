@@ -200,7 +200,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
     }
 
     /// Returns the only pending node, or waits for a new node to appear. A successor counts only if the key is bound,
-    /// because any other service becomes strict in a handover, which members must ask for with `--with`.
+    /// because any other service gains protections in a handover, which members must ask for with `--with`.
     async fn wait_for_new_node(&self, before: &[NodeRecord]) -> Result<Newcomer> {
         let mut pending = before.iter().filter(|node| node.status == "Pending");
         match (pending.next(), pending.next()) {

@@ -1,4 +1,4 @@
-//! Creates a strict service (D63) for a founding member who uses only the web UI, and starts its node as a subprocess.
+//! Creates a service for a founding member who uses only the web UI, and starts its node as a subprocess.
 
 use std::{
     fs, io,
@@ -57,7 +57,7 @@ impl Founder {
             published_address: address,
             require_tee: false,
         };
-        node.write_founding(&founder, ServiceKind::Strict, Some([&certificate, encryption_key]))
+        node.write_founding(&founder, ServiceKind::Standard, Some([&certificate, encryption_key]))
             .map_err(|why| why.to_string())?;
         let service_certificate = start(&directory, &own_addresses(listen))?;
         Ok(FoundedService { url: format!("https://{address}"), service_certificate, directory })

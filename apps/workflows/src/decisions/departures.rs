@@ -58,7 +58,7 @@ pub async fn why_removal_needs_own_vote(leaving: &[&str], viewer: Viewer<'_>) ->
     }
     Ok(Some(format!(
         "This removal needs the vote of {names}. The other voting members do not hold a quorum of the recovery shares, \
-         so this strict service starts no {REMOVAL_DAYS}-day wait for their votes. A member that has lost its key must \
+         so the service starts no {REMOVAL_DAYS}-day wait for their votes. A member that has lost its key must \
          use its spare key (`cgs member renew --spare-key FILE`). Otherwise, start a new service",
         names = names.join(", ")
     )))

@@ -40,23 +40,5 @@ fn host_data_needs_only_the_images_file_and_invalid_input_writes_nothing() {
     }
     let printed = person.run_line("deployment node --release-images images.json");
     assert!(printed.out.contains(&format!("--expect-host-data {host_data}")), "{printed:?}");
-}
-
-#[test]
-fn strict_option_changes_only_the_configuration_of_a_first_node() {
-    let scratch = tempfile::tempdir().unwrap();
-    let person = TestUser::new(scratch.path(), "config");
-    let images = project().join("tests/data/deployment/node/images.json");
-    fs::copy(images, person.directory.join("images.json")).unwrap();
-    let deploy = |options: &str| person.run_line(&format!("deployment node --release-images images.json {options}"));
-    person.run_line("node init first").expect_exit(0);
-    let strict = deploy("--strict --node-config first/node.json");
-    assert!(strict.err.contains("will be bound"), "{strict:?}");
-    assert_eq!(strict.out, deploy("").out);
-    let written: Value = serde_json::from_slice(&fs::read(person.directory.join("first/node.json")).unwrap()).unwrap();
-    assert_eq!(written["command"]["start"]["strict"], true);
-
-    assert!(deploy("--strict").expect_exit(0).contains("cgs node init --strict"));
-    person.write("joining.json", &json!({"command": {"type": "Join", "start": {}}}));
-    deploy("--strict --node-config joining.json").expect_exit(2);
+    assert!(printed.err.contains("will be bound"), "{printed:?}");
 }

@@ -80,10 +80,7 @@ fn policies_are_accepted_and_bind_a_clean_room_to_its_service_and_contract() {
     founder.decide("contract propose study");
     founder.decide("policy propose study --file p.json");
 
-    let nonce = "container-nonce-bound";
-    assert!(launch["policy"].get(nonce).is_none());
-    assert_eq!(room("node/service_cert.pem --strict", "study")["policy"][nonce], json!([true]));
-    founder.decide("policy replace study --file p.json");
+    assert_eq!(launch["policy"]["container-nonce-bound"], json!([true]));
 }
 
 #[test]
@@ -100,7 +97,7 @@ fn d157_generated_clean_room_matches_its_policy_and_passes_the_check() {
 
     let read = |name: &str| fs::read_to_string(founder.directory.join("room").join(name)).unwrap();
     let by_hand = founder.run_line(
-        "deployment guest clean-room.guest.json --service-cert room/disk/service_cert.pem --contract study --strict \
+        "deployment guest clean-room.guest.json --service-cert room/disk/service_cert.pem --contract study \
          --processors 4 --disk room/disk.img",
     );
     assert_eq!(read("start.sh").trim_end(), by_hand.out.trim_end());

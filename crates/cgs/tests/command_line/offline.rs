@@ -131,6 +131,47 @@ fn readable_private_key_triggers_warning() {
     assert!(person.run_line(login).expect_exit(3).contains("chmod 600"));
 }
 
+/// Runs `cgs node init` in a new directory. Returns the configuration and the command's output.
+fn init_node(options: &str) -> (serde_json::Value, String) {
+    let (scratch, person) = person();
+    let said = person.run_line(format!("node init here {options}").trim_end()).expect_exit(0);
+    let text = std::fs::read_to_string(scratch.path().join("here/node.json")).unwrap();
+    (serde_json::from_str(&text).unwrap(), said)
+}
+
+#[test]
+fn d232_new_service_has_every_protection_unless_it_is_for_azure_containers() {
+    let (config, said) = init_node("");
+    let start = &config["command"]["start"];
+    assert!(start["strict"] == true && start["members_only_governance"] == true && start["resume"].is_null());
+    assert!(said.contains("service key will be bound"), "{said}");
+
+    let (config, said) = init_node("--azure-containers");
+    let start = &config["command"]["start"];
+    assert!(start["strict"].is_null() && start["members_only_governance"].is_null() && start["resume"] == "auto");
+    assert!(said.contains("can read its contracts"), "{said}");
+    let (_scratch, person) = person();
+    let refused = person.run_line("node init here --azure-containers --join 127.0.0.1:1").expect_exit(2);
+    assert!(refused.contains("--azure-containers"), "{refused}");
+}
+
+#[test]
+fn d232_node_that_other_machines_can_reach_requires_a_tee_unless_the_risk_is_accepted() {
+    for (options, is_required) in [
+        ("--address 0.0.0.0:8080 --published-address localhost:8080", true),
+        ("--published-address cgs.example:8080", true),
+        ("--published-address cgs.example:8080 --accept virtual-platform", false),
+        ("--published-address localhost:8080", false),
+    ] {
+        let (config, said) = init_node(options);
+        assert_eq!(config["attestation"]["require_tee"] == true, is_required, "{options}");
+        assert_eq!(said.contains("--accept virtual-platform"), is_required, "{said}");
+    }
+    let (scratch, person) = person();
+    let refused = person.run_line("node init here --published-address cgs.example:8080 --file-store").expect_exit(2);
+    assert!(refused.contains("--accept virtual-platform") && !scratch.path().join("here").exists(), "{refused}");
+}
+
 #[test]
 fn invalid_node_config_is_explained() {
     let (scratch, person) = person();

@@ -259,7 +259,8 @@ fn completion_works_when_service_is_unresponsive() {
 #[test]
 fn node_check_validates_config_without_starting() {
     let (scratch, person) = offline();
-    let written = person.run_line("node init here --founder ada --address 0.0.0.0:8080").expect_exit(0);
+    let init = "node init here --founder ada --address 0.0.0.0:8080 --accept virtual-platform";
+    let written = person.run_line(init).expect_exit(0);
     assert!(written.contains("clients cannot verify 0.0.0.0:8080"), "{written}");
     assert!(written.contains("member keygen ada"), "{written}");
     assert!(written.contains("only ada_cert.pem and ada_enc_pubk.pem"), "{written}");

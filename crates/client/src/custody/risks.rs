@@ -108,7 +108,8 @@ impl Survey {
                 }
                 Means::Removal => format!(
                     "by removing the other voting member, which takes {REMOVAL_DAYS} days and can be done unnoticed \
-                     on a copy of the service. Add a third voting member, or use a strict service"
+                     on a copy of the service. Add a third voting member, or add the missing protections (see \
+                     \"Upgrade a service\" in the manual)"
                 ),
             };
             let each = if ids.len() > 1 { "each of " } else { "" };

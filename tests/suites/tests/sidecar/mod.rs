@@ -246,7 +246,7 @@ async fn sidecar_discovers_service_certificate() -> Result<()> {
     let near = MockJsonServer::responding_with(&answer).await?;
     let url = format!("http://127.0.0.1:{}/network/report", near.port);
     let discovery = ["--discovery-endpoint", &url, "--discovery-host-data", &world.room.host_data];
-    let more = [&CONTRACT[..], &discovery, &["--discovery-skip-digests"]].concat();
+    let more = [&CONTRACT[..], &discovery, &["--discovery-skip-digests", "--allow-discovery"]].concat();
     let sidecar = Sidecar::start(&world.node, "sidecar", &more)?;
     assert_eq!(sidecar.post("/consentcheck/execution")?.json(200)?["status"], "enabled");
     let shown = sidecar.curl(&["/show"])?.json(200)?;
@@ -329,8 +329,9 @@ async fn kata_guest_evidence_is_fetched_from_separate_port() -> Result<()> {
 /// Container templates set every ccr-governance environment variable, mostly to empty values.
 #[test]
 fn empty_environment_variables_are_ignored() -> Result<()> {
-    const ALL: [&str; 24] = [
+    const ALL: [&str; 25] = [
         "ccrgovStrict",
+        "ccrgovAllowDiscovery",
         "ccrgovEndpoint",
         "ccrgovApiPathPrefix",
         "ccrgovAuthMode",
@@ -373,6 +374,7 @@ fn empty_environment_variables_are_ignored() -> Result<()> {
             ("serviceCertDiscoveryEndpoint", "https://service/report"),
             ("serviceCertDiscoverySnpHostData", &host_data),
             ("serviceCertDiscoverySkipDigestCheck", skip),
+            ("ccrgovAllowDiscovery", "true"),
             ("ccrgovAuthMode", "AzureLogin"),
         ])?;
         assert!(said.contains(next), "{skip:?}: {said}");
@@ -383,6 +385,7 @@ fn empty_environment_variables_are_ignored() -> Result<()> {
         ("serviceCertDiscoveryEndpoint", "https://service/report"),
         ("serviceCertDiscoverySnpHostData", &host_data),
         ("serviceCertDiscoverySkipDigestCheck", "true"),
+        ("ccrgovAllowDiscovery", "true"),
         ("serviceCertDiscoveryConstitutionDigest", "None"),
         ("serviceCertDiscoveryJsappBundleDigest", "None"),
         ("ccrgovAuthMode", "AzureLogin"),

@@ -58,17 +58,11 @@ impl Environment {
         self.nodes.first().ok_or_else(no_node)
     }
 
-    /// Starts the first node of a new, strict service, and returns the service certificate once the node responds.
+    /// Starts the first node of a new service, and returns the service certificate once the node responds.
     pub(super) async fn start_node(&mut self, founder: Founder<'_>) -> Result<String> {
         let directory = self.directory().join("node");
         let arguments = self.machine.node_arguments();
-        self.nodes.push(LocalNode::start_new_service(
-            directory,
-            &[founder],
-            &arguments,
-            self.stays,
-            |configuration| _ = make_strict(configuration),
-        )?);
+        self.nodes.push(LocalNode::start_new_service(directory, &[founder], &arguments, self.stays, make_strict)?);
         self.nodes.last_mut().ok_or_else(no_node)?.wait_until_ready().await
     }
 

@@ -96,7 +96,7 @@ impl<'a> Scenario<'a> {
         expect(&proposal.state, "Accepted", "the proposal to add two members")?;
         let [ada, birch] = [ADA.name, BIRCH.name];
         helio.print_step(format!("adds {ada} and {birch} as members and sends them invitations")).await?;
-        timeline.summarise(format!("Helio starts a strict service at {url} and invites Ada and Birch.")).await?;
+        timeline.summarise(format!("Helio starts a service at {url} and invites Ada and Birch.")).await?;
         let ada = join(&ADA, &of_ada, &helio, environment, timeline).await?;
         let birch = join(&BIRCH, &of_birch, &helio, environment, timeline).await?;
         Ok(Self { environment, timeline, helio, ada, birch })

@@ -13,8 +13,7 @@ use toolkit::{
 };
 use workflows::{jobs::Lock, policy_change::PolicyChange};
 
-use super::strict::StrictArgs;
-use crate::{context::Context, support::expected_programs::release_measurements};
+use crate::{commands::node::init::BOUND_KEY_NOTE, context::Context, support::expected_programs::release_measurements};
 
 const QEMU: &str = "qemu-system-x86_64";
 
@@ -35,10 +34,10 @@ const DEFAULT_NODE_FORWARD: &str = "8080:8080";
 ///   cgs proposal create join.json
 ///
 /// A clean room is bound to one service and one contract. Its policy is an attestation policy, which
-/// requires fresh evidence if you pass --strict:
+/// requires fresh evidence:
 ///
 ///   cgs deployment guest clean-room.guest.json --service-cert service_cert.pem --contract study \
-///       --strict --disk room.img --policy policy.json > start.sh
+///       --disk room.img --policy policy.json > start.sh
 ///   cgs policy propose study --file policy.json
 ///
 /// The job runner's image, jobs.guest.json, is a clean room too. It runs only the jobs that were
@@ -75,8 +74,6 @@ pub(crate) struct GuestArgs {
     /// Print only the entries that `cargo xtask dist` writes to images.json for this image
     #[arg(long, hide = true)]
     release_measurements: bool,
-    #[command(flatten)]
-    strictness: StrictArgs,
 }
 
 pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
@@ -90,10 +87,9 @@ pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
     let options = launch.options(&image).map_err(failed)?;
     let measurement = image.measurement(args.processors).map_err(failed)?;
     let host_data = hex::encode(launch.host_data.unwrap_or_default());
-    let policy = policy(image.role(), &measurement, &host_data, args.strictness.strict);
+    let policy = policy(image.role(), &measurement, &host_data);
     if image.role() == GuestRole::Node {
-        let delivery = "create its data disk from the directory that contains this file";
-        args.strictness.configure_node(delivery, context)?;
+        context.note(BOUND_KEY_NOTE);
     }
     if let Some(file) = &args.policy {
         files::write(file, &policy)?;
@@ -141,9 +137,6 @@ impl GuestArgs {
                     "--service-cert and --contract apply only to clean rooms, but this manifest describes a node"
                 ));
             }
-            _ if self.strictness.node_config.is_some() => {
-                return Err(argument!("--node-config applies only to nodes, but this manifest describes a clean room"));
-            }
             (_, None) => {
                 return Err(argument!(
                     "a clean room is bound to one service and one contract. Add --service-cert and --contract"
@@ -172,18 +165,14 @@ pub(super) fn checked_memory(image: &GuestImage, memory: Option<u32>) -> Result<
 }
 
 /// Returns the proposal that admits a node, or the attestation policy that admits a clean room.
-pub(super) fn policy(role: GuestRole, measurement: &str, host_data: &str, is_strict: bool) -> Value {
+pub(super) fn policy(role: GuestRole, measurement: &str, host_data: &str) -> Value {
     match role {
         GuestRole::Node => json!({"actions": [
             Action::new("add_snp_measurement", json!({"measurement": measurement})),
             Action::new("add_snp_host_data", json!({"host_data": host_data, "security_policy": ""})),
         ]}),
         GuestRole::CleanRoom | GuestRole::Jobs => {
-            let mut change = PolicyChange::for_guest(measurement, host_data);
-            if is_strict {
-                change = change.requiring_nonce(&Map::new());
-            }
-            change.claims.into()
+            PolicyChange::for_guest(measurement, host_data).requiring_nonce(&Map::new()).claims.into()
         }
     }
 }

@@ -85,7 +85,7 @@ impl GuestRoom {
         let options = launch.options(&self.image).map_err(failed)?;
         let measurement = self.image.measurement(self.processors).map_err(failed)?;
         let host_data = hex::encode(host_data);
-        let policy = policy(self.image.role(), &measurement, &host_data, true);
+        let policy = policy(self.image.role(), &measurement, &host_data);
         let settings = json!({"endpoints": [order.endpoint], "contract": order.contract});
         let texts = [
             ("start.sh", shell_script(&self.image, &options, &policy)),

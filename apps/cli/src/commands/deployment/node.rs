@@ -11,8 +11,7 @@ use toolkit::{
     output::{Table, one_line},
 };
 
-use super::strict::StrictArgs;
-use crate::context::Context;
+use crate::{commands::node::init::BOUND_KEY_NOTE, context::Context};
 
 /// Compute the host data of nodes in Azure confidential containers, and generate their templates
 ///
@@ -22,7 +21,6 @@ use crate::context::Context;
 ///
 ///   cgs deployment node
 ///   cgs deployment node --release-images cgs-0.4.0-amd64.images.json --to azure
-///   cgs deployment node --strict --node-config my-service/node.json --to azure
 ///
 /// With --to, the command writes these files:
 ///
@@ -40,8 +38,6 @@ pub(crate) struct NodeDeploymentArgs {
     /// Write the templates, the container policy and the proposal to this directory
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
-    #[command(flatten)]
-    strictness: StrictArgs,
 }
 
 pub(super) fn run(args: &NodeDeploymentArgs, context: &Context) -> Result {
@@ -55,7 +51,7 @@ pub(super) fn run(args: &NodeDeploymentArgs, context: &Context) -> Result {
         })?,
     };
     let generated = image.generate().map_err(|why| usage!("{why}"))?;
-    args.strictness.configure_node("upload the file to its share", context)?;
+    context.note(BOUND_KEY_NOTE);
     let written = match &args.to {
         Some(directory) => write(directory, &generated)?,
         None => Vec::new(),
@@ -76,7 +72,7 @@ pub(super) fn run(args: &NodeDeploymentArgs, context: &Context) -> Result {
             table.pair("files", names);
         }
         format!(
-            "{}\n\nMembers pass this option to `cgs login --strict` or `cgs service verify`:\n  --expect-host-data {}",
+            "{}\n\nMembers pass this option to `cgs login` or `cgs service verify`:\n  --expect-host-data {}",
             table.to_string().trim_end(),
             generated.host_data
         )

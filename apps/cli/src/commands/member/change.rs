@@ -25,8 +25,8 @@ use crate::{
 /// If all members vote in favour, including the member being removed, the removal takes effect
 /// immediately. If the member has lost its key, the votes of all other members are enough. The removal
 /// then takes effect after 30 days, unless the member signs any request in the meantime, for example
-/// with `cgs member contest-removal`. On a strict service, the other members can decide alone only if
-/// they already hold a quorum of the recovery shares.
+/// with `cgs member contest-removal`. The other members can decide alone only if they already hold a
+/// quorum of the recovery shares, unless the service lacks this protection.
 ///
 /// The command first lists the contracts that would stop. A voting member's secrets are withheld under
 /// every contract once it has left, and its withdrawals of consent keep counting. If a member is

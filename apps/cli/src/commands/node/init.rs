@@ -8,13 +8,13 @@ use std::{
 use crypto::shell_path;
 use operations::nodes::{
     init::{FounderName, NewNode, ServiceKind},
-    node_config::DEFAULT_FOUNDER,
+    node_config::{DEFAULT_FOUNDER, is_loopback},
     settings::NodeSettings,
 };
 use serde_json::json;
 use toolkit::{
     address::parse_address,
-    error::{CliError, Result, usage},
+    error::{CliError, Result, argument, usage},
     key_files,
 };
 
@@ -26,20 +26,29 @@ const MAX_NAME_BYTES: u64 = 256;
 pub(crate) const BOUND_KEY_NOTE: &str = "note: on SEV-SNP, the service key will be bound to the first node's program. \
      All nodes must run that program, and an upgrade needs every voting member's approval";
 
+const AZURE_CONTAINERS_WARNING: &str = "warning: anyone who can reach this service can read its contracts, its host \
+     can undo a withdrawal by restoring a disk, and members cannot prove who has held its key";
+
+const TEE_NOTE: &str = "note: this node will start only in an SEV-SNP guest. To run it without a TEE, delete node.json \
+     and repeat this command with --accept virtual-platform";
+
 /// Create a configuration for a new service, or for a node that joins an existing service
 ///
-/// Pass --strict for every new service. A strict service binds its key to its program on SEV-SNP, hides
-/// its governance from unauthenticated callers, replaces keys that too few members could read, and
-/// removes a member without its vote only if the others can already decrypt the ledger.
+/// A new service binds its key to its program on SEV-SNP, hides its governance from unauthenticated
+/// callers, replaces keys that too few members could read, and removes a member without its vote only
+/// if the others can already decrypt the ledger. After a restart, it waits for the members to confirm.
+///
+/// The node starts only in an SEV-SNP guest, unless you pass --accept virtual-platform or both of its
+/// addresses are loopback addresses.
 ///
 /// In an interactive terminal, you are prompted for the founding member's name unless you pass
 /// --founder.
 ///
-///   cgs node init my-service --strict --founder ada --address 10.0.0.5:8080
-///   cgs node init my-service --strict --address 0.0.0.0:8080 \
+///   cgs node init my-service --founder ada --address 10.0.0.5:8080
+///   cgs node init my-service --address 0.0.0.0:8080 \
 ///       --published-address 10.0.0.5:8080 --service-name cgs.example
 ///   cgs node init second-node --address 10.0.0.6:8080 --join cgs.example:8080 \
-///       --service-cert service_cert.pem
+///       --service-cert service_cert.pem --accept virtual-platform
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct NodeInitArgs {
@@ -57,12 +66,10 @@ pub(crate) struct NodeInitArgs {
     /// The founding member's name [default: member0]
     #[arg(long, value_name = "NAME", value_parser = FounderName::parse)]
     founder: Option<FounderName>,
-    /// Create a strict service, which implies --members-only
+    /// Allow anonymous reads and unconfirmed restarts, as Microsoft's own containers require. The service then has none
+    /// of the protections of a new service
     #[arg(long, conflicts_with = "join")]
-    strict: bool,
-    /// Hide members, proposals and contracts from unauthenticated callers. They can still verify the service
-    #[arg(long, conflicts_with = "join")]
-    members_only: bool,
+    azure_containers: bool,
     /// Configure the node to join the service at this address (HOST:PORT or a URL). A node without a DNS name of its
     /// own inherits the name in this address
     #[arg(long, value_name = "ADDRESS", conflicts_with = "founder")]
@@ -70,29 +77,35 @@ pub(crate) struct NodeInitArgs {
     /// The certificate of the service to join [default: the certificate in your profile]
     #[arg(long, value_name = "FILE", requires = "join")]
     service_cert: Option<PathBuf>,
-    /// Wait to take over the service with a new key, in an upgrade or to make the service strict
+    /// Wait to take over the service with a new key, in an upgrade or to add the protections that it lacks
     #[arg(long, requires = "join")]
     successor: bool,
-    /// Make the node refuse to start outside an SEV-SNP guest
+    /// Let the node run without a TEE, so that its host can read all secrets
+    #[arg(long, value_name = "RISK", value_parser = ["virtual-platform"])]
+    accept: Option<String>,
+    /// Keep the service's file store on this node, which must run without a TEE
     #[arg(long)]
-    require_tee: bool,
-    /// Keep the service's file store on this node
-    #[arg(long, conflicts_with = "require_tee")]
     file_store: bool,
 }
 
 pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
-    let node = NewNode {
-        directory: &args.dir,
-        address: &args.address,
-        published_address: args.published_address.as_ref().unwrap_or(&args.address),
-        require_tee: args.require_tee,
-    };
+    let published_address = args.published_address.as_ref().unwrap_or(&args.address);
+    // A node that no other machine can reach is a trial on the user's own machine (D232).
+    let is_local = is_loopback(&args.address) && is_loopback(published_address);
+    let require_tee = args.accept.is_none() && !is_local;
+    if require_tee && args.file_store {
+        return Err(argument!("only a node without a TEE can keep the file store. Add --accept virtual-platform"));
+    }
+    let node = NewNode { directory: &args.dir, address: &args.address, published_address, require_tee };
     node.check_unconfigured()?;
     match &args.join {
-        Some(target) => join(&node, target, args, context),
-        None => found(&node, args, context),
+        Some(target) => join(&node, target, args, context)?,
+        None => found(&node, args, context)?,
     }
+    if require_tee {
+        context.note(TEE_NOTE);
+    }
+    Ok(())
 }
 
 /// Applies the options that both kinds of node share to the configuration that has just been written.
@@ -109,10 +122,9 @@ fn found(node: &NewNode<'_>, args: &NodeInitArgs, context: &Context) -> Result {
         Some(founder) => founder.clone(),
         None => prompt_for_founder(context)?,
     };
-    let kind = match (args.strict, args.members_only) {
-        (true, _) => ServiceKind::Strict,
-        (false, true) => ServiceKind::MembersOnly,
-        (false, false) => ServiceKind::Public,
+    let (kind, note) = match args.azure_containers {
+        true => (ServiceKind::AzureContainers, AZURE_CONTAINERS_WARNING),
+        false => (ServiceKind::Standard, BOUND_KEY_NOTE),
     };
     let written = node.write_founding(&founder, kind, None)?;
     apply_options(args)?;
@@ -128,12 +140,7 @@ fn found(node: &NewNode<'_>, args: &NodeInitArgs, context: &Context) -> Result {
             founder.file_stem(),
         )
     })?;
-    context.note(if args.strict {
-        BOUND_KEY_NOTE
-    } else {
-        "note: this service will not be strict, so members cannot prove who has held its key. To create a strict \
-         service, pass --strict"
-    });
+    context.note(note);
     for warning in written.unverifiable_addresses {
         context.note(format!("warning: {warning}. Use --published-address to set the address that clients connect to"));
     }

@@ -29,7 +29,7 @@ use crate::{
 /// --measurement to propose it. If no trusted node still uses the old node's measurement or host data,
 /// the final step removes those values from the join policy.
 ///
-/// A strict service's key never leaves its program, so a node with another program waits as a
+/// A bound service key never leaves its program, so a node with another program waits as a
 /// successor. Every voting member then runs this command, which checks the successor against the
 /// profile and signs its new key. The successor replaces all nodes after a short outage, and has a new
 /// service certificate. `cgs review` does this too, and also updates the join policy and admits the
