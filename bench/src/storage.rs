@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use suites::{ChildGuard, Minio, Node, Result, cgs_binary, evidence, reserve_port, run, sidecar_binary};
+use suites::{ChildGuard, Minio, Node, Result, cgs_binary, evidence, reserve_port, run_accepting, sidecar_binary};
 
 use crate::machine::memory_mebibytes;
 use crate::service::{Bench, ROOM_CONTRACT, Service};
@@ -102,7 +102,7 @@ impl Owner {
             &["grant", ROOM_CONTRACT, GRANTS[0], "--since", FILE],
             &["grant", ROOM_CONTRACT, GRANTS[1], "--only", FILE, "--object", FILE],
         ] {
-            run(self.cgs(&["data"]).args(arguments))?.expect_success(&arguments.join(" "))?;
+            run_accepting(self.cgs(&["data"]).args(arguments))?.expect_success(&arguments.join(" "))?;
         }
         Ok(fs::remove_file(self.home.join(FILE))?)
     }

@@ -12,7 +12,7 @@ cgs node init service --strict --founder ada --address 127.0.0.1:18080
 cgs member keygen ada --dir service
 (cd service && exec cgs node --config node.json) > node.log 2>&1 &
 wait_for https://127.0.0.1:18080/node/ready/gov
-cgs login ada --strict --url https://127.0.0.1:18080 --service-cert service/service_cert.pem \
+cgs login ada --url https://127.0.0.1:18080 --service-cert service/service_cert.pem \
     --member-cert service/ada_cert.pem --member-key service/ada_privk.pem
 cgs service verify --accept virtual-platform
 cgs member activate
@@ -28,7 +28,7 @@ for member in birch cedar; do
     cgs member invite $member --file for-$member.json
 done
 for member in birch cedar; do
-    cgs login $member --strict --invitation for-$member.json \
+    cgs login $member --invitation for-$member.json \
         --member-cert ${member}_cert.pem --member-key ${member}_privk.pem
     cgs service verify --accept virtual-platform
     cgs member activate

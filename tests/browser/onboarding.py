@@ -41,7 +41,7 @@ def invite(founder: Page, name: str, certificate: Path, directory: Path) -> Path
     return file
 
 
-def join(page: Page, name: str, invitation: Path | None = None, *, is_strict: bool = True) -> None:
+def join(page: Page, name: str, invitation: Path | None = None) -> None:
     """Has the page judge the service, and joins. The founder has no invitation."""
     if invitation:
         page.get_by_label("Drop your invitation file here").set_input_files(invitation)
@@ -51,12 +51,10 @@ def join(page: Page, name: str, invitation: Path | None = None, *, is_strict: bo
     else:
         page.get_by_role("button", name="Check the service").click()
     expect(page.get_by_role("heading", level=1)).to_contain_text("its software cannot be verified")
-    # The start pages create strict profiles, which register a spare key. `cgs login` does so only with --strict.
-    if is_strict:
-        page.get_by_text("raised no warning").click()
-        expect(page.get_by_text("You hold the recovery key that is registered for you.")).to_be_visible()
-        with page.expect_download():
-            page.get_by_role("button", name="Create and download spare key").click()
+    page.get_by_text("raised no warning").click()
+    expect(page.get_by_text("You hold the recovery key that is registered for you.")).to_be_visible()
+    with page.expect_download():
+        page.get_by_role("button", name="Create and download spare key").click()
     page.get_by_role("checkbox", name="whoever controls the service's machine can read our keys").check()
     page.get_by_role("button", name=f"Sign: join this service as {name}").click()
     expect(page.get_by_role("link", name="Contracts")).to_be_visible()

@@ -107,7 +107,7 @@ def test_from_the_first_run_to_an_accepted_contract(founding: Founding) -> None:
     directory, helio, ada, birch = founding.directory, founding.helio, founding.ada, founding.birch
     parties = [(ada, "Ada Hospital"), (birch, "Birch Models")]
     helio.get_by_role("link", name="Get started").click()
-    join(helio, "helio", is_strict=False)
+    join(helio, "helio")
     check(ada)
     certificates = [make_key(page, name, directory) for page, name in parties]
     check(ada)

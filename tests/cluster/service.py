@@ -159,9 +159,7 @@ class Service:
         self.wait_until_answering(node)
         for member in self.members:
             self.log_in(member, node)
-            # On the platform `virtual` nothing proves the program, which exit code 12 says.
-            verified = self.run("service", "verify", member=member)
-            assert verified.status == 12, verified.output
+            self.cgs(member, "service", "verify", "--accept", "virtual-platform")
             self.cgs(member, "member", "activate")
         for member in self.members:
             if self.network_status(node) != "Open":
@@ -195,7 +193,8 @@ class Service:
         claims = {"x-ms-sevsnpvm-hostdata": [self.host_data]}
         self.cgs("ada", "policy", "propose", CONTRACT, "--file", "-", "--vote", stdin=json.dumps(claims))
         self.decide()
-        said = self.cgs("ada", "secret", "put", CONTRACT, "key", "--value", "the key to the data", "--output", "json")
+        put = ["secret", "put", CONTRACT, "key", "--value", "the key to the data", "--accept", "sole-decryptor"]
+        said = self.cgs("ada", *put, "--output", "json")
         self.secret = json.loads(said)["secretId"]
 
     def decide(self) -> None:

@@ -128,7 +128,7 @@ class Service:
         self.write_node_disk(MOCK_ENDORSEMENTS)
         login = f"login ada --url {NODE_URL} --member-cert keys/ada_cert.pem --member-key keys/ada_privk.pem --image"
         self.boot()
-        self.cgs(login, manifest("node"), "--strict")
+        self.cgs(login, manifest("node"))
         for command in ("service verify", "member activate", "service open"):
             self.cgs(command)
         (self.directory / "service_cert.pem").write_text(self.cgs("service certificate"))

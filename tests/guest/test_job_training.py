@@ -19,7 +19,7 @@ def add_birch(service: Service) -> None:
     service.cgs("member keygen birch --dir keys")
     service.cgs("member add birch --cert keys/birch_cert.pem --vote")
     keys = "--member-cert keys/birch_cert.pem --member-key keys/birch_privk.pem"
-    service.cgs(f"login birch --strict --url {service.url} {keys} --image", manifest("node"))
+    service.cgs(f"login birch --url {service.url} {keys} --image", manifest("node"))
     service.cgs("service verify")
     service.cgs("member activate")
 

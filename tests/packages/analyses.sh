@@ -76,10 +76,7 @@ draft() {
 draft new people_3 claims.knid
 expect 1 'new:2:1: ' user-document propose new
 draft old people_2 claims.knid
-echo true >"$CGS_PROFILE_DIR/ada/strict.json"
 expect 1 'Nothing was proposed' user-document propose old
-rm "$CGS_PROFILE_DIR/ada/strict.json"
-expect 0 'old:2:1: ' user-document propose old
 expect 0 'cannot run this query' user-document show old
 draft ties people_2 'last claims.kind'
 expect 0 $'\nnotes: ' user-document show ties

@@ -14,8 +14,7 @@ found() { # NAME PORT
     systemctl enable --now "cgs@$1"
     cgs login "$1" --url "https://127.0.0.1:$2" --service-cert "/var/lib/cgs/$1/service_cert.pem" \
         --member-cert ada_cert.pem --member-key ada_privk.pem
-    # 12: not verifiable, as on any machine without protected memory.
-    cgs --profile "$1" service verify >/dev/null || [ $? = 12 ]
+    cgs --profile "$1" service verify --accept virtual-platform >/dev/null
     cgs --profile "$1" member activate
     cgs --profile "$1" service open
 }

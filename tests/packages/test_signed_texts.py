@@ -173,7 +173,7 @@ def test_approvers_read_checked_sql_and_give_a_reason(everybody: Partners, brows
     assert "exists with other content" in birch.run("cgs query propose stats wards.sql", code=5)
 
 
-def test_strict_profile_signs_no_job_that_it_cannot_verify(everybody: Partners, browser: Browser) -> None:
+def test_member_signs_no_job_that_it_cannot_verify(everybody: Partners, browser: Browser) -> None:
     ada, birch = everybody["ada"], everybody["birch"]
     agree(everybody, "study", "jobs")
     ada.run("cgs data provide study patients.csv --allow-trusted-host")

@@ -95,7 +95,7 @@ class Consortium:
         observer = Member("observer", self._workspace, self._report)
         certificate, key = self.operator_credentials
         service = ["--url", self._platform.address(1).url, *self._platform.program_options()]
-        observer.cgs("login observer --strict", *service, "--member-cert", certificate, "--member-key", key)
+        observer.cgs("login observer", *service, "--member-cert", certificate, "--member-key", key)
         return list(observer.cgs("service verify", codes=(0, NOT_VERIFIABLE))["risks"])
 
     def _found_unattested(self) -> None:

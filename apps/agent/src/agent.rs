@@ -54,6 +54,7 @@ pub struct Settings {
     page: Option<String>,
     watch_interval: Duration,
     confirms_restarts: bool,
+    allows_discovery: bool,
     data_store: Option<PathBuf>,
 }
 
@@ -73,11 +74,12 @@ impl Settings {
             page: None,
             watch_interval: WATCH_INTERVAL,
             confirms_restarts: true,
+            allows_discovery: false,
             data_store: None,
         }
     }
 
-    /// Makes the agent use a profile created by `cgs login`. The agent then rejects `POST /configure`.
+    /// Makes the agent use a profile created by `cgs login`. `POST /configure` cannot change it.
     pub fn for_profile(self, profiles: Profiles, name: String) -> Self {
         Self { profile: Some((profiles, name)), ..self }
     }
@@ -99,6 +101,11 @@ impl Settings {
     /// Leaves the confirmation of every restart to the web UI's users.
     pub fn without_automatic_confirmation(self) -> Self {
         Self { confirms_restarts: false, ..self }
+    }
+
+    /// Lets callers name a discovery endpoint instead of the service certificate.
+    pub fn allowing_discovery(self) -> Self {
+        Self { allows_discovery: true, ..self }
     }
 
     /// Also serves browsers that belong to other or unidentified users of this machine. This is needed on WSL, which
@@ -198,6 +205,7 @@ pub(crate) struct Inner {
     pub(crate) held_signatures: OnceLock<Arc<dyn HeldSignatures>>,
     pub(crate) watch_interval: Duration,
     pub(crate) confirms_restarts: bool,
+    pub(crate) allows_discovery: bool,
     pub(crate) data_store: Option<PathBuf>,
     /// The problem that the last periodic check of the service found, if any.
     pub(crate) problem: Mutex<Option<String>>,
@@ -235,6 +243,7 @@ impl Agent {
             held_signatures: OnceLock::new(),
             watch_interval: settings.watch_interval,
             confirms_restarts: settings.confirms_restarts,
+            allows_discovery: settings.allows_discovery,
             data_store: settings.data_store,
             problem: Mutex::default(),
             restarts: Restarts::default(),
@@ -409,7 +418,8 @@ impl Inner {
             // `POST /configure`.
             set_identity(&services, name, Some(&caller))?;
         }
-        let service = stored.service.map(|name| ServiceLink::new(&services, &name, Owner::Agent, stored.discovery));
+        let discovery = stored.discovery.filter(|_| self.allows_discovery);
+        let service = stored.service.map(|name| ServiceLink::new(&services, &name, Owner::Agent, discovery));
         Ok(Workspace::new(Arc::new(caller), service.transpose()?.map(Arc::new), signing_cert_id))
     }
 

@@ -145,6 +145,18 @@ enum ParsedIdentity {
     User(AuthMode),
 }
 
+impl ParsedIdentity {
+    fn is_caller_of(&self, workspace: &Workspace) -> bool {
+        match self {
+            Self::Keys(keys) => workspace.member().is_some_and(|member| member.certificate == keys.0.to_pem()),
+            Self::InVault(id) => workspace.signing_cert_id.as_ref() == Some(id),
+            Self::User(mode) => {
+                matches!(workspace.caller.as_deref(), Some(Caller::User(source)) if source.mode() == Some(*mode))
+            }
+        }
+    }
+}
+
 impl GivenIdentity {
     fn parse(self) -> Result<ParsedIdentity, Failure> {
         Ok(match self {
@@ -158,31 +170,36 @@ impl GivenIdentity {
 }
 
 impl Inner {
-    /// Replaces the agent's identity and service with the values in a `POST /configure` form.
+    /// Sets the agent's identity and service to the values in a `POST /configure` form. An agent that has a service
+    /// accepts only the same values again, because others would discard what it has verified and pinned (D115).
     ///
     /// # Errors
     /// Returns 400, with the same messages as cgs-client, for an invalid form. Also fails if the vault, the identity
     /// provider or certificate discovery fails.
     pub(crate) async fn configure(&self, form: Option<&Form>) -> Result<(), Failure> {
-        if let Some(profile) = &self.profile {
-            return Err(Failure::text(format!(
-                "This agent uses the profile {profile} and cannot be configured with another identity. Start an \
-                 agent without --profile instead."
-            )));
-        }
         let _one = self.configuring.lock().await;
-        // A new configuration has no strict profile, so it would remove the deposit gate.
-        if self.workspace().is_strict()? {
-            return Err(Failure::text(
-                "This agent's profile is strict, so it cannot be configured with another identity or service. Start \
-                 another agent with its own --directory instead.",
-            ));
-        }
         let form = form.ok_or_else(|| Failure::text("The request must be a form (multipart/form-data)."))?;
         let mut fields = ConfigureFields::read(form).await?;
         let identity = fields.identity()?;
         let target = fields.target()?;
+        if let Some(target) = &target {
+            self.check_discovery(target).map_err(|why| Failure::text(why.message()))?;
+        }
         let identity = identity.parse()?;
+        let workspace = self.workspace();
+        if let Some(link) = &workspace.service {
+            if identity.is_caller_of(&workspace) && target.map_or(Ok(false), |target| target.is_service_of(link))? {
+                return Ok(());
+            }
+            let subject = match &self.profile {
+                Some(profile) => format!("This agent uses the profile {profile}"),
+                None => "This agent already has a service".to_owned(),
+            };
+            return Err(Failure::text(format!(
+                "{subject}, so it cannot be configured with another identity or service. Start another agent without \
+                 --profile and with its own --directory instead."
+            )));
+        }
         let (service, discovery) = match target {
             None => (None, None),
             Some(mut target) => {

@@ -1,8 +1,8 @@
 //! Decides which requests may reach the agent, which holds a key and signs without asking for confirmation.
 //!
 //! Local programs need no token, because existing clients of cgs-client send none. [`sidecar::callers`] detects the
-//! requests that other websites send through a browser. Requests from other machines need the token. If the profile is
-//! strict, so do requests from other users of this machine (D79).
+//! requests that other websites send through a browser. Requests from other machines need the token, and so do
+//! requests from other users of this machine (D79).
 
 use std::net::IpAddr;
 
@@ -31,7 +31,7 @@ pub(crate) struct Guard {
 pub(crate) enum Peer {
     /// A program on this machine that is trusted with the agent's key.
     Local,
-    /// A local program of another or an unidentified user, when the profile is strict.
+    /// A local program of another or an unidentified user.
     OtherUser,
     Remote,
 }
@@ -154,8 +154,8 @@ fn require_local(peer: Peer) -> Result<(), Failure> {
         Peer::Local => Ok(()),
         Peer::Remote => Err(token_missing()),
         Peer::OtherUser => {
-            let message = "This agent's profile is strict, so other users of this machine must send the token from \
-                the agent's --token-file, as Authorization: Bearer TOKEN.";
+            let message = "Other users of this machine must send the token from the agent's --token-file, as \
+                Authorization: Bearer TOKEN.";
             Err(Failure::new(401, "AgentTokenMissing", message))
         }
     }

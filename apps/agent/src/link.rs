@@ -87,10 +87,9 @@ impl ServiceLink {
         self.live.source().profile()
     }
 
-    /// Returns whether the service's profile is strict.
-    pub(crate) fn is_strict(&self) -> client::Result<bool> {
-        let source = self.live.source();
-        source.profiles.is_strict(&source.name)
+    /// Returns the name of the service's profile.
+    pub(crate) fn name(&self) -> &str {
+        &self.live.source().name
     }
 
     /// Keeps a member's withdrawal in the profile. A failure must not stop the withdrawal from being sent.

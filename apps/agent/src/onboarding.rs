@@ -1,5 +1,5 @@
 //! Onboarding for a new member: creating a key and joining a service by invitation. The result is a profile, just as
-//! after `cgs login --strict`.
+//! after `cgs login`.
 
 use std::{
     fs, io,
@@ -198,7 +198,7 @@ impl Agent {
             _ => {}
         }
         let profiles = Profiles::in_directory(directory);
-        profiles.save_strict(VISIT_DIR, &profile)?;
+        profiles.save(VISIT_DIR, &profile)?;
         let connect = move || {
             let service = Service::without_pin(profile.connection()?);
             Ok::<_, ClientError>(Arc::new(service.with_gate_profile(&profiles, VISIT_DIR)))
@@ -206,7 +206,7 @@ impl Agent {
         Ok(tokio::task::spawn_blocking(connect).await??)
     }
 
-    /// Stores a strict profile (D63) for an invitation's service, unless a profile exists. The agent uses this service
+    /// Stores a profile for an invitation's service, unless a profile exists. The agent uses this service
     /// from then on.
     ///
     /// # Errors
@@ -244,7 +244,7 @@ impl Agent {
             })?,
         };
         let selected = profiles.current()?.filter(|selected| profiles.load(selected).is_ok());
-        profiles.save_strict(&name, &profile)?;
+        profiles.save(&name, &profile)?;
         if is_invited {
             profiles.keep_invitation(&name, invitation)?;
         }
@@ -431,11 +431,15 @@ mod tests {
             token_file: None,
         };
         let profiles = Profiles::in_directory(base.path().join("profiles"));
-        profiles.save_strict("ada", &joined).unwrap();
+        profiles.save("ada", &joined).unwrap();
         agent.0.replace(Workspace::from_profile(&profiles, "ada").await.unwrap());
 
-        let refusal = agent.0.configure(None).await.unwrap_err().message();
-        assert!(refusal.contains("profile is strict"), "{refusal}");
+        let form = crate::call::Form {
+            content_type: http::HeaderValue::from_static("multipart/form-data; boundary=x"),
+            bytes: "--x\r\nContent-Disposition: form-data; name=\"AuthMode\"\r\n\r\nAzureLogin\r\n--x--\r\n".into(),
+        };
+        let refusal = agent.0.configure(Some(&form)).await.unwrap_err().message();
+        assert!(refusal.contains("another identity or service"), "{refusal}");
     }
 
     #[tokio::test]

@@ -24,7 +24,6 @@ pub fn item_page(item: &InboxItem) -> String {
         | InboxKind::WithheldDeposit
         | InboxKind::StaleKey
         | InboxKind::TokenKeys
-        | InboxKind::StrictProfile
         | InboxKind::RecoveryKey
         | InboxKind::SpareKeyInProfile
         | InboxKind::Upgrade

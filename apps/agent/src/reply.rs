@@ -15,7 +15,7 @@ use crate::error::{AgentError, Result};
 
 const TRANSACTION_ID: &str = "x-ms-ccf-transaction-id";
 
-/// The error code of a request that a strict profile refused to send.
+/// The error code of a request that the deposit gate refused to send.
 const BLOCKED: &str = "RiskNotAccepted";
 const JSON: &str = "application/json";
 
@@ -124,18 +124,30 @@ impl Failure {
         Self { body: json!({ "error": error }).to_string().into(), ..Self::new(502, "", "") }
     }
 
-    /// Creates the error for a request that a strict profile refused to send. The body lists the gate's findings, and the
+    /// Creates the error for a request that the deposit gate refused to send. The body lists the gate's findings, and the
     /// risks that the member would have to accept.
     fn blocked(refusal: &Refusal) -> Self {
         let reasons: Vec<&str> = refusal.findings.iter().map(|finding| finding.text.as_str()).collect();
         let mut message = format!("Nothing was sent, because {}.", reasons.join(". Also, "));
         if refusal.findings.iter().all(|finding| finding.risk.is_some()) {
-            message += " To accept these risks for your deposits, use the web UI's page /ui/risks or run `cgs service \
-                 acknowledge --accept RISK`. To accept them for a vote, vote in the web UI or with `cgs review`.";
+            message += " To accept these risks, open the agent's page /ui/risks.";
         }
         let error =
             json!({"code": BLOCKED, "message": message, "risks": refusal.risks(), "findings": refusal.findings});
         Self { body: json!({ "error": error }).to_string().into(), ..Self::new(403, "", "") }
+    }
+
+    /// If the gate refused the request, replaces the general advice with `remedy`.
+    #[must_use]
+    pub(crate) fn with_remedy(self, remedy: &str) -> Self {
+        let (Some(reasons), Ok(mut body)) = (self.blocking_findings(), serde_json::from_slice::<Value>(&self.body))
+        else {
+            return self;
+        };
+        if let Some(message) = body.pointer_mut("/error/message") {
+            *message = format!("Nothing was sent, because {}. {remedy}", reasons.join(". Also, ")).into();
+        }
+        Self { body: body.to_string().into(), ..self }
     }
 
     /// Creates a 400 error with the JSON body `{"error":{"code","message"}}`.
@@ -198,7 +210,7 @@ impl Failure {
         client::plain_reason(&message)
     }
 
-    /// Returns the text of each finding, if a strict profile refused to send the request.
+    /// Returns the text of each finding, if the deposit gate refused to send the request.
     #[must_use]
     pub fn blocking_findings(&self) -> Option<Vec<String>> {
         let body: Value = serde_json::from_slice(&self.body).ok()?;

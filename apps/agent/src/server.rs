@@ -157,15 +157,12 @@ async fn respond(server: &Server, client: &Client, request: Request<Body>) -> Re
     response
 }
 
-/// Decides how far a client is trusted. This runs for each request, because the profile can become strict while a
-/// connection is open. A profile whose strictness cannot be read counts as strict.
+/// Decides how far a client is trusted.
 async fn classify(agent: &Inner, client: &Client) -> Peer {
-    let workspace = agent.workspace();
-    let is_strict = || workspace.service.as_ref().is_some_and(|link| link.is_strict().unwrap_or(true));
     match Peer::from(client.ip()) {
         // `cgs ui` has its own rule, which `--any-user` can lift.
         peer if agent.guard.is_for_own_user() => peer,
-        Peer::Local if is_strict() && !client.is_own_user().await => Peer::OtherUser,
+        Peer::Local if !client.is_own_user().await => Peer::OtherUser,
         peer => peer,
     }
 }

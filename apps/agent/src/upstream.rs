@@ -116,7 +116,8 @@ impl Upstream {
         // its own error.
         let precondition = Precondition::from(read.tx_id.unwrap_or_default());
         let sending = with_precondition(Some(precondition), self.link()?.send_with(token, request));
-        error_for_status(sending.await?)
+        let remedy = format!("To review and accept the risks, open the agent's page /ui/contracts/{contract}/risks.");
+        error_for_status(sending.await.map_err(|why| why.with_remedy(&remedy))?)
     }
 
     /// Gives or withdraws consent to a contract, or to one option of a user document. The IDs are encoded path segments.

@@ -75,11 +75,6 @@ impl Workspace {
         Upstream::new(self.service.clone(), self.caller.clone(), None)
     }
 
-    /// Returns whether the configured service has a strict profile.
-    pub(crate) fn is_strict(&self) -> client::Result<bool> {
-        self.service.as_ref().map_or(Ok(false), |link| link.is_strict())
-    }
-
     /// Returns the configured service and every other service that requests have used.
     pub(crate) fn links(&self) -> Vec<Arc<ServiceLink>> {
         let others = self.others.lock();
@@ -89,35 +84,21 @@ impl Workspace {
     /// Returns the link to the service specified in request headers, creating it on first use.
     ///
     /// # Errors
-    /// Returns 400 if the URL is invalid, the certificate is missing, or a strict profile would have to discover it.
+    /// Returns 400 if the URL is invalid or the certificate is missing.
     pub(crate) async fn link_to(&self, services: &Profiles, target: Target) -> Result<Arc<ServiceLink>, Failure> {
-        let is_configured =
-            |link: &&Arc<ServiceLink>| link.url().trim_end_matches('/') == target.url.trim_end_matches('/');
         if target.certificate.is_none()
             && target.discovery.is_none()
-            && let Some(link) = self.service.as_ref().filter(is_configured)
+            && let Some(link) = self.service.as_ref().filter(|link| target.has_url_of(link))
         {
             return Ok(link.clone());
         }
-        let is_strict = self.is_strict()?;
-        if is_strict && target.discovery.is_some() {
-            let message = "This agent's profile is strict, so it refuses certificate discovery, with which a host \
-                           could substitute its own service. Replace x-ms-service-cert-discovery with x-ms-service-cert.";
-            return Err(Failure::invalid("DiscoveryRefused", message));
-        }
         let name = target.name()?;
         let known = self.others.lock().get(&name).cloned();
-        if known.is_none() {
-            target.ensure_profile(services).await?;
-            set_identity(services, &name, self.caller.as_deref())?;
-        }
-        // Request headers must not be a way around the gate.
-        if is_strict && !services.is_strict(&name)? {
-            services.make_strict(&name)?;
-        }
         if let Some(link) = known {
             return Ok(link);
         }
+        target.ensure_profile(services).await?;
+        set_identity(services, &name, self.caller.as_deref())?;
         let link = Arc::new(ServiceLink::new(services, &name, Owner::Agent, target.discovery)?);
         let mut others = self.others.lock();
         // A concurrent request may already have inserted a link.
@@ -126,6 +107,19 @@ impl Workspace {
 }
 
 impl Target {
+    fn has_url_of(&self, link: &ServiceLink) -> bool {
+        link.url().trim_end_matches('/') == self.url.trim_end_matches('/')
+    }
+
+    /// Returns whether this is the service of `link`, as it was first specified or with its current certificate.
+    pub(crate) fn is_service_of(&self, link: &ServiceLink) -> Result<bool, Failure> {
+        let is_same = match &self.certificate {
+            Some(given) => self.name()? == link.name() || given.spki_der() == link.profile()?.service()?.spki_der(),
+            None => self.discovery.as_ref() == link.discovery(),
+        };
+        Ok(is_same && self.has_url_of(link))
+    }
+
     /// Returns the profile name for this service.
     ///
     /// # Errors

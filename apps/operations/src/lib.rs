@@ -9,7 +9,7 @@
 //! | [`consortium`] | Parses, applies and exports `consortium.yaml` |
 //! | [`member_entry`], [`issuer_entry`], [`key_set`], [`terms`], [`policy_input`] | Inputs shared by commands and that file |
 //! | [`file_store`] | The encrypted files that `cgs node` keeps for owners and trusted hosts |
-//! | [`nonce`] | Fresh evidence in a strict profile's policies |
+//! | [`nonce`] | Fresh evidence in proposed policies |
 //! | [`local_service`], [`local_api`] | A service and a clean room on this machine |
 //!
 //! # Invariants

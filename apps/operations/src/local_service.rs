@@ -7,7 +7,12 @@ use std::{
 };
 
 use attestation::uvm;
-use client::{Ballot, ClientError, Connection, PinPolicy, Profile, Profiles, Proposal, Service};
+use client::{
+    Ballot, ClientError, Connection, PinPolicy, Profile, Profiles, Proposal, Service,
+    assessment::{Expectations, assess},
+    custody::Risk,
+    protection::TrustedPrograms,
+};
 use crypto::Certificate;
 use hyper::Method;
 use serde_json::{Value, json};
@@ -219,6 +224,18 @@ pub async fn log_in(
     };
     profiles.save(login, &profile)?;
     Ok(Service::open(profiles, login, PinPolicy::Enforce).await?)
+}
+
+/// Verifies a service without a TEE and activates the member, as `cgs service verify --accept virtual-platform` and
+/// `cgs member activate` do.
+pub async fn activate(service: &Service) -> Result {
+    let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation: None, build: None };
+    let (assessment, _, report) = Box::pin(assess(service, expectations, &TrustedPrograms::default())).await?;
+    Box::pin(service.record_verification(&assessment, &report, None, &[Risk::VirtualPlatform])).await?;
+    let activated = Box::pin(service.activate(&assessment.judged)).await?;
+    activated.map(drop).map_err(|changes| {
+        CliError::Demo(format!("the service state changed after it was verified: {}", changes.join("; ")))
+    })
 }
 
 /// Casts each party's vote for a proposal while it is still open, and returns the proposal's resulting state.

@@ -1,9 +1,9 @@
-//! Makes the policies that a strict profile proposes require fresh evidence, or warns that they do not.
+//! Makes the policies that a member proposes require fresh evidence, or warns that they do not.
 
 use client::{Action, Service};
 use protocol::JsonFields as _;
 use serde_json::{Map, Value};
-use toolkit::{error::Result, reporter::Reporter};
+use toolkit::reporter::Reporter;
 use workflows::{
     check::{arguments_of, unless_refused},
     policy_change::PolicyChange,
@@ -15,25 +15,18 @@ pub fn secure(
     change: PolicyChange,
     is_generated: bool,
     present: &Map<String, Value>,
-    service: &Service,
     reporter: &Reporter,
-) -> Result<PolicyChange> {
-    if !service.is_strict()? {
-        return Ok(change);
-    }
+) -> PolicyChange {
     let change = if is_generated { change.requiring_nonce(present) } else { change };
     if let Some(warning) = change.nonce_warning(present) {
         reporter.note(format!("warning: {warning}"));
     }
-    Ok(change)
+    change
 }
 
-/// Returns the warnings that a strict profile must see before it proposes these actions.
+/// Returns the warnings that a member must see before it proposes these actions.
 pub async fn warnings(actions: &[Action], service: &Service) -> client::Result<Vec<String>> {
     let mut warnings = Vec::new();
-    if !service.is_strict()? {
-        return Ok(warnings);
-    }
     for arguments in arguments_of(actions, "set_clean_room_policy").filter_map(Value::as_object) {
         let contract = arguments.text("contractId");
         let change = PolicyChange::read(arguments.clone(), attestation::EvidenceKind::of_unnamed().name);

@@ -417,7 +417,6 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         InboxKind::WithheldDeposit => "Review the policy of {contract} to release {summary}",
         InboxKind::StaleKey => "Replace {summary}",
         InboxKind::TokenKeys => "Update {summary}",
-        InboxKind::StrictProfile => "Make your profile strict, so that it refuses to send keys that others could read",
         InboxKind::Upgrade => "Approve {summary}",
         InboxKind::SpareKeyInProfile => "Move {summary}",
         InboxKind::Pause => {

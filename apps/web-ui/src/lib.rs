@@ -27,7 +27,7 @@
 //! - Document layout (`document_view`) never adds, moves or omits a character, so the signed text is the displayed
 //!   text. The only exception is the Markdown mark (`#`) before a line that is set as a heading.
 //! - Only a contract's Agreement tab shows its text, terms and policy. Consent is therefore given only there, and only
-//!   that tab tells a strict profile that the owner has seen them.
+//!   that tab tells the profile that the owner has seen them.
 //! - Other members see only an organisation's name. Authors are shown only for the member's own writes (`colleagues`).
 //! - A GET request never changes the service, although it may record locally which document version was displayed
 //!   (`read_marks`). A POST request must include the secret that the site embeds in its own forms.

@@ -1,5 +1,5 @@
-//! The page that shows who could obtain the viewer's keys, on which the viewer accepts risks or makes its profile
-//! strict. The rules are those of the client's deposit gate.
+//! The page that shows who could obtain the viewer's keys, on which the viewer accepts risks. The rules
+//! are those of the client's deposit gate.
 
 mod notice;
 mod urls;
@@ -18,7 +18,7 @@ use crate::{
     FormPermission,
     context::PageContext,
     error_page::{Refusal, Result},
-    form::{EmptyForm, Form, check_seen, seen},
+    form::{Form, check_seen, seen},
     page::{PageLayout, Section, redirect_to},
     routes::Routes,
     user::{ApprovalPage, FormAction, approval_page},
@@ -26,8 +26,6 @@ use crate::{
 pub(crate) use notice::{deposit_notice, record_shown};
 pub(crate) use urls::risks_url;
 pub(crate) use vote::VoteRisks;
-
-const STRICT_URL: &str = "/ui/risks/strict";
 
 const ACCEPTANCE_CONSEQUENCE: &str = "Your keys can then be sent despite these risks, and a key cannot be recalled. \
      Any further risk needs a new signature.";
@@ -44,7 +42,6 @@ pub(crate) fn routes() -> Routes {
             FormPermission::Confirmations,
             async |visit, Path(id): Path<String>, form| accept(visit, Some(&id), form).await,
         )
-        .form(STRICT_URL, FormPermission::Confirmations, make_strict)
 }
 
 /// Returns a short name for the kind of a finding.
@@ -79,8 +76,7 @@ struct RisksPage<'a> {
     frame: PageLayout,
     address: String,
     contract: Option<&'a str>,
-    is_strict: bool,
-    /// The findings that stop the deposits of a strict profile.
+    /// The findings that stop deposits.
     blocking: Vec<RiskFinding>,
     /// The findings that the owner has accepted, or that stop nothing.
     others: Vec<RiskFinding>,
@@ -92,12 +88,7 @@ struct RisksPage<'a> {
 
 impl RisksPage<'_> {
     fn can_accept(&self) -> bool {
-        self.is_strict && is_acceptable(&self.blocking)
-    }
-
-    /// A strict profile could store no key in a service that has not been upgraded.
-    fn can_become_strict(&self) -> bool {
-        !self.is_strict && self.blocking.iter().all(|finding| finding.concern != Concern::OldService)
+        is_acceptable(&self.blocking)
     }
 
     fn has_exposed_deposit(&self) -> bool {
@@ -107,12 +98,14 @@ impl RisksPage<'_> {
 
 impl ApprovalPage for RisksPage<'_> {
     fn plain_headline(&self) -> String {
-        let headline = match (self.blocking.is_empty(), self.is_strict) {
-            (false, true) => "Your keys are not sent while these risks are open.",
-            (false, false) => "Others could obtain the keys that you store.",
-            (true, _) if !self.tasks.is_empty() => "Some keys need your attention.",
-            (true, _) if self.others.is_empty() => "The checks found no risk to the keys that you store.",
-            (true, _) => "You can store keys, with the risks below.",
+        let headline = if !self.blocking.is_empty() {
+            "Your keys are not sent while these risks are open."
+        } else if !self.tasks.is_empty() {
+            "Some keys need your attention."
+        } else if self.others.is_empty() {
+            "The checks found no risk to the keys that you store."
+        } else {
+            "You can store keys, with the risks below."
         };
         headline.to_owned()
     }
@@ -123,9 +116,7 @@ impl ApprovalPage for RisksPage<'_> {
         let accept = FormAction::new(format!("{}/acceptance", self.address), &wants)
             .with_digest(&self.seen)
             .with_consequence(ACCEPTANCE_CONSEQUENCE);
-        let strict = FormAction::new(STRICT_URL, "make the profile strict");
-        let offered = [self.can_accept().then_some(accept), self.can_become_strict().then_some(strict)];
-        offered.into_iter().flatten().collect()
+        self.can_accept().then_some(accept).into_iter().collect()
     }
 }
 
@@ -143,13 +134,12 @@ async fn show(visit: PageContext, contract: Option<&str>) -> Result {
     let (blocking, others) = read(visit.service(), contract).await?;
     let is_task = |item: &&InboxItem| {
         let is_relevant = contract.is_none() || item.contract.is_none() || item.contract.as_deref() == contract;
-        is_relevant && item.advice.is_some() && item.kind != InboxKind::StrictProfile
+        is_relevant && item.advice.is_some()
     };
     let page = RisksPage {
         frame: visit.frame(Section::Service),
         address: risks_url(contract),
         contract,
-        is_strict: visit.service().is_strict()?,
         seen: seen(&blocking),
         blocking,
         others,
@@ -186,13 +176,6 @@ async fn accept(visit: PageContext, contract: Option<&str>, Form(form): Form<Acc
     let acceptance = acceptance_of(&blocking);
     visit.session.signed(|service| async move { service.accept_risks(&acceptance).await }).await?;
     Ok(back)
-}
-
-async fn make_strict(visit: PageContext, _: Form<EmptyForm>) -> Result {
-    // Nothing is sent to the service, but a team portal must authorise and log the change.
-    let change = visit.session.signed(|service| async move { service.make_strict() });
-    change.await?;
-    Ok(redirect_to(&risks_url(None)))
 }
 
 #[derive(Template)]

@@ -61,8 +61,6 @@ pub(crate) struct ServiceState {
     pub(crate) policies: BTreeMap<String, Map<String, Value>>,
     /// Scheduled policy replacements, by contract.
     pub(crate) next_policies: BTreeMap<String, NextPolicy>,
-    /// Whether the caller's profile is strict.
-    pub(crate) is_strict: bool,
 }
 
 /// Returns the errors, warnings and notes for one proposal's actions.
@@ -147,7 +145,7 @@ impl fmt::Display for ProposalFinding {
 impl ServiceState {
     /// Fetches only the state that the actions affect, apart from policies, so most proposals need no requests.
     async fn read(actions: &[Action], service: &Service) -> client::Result<Self> {
-        let mut state = Self { is_strict: service.is_strict()?, ..Self::default() };
+        let mut state = Self::default();
         if has_action(actions, &["set_member"]) {
             state.members = unless_refused(service.members().await)?.unwrap_or_default();
         }

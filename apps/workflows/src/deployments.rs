@@ -82,8 +82,7 @@ pub async fn check_plan(
     let measurements = images.iter().map(|image| image.measurement.clone());
     let host_data = bindings.iter().chain(&replaced).map(|binding| binding.host_data.clone());
     service.trust_clean_rooms(None, measurements.chain(host_data).collect())?;
-    let is_strict = service.is_strict()?;
-    Ok(plan.check_guests(&GuestExpectation { images: &images, bindings: &bindings, replaced: &replaced, is_strict }))
+    Ok(plan.check_guests(&GuestExpectation { images: &images, bindings: &bindings, replaced: &replaced }))
 }
 
 /// Trusts a template's container policy if its `findings` leave no doubt, and returns them. A custom workload is trusted

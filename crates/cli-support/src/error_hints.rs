@@ -22,7 +22,7 @@ pub fn advice_for_error(error: &ClientError) -> Option<String> {
             ));
         }
         ClientError::NoProfile { name, .. } => {
-            return Some(format!(". To create it, run `cgs login {name} --strict --url … --service-cert …`"));
+            return Some(format!(". To create it, run `cgs login {name} --url … --service-cert …`"));
         }
         ClientError::Refused { code, .. } => error.cause().map_or_else(|| advice_for_code(code), advice_for_cause),
         _ => return None,

@@ -38,7 +38,6 @@ pub struct Expectations<'a> {
     /// The constitution bundled with this client.
     pub constitution: &'a str,
     /// The member's invitation. Without it, the invitation that the profile keeps is used until the member is active.
-    /// A difference from that invitation is a failure for a strict profile, and otherwise a warning.
     pub invitation: Option<&'a Invitation>,
     /// Hex-encoded SHA-256 hash of the only executable to accept.
     pub build: Option<&'a str>,
@@ -134,7 +133,7 @@ impl Service {
     /// Like [`Self::activate`], with the member's choices, and with a result that includes the gate's warnings.
     ///
     /// # Errors
-    /// See [`Self::activate`] and [`Self::acknowledge_confirming`]. A strict profile must first have
+    /// See [`Self::activate`] and [`Self::acknowledge_confirming`]. The profile must first have
     /// [recorded](Self::record_verification) the verification of `judged`.
     pub async fn activate_with(
         &self,
@@ -275,12 +274,10 @@ async fn assess_without_verifiers(
     let AssessedState { facts, constitution, members, judged } = state?;
     let report = report?;
     let shipped = constitution == expectations.constitution;
-    let is_strict = service.is_strict()?;
     let is_active =
         (members.iter()).any(|member| Some(member.id.as_str()) == service.calling_member() && member.is_active());
     let kept = (service.gate_state()?.invitation).filter(|_| expectations.invitation.is_none() && !is_active);
-    let expectations =
-        Expectations { invitation: expectations.invitation.or(kept.as_ref().filter(|_| is_strict)), ..expectations };
+    let expectations = Expectations { invitation: expectations.invitation.or(kept.as_ref()), ..expectations };
     let mut findings = findings::run_checks(
         service.connection(),
         &facts,
@@ -290,14 +287,8 @@ async fn assess_without_verifiers(
         &trusted,
         crate::now(),
     )?;
-    if let Some(invitation) = kept.as_ref().filter(|_| !is_strict) {
-        let compared =
-            findings::compare_invitation(invitation, service.connection(), &judged, service.calling_member())?;
-        let differences = compared.into_iter().filter(|finding| finding.level == Level::Failure);
-        findings.extend(differences.map(|finding| Finding::new(Level::Warning, finding.what, finding.text)));
-    }
     let names = Names::new(&members);
-    findings.extend(custody::findings(&report, &names, is_strict));
+    findings.extend(custody::findings(&report, &names));
     let upcoming = report.quorums.after_activation.as_ref();
     let threshold = upcoming.map_or(judged.recovery_threshold, |quorum| quorum.threshold);
     findings.push(shares::check_recovery_threshold(&Judged { recovery_threshold: threshold, ..judged.clone() }));

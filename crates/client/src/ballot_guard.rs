@@ -11,8 +11,8 @@ use serde::Deserialize;
 use crate::{
     Action, Ballot, ClientError, Result, Service,
     custody::{
-        Condition, EVERY_CONTRACT, RiskFinding, changes_membership, collects_warnings, proposed_policies, replaced_in,
-        replay_risk, rule_risks, unchecked,
+        Condition, EVERY_CONTRACT, RiskFinding, changes_membership, proposed_policies, replaced_in, replay_risk,
+        require_acceptance, rule_risks, unchecked,
     },
     pin::Fork,
     same_copy,
@@ -99,14 +99,10 @@ impl Service {
     /// signed, so call it only to fail before the proposal is created.
     ///
     /// # Errors
-    /// For a strict profile, [`ClientError::Blocked`] unless the call runs
-    /// [with](crate::custody::with_gate) an acceptance of every [risk](Self::ballot_risks), or any error that prevents
-    /// the check. Other callers receive the risks as warnings.
+    /// [`ClientError::Blocked`] unless the call runs [with](crate::custody::with_gate) an acceptance of every
+    /// [risk](Self::ballot_risks), or any error that prevents the check.
     pub async fn check_vote_for(&self, actions: &[Action]) -> Result<()> {
-        match self.ballot_risks(actions).await {
-            Err(_) if !self.is_strict()? => Ok(()),
-            risks => self.require_acceptance(risks?),
-        }
+        require_acceptance(self.ballot_risks(actions).await?)
     }
 
     /// Checks the JSON `payload` of a ballot that is about to be signed. Any ballot script may be a vote in favour.
@@ -119,16 +115,12 @@ impl Service {
     ) -> Pin<Box<dyn Future<Output = Result<()>> + Send + 'a>> {
         Box::pin(async move {
             let ballot = serde_json::from_str(payload).map(|BallotPayload { ballot }| Ballot::from_script(ballot));
-            let is_strict = self.is_strict()?;
-            if matches!(ballot, Ok(Ballot::Reject)) || !(is_strict || collects_warnings()) {
+            if matches!(ballot, Ok(Ballot::Reject)) {
                 return Ok(());
             }
-            let (actions, risks) = match self.proposal_risks(proposal).await {
-                Err(_) if !is_strict => return Ok(()),
-                found => found?,
-            };
+            let (actions, risks) = self.proposal_risks(proposal).await?;
             let broken = Condition::broken_by(&risks);
-            self.require_acceptance(risks)?;
+            require_acceptance(risks)?;
             for condition in broken {
                 if condition == Condition::CleanRoom {
                     for (id, _) in proposed_policies(&actions) {

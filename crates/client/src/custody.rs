@@ -1,8 +1,7 @@
 //! Who can obtain a deposited secret, and the gate that checks this before anything is sent (D63).
 //!
-//! [`Service::check_deposit`](crate::Service::check_deposit) runs before every secret, grant and sealed text. A strict
-//! profile refuses the deposit until its owner has accepted each [`Risk`] that was found. Every other caller receives the
-//! same findings as warnings, through [`with_gate`].
+//! [`Service::check_deposit`](crate::Service::check_deposit) runs before every secret, grant and sealed text. It refuses
+//! the deposit until the owner has accepted each [`Risk`] that was found.
 //!
 //! An acceptance covers only the [causes](RiskFinding::causes) that existed when it was given, so a later weakening
 //! needs a new acceptance.
@@ -40,7 +39,7 @@ pub(crate) use clean_rooms::{proposed_policies, replaced_in};
 pub use consortium::{Means, SoleDecryptor};
 pub use constitutions::is_released_constitution;
 pub use finding::{Concern, Refusal, RiskFinding};
-pub(crate) use gate::collects_warnings;
+pub(crate) use gate::require_acceptance;
 pub use gate::{Clearance, RiskOwner, with_gate, with_risk_owner};
 pub(crate) use guarantee::EVERY_CONTRACT;
 pub use guarantee::{Condition, Guarantee};

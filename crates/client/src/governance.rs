@@ -113,8 +113,7 @@ impl Service {
         ClientError::check_public(payload)?;
         ClientError::check_public(reason.unwrap_or_default().as_bytes())?;
         // Ballots and withdrawals contain a proposal ID, which already depends on the service's ledger (D86).
-        let is_bound = kind == PROPOSAL_TYPE && self.is_strict()?;
-        let service_key = is_bound.then(|| service_key_digest(self.connection().service()));
+        let service_key = (kind == PROPOSAL_TYPE).then(|| service_key_digest(self.connection().service()));
         let message = self
             .connection()
             .identity()?
@@ -160,11 +159,11 @@ impl Service {
         Ok(answer.json::<StateDigestResponse>("the state digest")?.state_digest)
     }
 
-    /// Acknowledges a state digest, which makes an Accepted member Active.
+    /// Acknowledges a state digest.
     ///
     /// # Errors
-    /// Returns [`ClientError::Blocked`] if the profile is strict and the member is not yet active, because that
-    /// requires [`Self::activate`].
+    /// Returns [`ClientError::Blocked`] if the member is not yet active, because that requires
+    /// [`Self::activate`].
     pub async fn acknowledge(&self, state_digest: &str) -> Result<()> {
         self.check_not_activating().await?;
         let payload = json!({ "stateDigest": state_digest }).to_string();

@@ -154,11 +154,9 @@ pub enum InboxKind {
     StaleKey,
     /// The service's token keys differ from those that the caller's key service or storage trusts.
     TokenKeys,
-    /// The caller's profile only warns about unsafe deposits, and can be made strict.
-    StrictProfile,
     /// The custody chain, the caller's deposits or the stale keys could not be checked.
     Custody,
-    /// The caller has not confirmed its recovery key, which can stop the deposits of strict profiles.
+    /// The caller has not confirmed its recovery key, which can stop the other members' deposits.
     RecoveryKey,
     /// An owner has rejected a job that the caller proposed.
     JobRejection,
@@ -225,7 +223,6 @@ impl InboxItem {
             InboxKind::WithheldDeposit => format!("policy show {contract}"),
             InboxKind::Pause => format!("data remove {contract} {id}"),
             InboxKind::TokenKeys => format!("data setup {contract}"),
-            InboxKind::StrictProfile => "profile strict".into(),
             InboxKind::Removal => format!("proposal show {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id)),
         }
     }

@@ -42,8 +42,8 @@
 //!   (`Service::sign`), every recovery share and every move to another service identity.
 //! - Every request that gives consent or stores a secret carries a `Precondition`. A retry keeps the same precondition,
 //!   and a request that fails its precondition is never resent.
-//! - No byte of a secret, grant or sealed text is sent before the deposit gate has run. A strict profile refuses, and
-//!   any other profile returns the same findings as warnings (`custody::with_gate`).
+//! - No byte of a secret, grant or sealed text is sent before the deposit gate has run, and the owner has
+//!   accepted each risk that it found (`custody::with_gate`).
 //! - A profile records a rollback before it discards its pinned receipt, and reports the rollback to the service before
 //!   it signs any confirmation (`recovery::rollback`). The record is kept until the member confirms its consents.
 //! - A profile keeps a withdrawal from before it is sent until a pinned receipt covers it, and sends it again before it
@@ -161,7 +161,7 @@ pub use request_filter::{RequestFilter, with_request_filter};
 pub use service::{PinPolicy, Service};
 pub use shared_reads::with_shared_reads;
 pub use signer::{ExternalKey, KeyReference, SignerError};
-pub use token_keys::{OutdatedTokenKeys, TokenKeys};
+pub use token_keys::{OutdatedTokenKeys, TokenKeys, check_token_key_source};
 pub use types::{
     AppVersion, Contract, ContractState, Deployment, HistoricalState, Member, Network, NodeState, Proposal, Quote,
     Resume, ServiceConfiguration, ServiceInfo, Vote,

@@ -198,7 +198,7 @@ impl Profiles {
                 self.retain_binding(name, &before)?;
                 // The profile now refers to a different service, which may be a recovered copy that lacks the pinned
                 // transaction. Record a possible rollback before discarding the pinned receipt.
-                self.rollback_file(name)?.record(false)?;
+                self.rollback_file(name)?.record()?;
                 self.pin_file(name)?.forget()?;
                 self.forget(name, SERVICE_FILE)?;
                 self.forget_gate_state(name)?;

@@ -227,7 +227,7 @@ impl Service {
     /// `ServiceNotResuming` if the signature is no longer needed.
     pub async fn witness_resume(&self, checked: &Checked) -> Result<Signatures> {
         if let Some(file) = self.rollback_file().filter(|_| checked.last_seen.is_none()) {
-            file.record(false)?;
+            file.record()?;
         }
         self.deliver_withdrawals_to_restart(&checked.status.statement.nonce).await?;
         self.report_rollback().await?;

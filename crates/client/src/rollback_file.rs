@@ -11,10 +11,6 @@ use crate::{Result, files, pin::Pin};
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RollbackNote {
-    /// Whether to ask the service to withhold the member's data even if the service is not waiting for this member to
-    /// confirm a restart or recovery. Set if the pinned receipt was discarded to follow a recovery, or if the rollback
-    /// has been reported before.
-    pub(crate) needs_hold: bool,
     /// Key ID of the service to which the rollback was last reported. If a recovery is started again, the new service
     /// has a different key, so this ID no longer matches.
     pub(crate) reported_to: Option<String>,
@@ -41,20 +37,14 @@ impl RollbackFile {
 
     /// Records a rollback that has yet to be reported. Call this before discarding the pinned receipt, since a member
     /// agent may share the profile.
-    pub(crate) fn record(&self, is_recovery: bool) -> Result<()> {
+    pub(crate) fn record(&self) -> Result<()> {
         let earlier = self.read().ok().flatten().unwrap_or_default();
-        let is_pending = earlier.is_new || earlier.reported_to.is_none();
-        self.write(&RollbackNote {
-            needs_hold: is_recovery || (earlier.needs_hold && is_pending),
-            reported_to: earlier.reported_to,
-            is_new: true,
-            hold: None,
-        })
+        self.write(&RollbackNote { reported_to: earlier.reported_to, is_new: true, hold: None })
     }
 
     /// Records a rollback during an ongoing recovery, preserving the record of any report already made to that service.
     pub(crate) fn record_in_recovery(&self) -> Result<()> {
-        self.write(&RollbackNote { needs_hold: true, hold: None, ..self.read().ok().flatten().unwrap_or_default() })
+        self.write(&RollbackNote { hold: None, ..self.read().ok().flatten().unwrap_or_default() })
     }
 
     pub(crate) fn remove(&self) -> Result<()> {

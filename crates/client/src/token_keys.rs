@@ -59,6 +59,20 @@ impl TokenKeys {
     }
 }
 
+/// Checks that the owner accepts that its services fetch token signing keys from `source`, which it does not control.
+///
+/// # Errors
+/// [`ClientError::Blocked`] unless the call runs [with](crate::custody::with_gate) an acceptance of `sole-decryptor`.
+pub fn check_token_key_source(source: &str) -> Result<()> {
+    let text = format!(
+        "your services would fetch the token signing keys from {source}. Whoever controls the responses, for example \
+         with an old disk of the service, can sign in to your services as a clean room. Vault can store the keys \
+         instead, and `cgs data setup --host-keys DIR` writes a key set for an issuer URL that you control"
+    );
+    let finding = RiskFinding::caused_by(Concern::SoleDecryptor, text, [format!("token-keys:{source}")]);
+    crate::custody::require_acceptance(vec![finding])
+}
+
 impl Service {
     /// Runs the [deposit gate](Self::check_deposit) for a contract, and returns the token signing keys of the same copy
     /// of the service. Whoever holds one of these keys can sign in to the services that trust it.
@@ -73,27 +87,6 @@ impl Service {
             Some(known) if known != reported => Err(ClientError::Forked { fork: Fork::OtherCopy { known, reported } }),
             _ => TokenKeys::parse(key_set),
         }
-    }
-
-    /// Checks that the owner accepts that its services fetch token signing keys from the URLs in `sources`, which it
-    /// does not control.
-    ///
-    /// # Errors
-    /// [`ClientError::Blocked`] for a strict profile, unless the call runs [with](crate::custody::with_gate) an
-    /// acceptance of `sole-decryptor`.
-    pub fn check_token_key_sources(&self, sources: &[&str]) -> Result<()> {
-        if sources.is_empty() {
-            return Ok(());
-        }
-        let text = format!(
-            "your services would fetch the token signing keys from {}. Whoever controls the responses, for example \
-             with an old disk of the service, can sign in to your services as a clean room. A strict profile stores \
-             the keys in Vault instead, and `cgs data setup --host-keys DIR` writes a key set for an issuer URL that \
-             you control",
-            sources.join(" and ")
-        );
-        let causes = sources.iter().map(|source| format!("token-keys:{source}"));
-        self.require_acceptance(vec![RiskFinding::caused_by(Concern::SoleDecryptor, text, causes)])
     }
 
     /// Records in the profile that the owner's services for a contract trust exactly `keys`.

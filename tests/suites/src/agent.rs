@@ -24,6 +24,9 @@ pub struct Agent {
 }
 
 impl Agent {
+    /// An environment variable with which commands can read the key that the agent stores.
+    pub const PASSPHRASE: (&'static str, &'static str) = ("CGS_PASSPHRASE", "a made-up passphrase");
+
     /// Starts an agent with additional arguments and environment variables, and waits until it responds.
     ///
     /// # Errors
@@ -87,6 +90,18 @@ impl Agent {
         let fields = [&endpoint, &certificate].map(String::as_str);
         let fields = fields.iter().chain(identity).flat_map(|field| ["--form", field]);
         self.curl("/configure", &fields.collect::<Vec<_>>())?.expect_status(200).map(drop)
+    }
+
+    /// Verifies the configured service in the agent's own profile, and accepts the `risks`. The agent must have been
+    /// started with [`Self::PASSPHRASE`].
+    ///
+    /// # Errors
+    /// Fails unless the verification passes.
+    pub fn verify(&self, risks: &[&str]) -> Result<()> {
+        let mut command = Command::new(cgs_binary());
+        command.envs([Self::PASSPHRASE]).arg("--profile-dir").arg(self.directory.join("profiles/.agent/services"));
+        command.args(["service", "verify"]).args(risks.iter().flat_map(|risk| ["--accept", risk]));
+        run(&mut command)?.expect_success("cgs service verify").map(drop)
     }
 
     /// Sends a request to the agent, with a JSON body or an empty body.

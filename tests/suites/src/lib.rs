@@ -47,8 +47,8 @@ pub use test_support::{node::NodeProcess, ports::reserve_port, wait::wait_for_te
 pub use tokens::TokenKey;
 pub use tools::{
     ChildGuard, PROGRAM_TIMEOUT, ProgramOutput, audit_report, cgs, cgs_binary, copy_directory, evidence, launched_by,
-    node_binary, python, read_ledger_with_ccf, recompute, repository, run, run_with_ccf, run_with_statements, scratch,
-    sidecar_binary, simulated_guest_binary, target_directory,
+    node_binary, python, read_ledger_with_ccf, recompute, repository, run, run_accepting, run_with_ccf,
+    run_with_statements, scratch, sidecar_binary, simulated_guest_binary, target_directory, wary_cgs,
 };
 pub use world::World;
 

@@ -58,12 +58,36 @@ pub fn launched_by(launcher: &[OsString], program: &Path) -> Command {
     command
 }
 
-/// Runs a `cgs` command with `profiles` as the profile directory.
+/// Runs a `cgs` command with `profiles` as the profile directory, and [accepts its risks](run_accepting).
 ///
 /// # Errors
 /// See [`run`].
 pub fn cgs(profiles: &Path, arguments: &[&str]) -> Result<ProgramOutput> {
+    run_accepting(Command::new(cgs_binary()).arg("--profile-dir").arg(profiles).args(arguments))
+}
+
+/// Like [`cgs`], but accepts only the risks that `arguments` name.
+///
+/// # Errors
+/// See [`run`].
+pub fn wary_cgs(profiles: &Path, arguments: &[&str]) -> Result<ProgramOutput> {
     run(Command::new(cgs_binary()).arg("--profile-dir").arg(profiles).args(arguments))
+}
+
+/// Runs a `cgs` command. If it refuses because of risks, runs it again with the options that it suggests.
+///
+/// # Errors
+/// See [`run`].
+pub fn run_accepting(command: &mut Command) -> Result<ProgramOutput> {
+    let mut accepted = Vec::new();
+    loop {
+        let output = run(command)?;
+        let options = test_support::risks::suggested_options(&output.stderr, &mut accepted);
+        if output.code == 0 || options.is_empty() {
+            return Ok(output);
+        }
+        command.args(options);
+    }
 }
 
 /// A child process that is killed when the guard is dropped.

@@ -137,7 +137,13 @@ async fn uploaded_identity_survives_restart_and_is_stored_encrypted() -> Result<
 #[tokio::test]
 async fn invalid_settings_are_rejected_and_change_nothing() -> Result<()> {
     let stage = AgentFixture::start("agent-settings").await?;
-    let agent = stage.member_agent(&[])?;
+    let agent = stage.agent(&[], &[])?;
+    let answer = agent.curl("/configure", &["--form", "AuthMode=LocalIdp"])?.expect_status(400)?;
+    assert!(body_text(&answer).contains("start the agent with LOCAL_IDP_ENDPOINT"), "{answer:?}");
+    for _ in 0..2 {
+        agent.configure_member(&stage.node, stage.consortium.first())?;
+    }
+    assert!(agent.configure_member(&stage.node, &stage.consortium.members[1]).is_err());
     let shown = agent.ask("GET", "/show", None)?.json()?;
     let [first, second] = [&stage.consortium.members[0], &stage.consortium.members[1]];
     let file = |field: &str, path: &Path| format!("{field}=@{}", path.display());
@@ -158,10 +164,9 @@ async fn invalid_settings_are_rejected_and_change_nothing() -> Result<()> {
             "Only one of AuthMode/SigningCertPemFile/SigningCertId must be specified",
         ),
         (vec!["AuthMode=FromAuthHeader"], "Invalid AuthMode value 'FromAuthHeader'."),
-        (
-            vec!["AuthMode=LocalIdp"],
-            "AuthMode LocalIdp requires an identity provider: start the agent with LOCAL_IDP_ENDPOINT",
-        ),
+        (vec!["AuthMode=LocalIdp", endpoint, service], "This agent already has a service"),
+        (vec![certificate, key], "This agent already has a service"),
+        (vec![certificate, key, "CcfEndpoint=https://127.0.0.1:1", service], "This agent already has a service"),
         (vec![certificate], "No signing key file was uploaded."),
         (vec![certificate, other_key], "SigningKeyPemFile cannot be used"),
         (vec![certificate, no_key], "SigningKeyPemFile cannot be used"),
@@ -338,9 +343,8 @@ async fn agent_discovers_service_certificate() -> Result<()> {
     let node =
         MockJsonServer::responding_with(&json!({"platform": "snp", "report": null, "reportDataPayload": payload}))
             .await?;
-    let agent = stage.agent(&[], &[])?;
     let member = stage.consortium.first();
-    let configure = |host_data: &str, constitution: &str, application: &str| {
+    let configure = |agent: &Agent, host_data: &str, constitution: &str, application: &str| {
         let discovery = json!({
             "CertificateDiscoveryEndpoint": format!("http://127.0.0.1:{}/report", node.port),
             "HostData": [host_data],
@@ -355,10 +359,13 @@ async fn agent_discovers_service_certificate() -> Result<()> {
         let discovery = format!("ServiceCertDiscovery={discovery}");
         agent.curl("/configure", &["--form", &cert, "--form", &key, "--form", &endpoint, "--form-string", &discovery])
     };
-    assert_eq!(error_code(configure(&"0".repeat(64), "", "")?, 502)?, "ServiceNotProven");
-    assert_eq!(error_code(configure(ALLOW_ALL, "sha256:2", "sha256:2")?, 502)?, "ServiceNotProven");
+    let refused = configure(&stage.agent(&[], &[])?, ALLOW_ALL, "sha256:1", "sha256:2")?.expect_status(400)?;
+    assert!(body_text(&refused).contains("--allow-discovery"), "{refused:?}");
+    let agent = stage.agent(&["--allow-discovery"], &[])?;
+    assert_eq!(error_code(configure(&agent, &"0".repeat(64), "", "")?, 502)?, "ServiceNotProven");
+    assert_eq!(error_code(configure(&agent, ALLOW_ALL, "sha256:2", "sha256:2")?, 502)?, "ServiceNotProven");
     agent.ask("GET", "/show", None)?.expect_status(500)?;
-    configure(ALLOW_ALL, "sha256:1", "sha256:2")?.expect_status(200)?;
+    configure(&agent, ALLOW_ALL, "sha256:1", "sha256:2")?.expect_status(200)?;
     let shown = agent.ask("GET", "/show", None)?.expect_status(200)?.json()?;
     assert_eq!(shown["serviceCert"], certificate);
     assert_eq!(shown["serviceCertDiscovery"]["hostData"], json!([ALLOW_ALL]));
@@ -367,8 +374,8 @@ async fn agent_discovers_service_certificate() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn d115_strict_agent_refuses_discovery() -> Result<()> {
-    let stage = AgentFixture::start("agent-strict-discovery").await?;
+async fn d115_agent_refuses_discovery_unless_it_is_allowed() -> Result<()> {
+    let stage = AgentFixture::start("agent-refused-discovery").await?;
     let certificate = std::fs::read_to_string(stage.node.service_certificate())?;
     let payload = STANDARD.encode(json!({"serviceCert": certificate}).to_string());
     let node = MockJsonServer::responding_with(&json!({"reportDataPayload": payload})).await?;
@@ -377,20 +384,15 @@ async fn d115_strict_agent_refuses_discovery() -> Result<()> {
     let discovery = format!("x-ms-service-cert-discovery: {}", STANDARD.encode(discovery.to_string()));
 
     let profiles = stage.directory.join("agent/profiles");
-    let log_in = |options: &[&str]| {
-        let login = stage.node.log_in(&profiles, "ada", stage.consortium.first(), options)?;
-        login.expect_success("cgs login")
-    };
-    log_in(&[])?;
-    let agent = stage.agent(&["--profile", "ada"], &[])?;
+    stage.node.log_in(&profiles, "ada", stage.consortium.first(), &[])?.expect_success("cgs login")?;
     let endpoint = format!("x-ms-ccf-endpoint: {}", stage.node.url());
-    let ask = |header: &str| agent.curl("/network/show", &["--header", &endpoint, "--header", header]);
-    ask(&discovery)?.expect_status(200)?;
+    let ask = |agent: &Agent, header: &str| agent.curl("/network/show", &["--header", &endpoint, "--header", header]);
+    ask(&stage.agent(&["--profile", "ada", "--allow-discovery"], &[])?, &discovery)?.expect_status(200)?;
 
     // The refusal also covers a service that the agent has already discovered.
-    log_in(&["--strict"])?;
-    assert_eq!(error_code(ask(&discovery)?, 400)?, "DiscoveryRefused");
-    ask(&format!("x-ms-service-cert: {}", STANDARD.encode(certificate)))?.expect_status(200)?;
+    let agent = stage.agent(&["--profile", "ada"], &[])?;
+    assert_eq!(error_code(ask(&agent, &discovery)?, 400)?, "DiscoveryRefused");
+    ask(&agent, &format!("x-ms-service-cert: {}", STANDARD.encode(certificate)))?.expect_status(200)?;
     Ok(())
 }
 
@@ -405,6 +407,40 @@ async fn agent_uses_identity_from_profile() -> Result<()> {
     propose(&agent)?.expect_status(200)?;
     let answer = agent.curl("/configure", &["--form", "AuthMode=MsLogin"])?.expect_status(400)?;
     assert!(body_text(&answer).contains("uses the profile ada"), "{answer:?}");
+    agent.configure_member(&stage.node, member)
+}
+
+#[tokio::test]
+async fn agent_activates_its_member_only_after_a_verification() -> Result<()> {
+    let stage = AgentFixture::start("agent-activation").await?;
+    let invited = Member::create(&stage.directory, "invited")?;
+    let admission = action("set_member", &json!({"cert": std::fs::read_to_string(&invited.certificate_file)?}));
+    stage.consortium.pass(&stage.node.api(None)?, &[admission]).await?;
+    let agent = stage.agent(&[], &[Agent::PASSPHRASE])?;
+    agent.configure_member(&stage.node, &invited)?;
+    let activate = || agent.ask("POST", "/members/statedigests/ack", None);
+    let refused = activate()?.expect_status(403)?;
+    assert!(body_text(&refused).contains("/ui/start"), "{refused:?}");
+    agent.verify(&["virtual-platform"])?;
+    activate()?.expect_status(200)?;
+    let members = agent.ask("GET", "/members", None)?.json()?;
+    let is_active = |member: &Value| member["memberId"] == invited.id && member["status"] == "Active";
+    assert!(members["value"].as_array().is_some_and(|all| all.iter().any(is_active)), "{members:#}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn d2_refused_vote_of_service_deploy_names_the_withdrawal() -> Result<()> {
+    let stage = AgentFixture::start("agent-deploy").await?;
+    let agent = stage.member_agent(&[])?;
+    let in_force = stage.node.api(None)?.get("/gov/service/constitution?api-version=2024-07-01").await?;
+    let rules = format!("{}\n// amended\n", body_text(&in_force.expect_status(200)?));
+    let proposal = json!({"actions": [action("set_constitution", &json!({"constitution": rules}))]});
+    let made = agent.ask("POST", "/proposals/create", Some(&proposal))?.expect_status(200)?.json()?;
+    let id = made["proposalId"].as_str().ok_or("no proposal ID")?;
+    let refused = agent.ask("POST", &format!("/proposals/{id}/ballots/vote_accept"), None)?.expect_status(403)?;
+    let said = body_text(&refused);
+    assert!(said.contains(&format!("withdraw --proposal-id {id}")) && said.contains("built into"), "{said}");
     Ok(())
 }
 

@@ -32,7 +32,7 @@ fn log_in(node: &Node, keys: &KeyFolder, profile: &str, more: &[&str]) -> Result
 }
 
 fn verify(node: &Node, profile: &str) -> Result<(i32, Value)> {
-    let command = ["--profile", profile, "service", "verify", "--output", "json"];
+    let command = ["--profile", profile, "service", "verify", "--accept", "unproven-custody", "--output", "json"];
     let said = cgs(&node.directory().join("profiles"), &command)?;
     let assessment = serde_json::from_str(&said.stdout).map_err(|why| format!("{why}: {said:?}"))?;
     Ok((said.code, assessment))

@@ -14,7 +14,10 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use suites::{NodeProcess, ProgramOutput, Result, Settings, cgs_binary, chunks, node_binary, recompute, run, scratch};
+use suites::{
+    NodeProcess, ProgramOutput, Result, Settings, cgs_binary, chunks, node_binary, recompute, run, run_accepting,
+    scratch,
+};
 
 const MEMBERS: [&str; 3] = ["ada", "birch", "cedar"];
 const WAIT_TIMEOUT: Duration = Duration::from_secs(150);
@@ -42,7 +45,7 @@ impl Years {
     /// copied from `next:` lines.
     fn try_run(&self, line: &str) -> Result<ProgramOutput> {
         let words = line.strip_prefix("cgs ").unwrap_or(line).split_whitespace();
-        run(self.command(cgs_binary()).args(words))
+        run_accepting(self.command(cgs_binary()).args(words))
     }
 
     fn run_ok(&self, line: &str) -> Result<String> {

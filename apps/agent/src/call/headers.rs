@@ -27,9 +27,23 @@ impl Inner {
         let workspace = self.workspace();
         let link = match header_text(headers, ENDPOINT)? {
             None => workspace.service.clone(),
-            Some(url) => Some(workspace.link_to(&self.home.services(), target(headers, url)?).await?),
+            Some(url) => {
+                let target = target(headers, url)?;
+                self.check_discovery(&target)?;
+                Some(workspace.link_to(&self.home.services(), target).await?)
+            }
         };
         Ok(Upstream::new(link, workspace.caller.clone(), forwarded))
+    }
+
+    /// Refuses certificate discovery unless the agent's owner has allowed it.
+    pub(crate) fn check_discovery(&self, target: &Target) -> Result<(), Failure> {
+        if target.discovery.is_some() && !self.allows_discovery {
+            let message = "With certificate discovery, a host could substitute its own service. Provide the service \
+                           certificate instead, or start the agent with --allow-discovery.";
+            return Err(Failure::invalid("DiscoveryRefused", message));
+        }
+        Ok(())
     }
 }
 

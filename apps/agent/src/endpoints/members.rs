@@ -1,12 +1,14 @@
 //! Endpoints for members and their acknowledgements.
 
-use client::{Answer, MemberRequest, custody::Acknowledge};
+use client::{MemberRequest, custody::Acknowledge};
 use serde_json::{Value, json};
 
 use crate::{
     call::Call,
     reply::{EndpointResult, Failure, Reply},
 };
+
+const VERIFY: &str = "To verify the service and become active, open the agent's page /ui/start.";
 
 /// Lists all members. Missing `memberData` is returned as an empty object, because clients access its fields without a
 /// null check.
@@ -25,26 +27,28 @@ pub(super) async fn list_members(call: Call) -> EndpointResult {
 }
 
 pub(super) async fn update_state_digest(call: Call) -> EndpointResult {
-    Ok(Reply::json(&updated_state_digest(&call).await?))
+    Ok(Reply::json(&call.upstream.submit(MemberRequest::StateDigest).await?))
 }
 
-async fn updated_state_digest(call: &Call) -> Result<Answer, Failure> {
-    call.upstream.submit(MemberRequest::StateDigest).await
-}
-
-/// Acknowledges the current service state, which activates the member.
+/// Acknowledges the current service state. It activates a member only in the state that the profile has verified.
 pub(super) async fn acknowledge(call: Call) -> EndpointResult {
-    call.upstream.require_member()?;
-    // The typed client refuses to activate the member of a strict profile without a passed verification.
-    if call.upstream.link()?.is_strict()? {
-        let signing = call.upstream.signed(|service| async move {
-            let digest = service.update_state_digest().await?;
-            service.acknowledge_confirming(&digest, &Acknowledge::default()).await
-        });
-        let (signed, written) = client::with_writes(Box::pin(signing)).await;
-        return signed.map(|_| Reply::written(written.last().copied()));
+    let me = call.upstream.require_member()?;
+    let signing = call.upstream.signed(|service| async move {
+        let options = Acknowledge::default();
+        let is_active = service.members().await?.iter().any(|member| member.id == me && member.is_active());
+        if let Some(judged) = service.verified_state()?.filter(|_| !is_active) {
+            return service.activate_with(&judged, &options).await;
+        }
+        let digest = service.update_state_digest().await?;
+        service.acknowledge_confirming(&digest, &options).await.map(Ok)
+    });
+    let (signed, written) = client::with_writes(Box::pin(signing)).await;
+    match signed.map_err(|why| why.with_remedy(VERIFY))? {
+        Ok(_) => Ok(Reply::written(written.last().copied())),
+        Err(changes) => {
+            let changes = changes.join("; ");
+            let message = format!("The service has changed since you verified it: {changes}. {VERIFY}");
+            Err(Failure::new(409, "ChangedSinceVerification", message))
+        }
     }
-    let digest = updated_state_digest(&call).await?.text("the state digest")?;
-    let request = MemberRequest::Acknowledgement(&digest);
-    Ok(Reply::empty(&call.upstream.submit(request).await?))
 }

@@ -88,7 +88,12 @@ pub(super) async fn cast(call: &Call, proposal: &str, ballot: &Value) -> Result<
             return Err(Failure::invalid("CopyMismatch", message));
         }
     }
-    call.upstream.ballot(proposal, ballot).await
+    call.upstream.ballot(proposal, ballot).await.map_err(|why| {
+        why.with_remedy(&format!(
+            "To review the risks and vote, open the agent's page /ui/proposals/{proposal}.{}",
+            hosted_app::withdrawal_advice(proposal).unwrap_or_default()
+        ))
+    })
 }
 
 /// Returns each member's vote on a proposal: `accepted`, `rejected`, or the script of a custom ballot.

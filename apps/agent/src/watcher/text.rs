@@ -341,7 +341,6 @@ fn kind_label(item: &InboxItem) -> &'static str {
         InboxKind::WithheldDeposit => "withheld secret",
         InboxKind::StaleKey => "stale key",
         InboxKind::TokenKeys => "token keys",
-        InboxKind::StrictProfile => "your profile",
         InboxKind::Upgrade => "an upgrade of the service",
         InboxKind::RecoveryKey => "your recovery key",
         InboxKind::Custody => "failed check",

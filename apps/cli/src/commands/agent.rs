@@ -43,9 +43,8 @@ pub(crate) enum AgentCommand {
 ///   az cleanroom governance proposal list
 ///   cgs agent serve --config portal.json               # run a portal
 ///
-/// Your own local programs do not need a token. Requests from websites and other machines are rejected,
-/// and with a strict profile, so are requests from other users. To admit other users, use --token-file.
-/// For other machines, also use --address.
+/// Your own local programs do not need a token. Requests from websites, other users and other machines
+/// are rejected. To admit other users, use --token-file. For other machines, also use --address.
 ///
 /// The agent also monitors the service. It reports rollbacks, and can notify people of new inbox items
 /// with --webhook or --reminders. See "Member agent" in the manual.
@@ -70,12 +69,16 @@ pub(crate) struct AgentArgs {
     /// Interval between checks of the service, in seconds
     #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     watch_interval: u64,
-    /// File containing the token that other machines, and with a strict profile other users, must present
+    /// File containing the token that other users and other machines must present
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// Require the token from local programs too (az cannot send a token)
     #[arg(long, requires = "token_file")]
     require_token: bool,
+    /// Let callers name a discovery endpoint instead of the service certificate. A host can then substitute its own
+    /// service at the first connection
+    #[arg(long, conflicts_with = "config")]
+    allow_discovery: bool,
     /// Directory in which the agent stores its identity and pinned receipts [default: next to the profiles]
     #[arg(long, value_name = "DIR")]
     directory: Option<PathBuf>,
@@ -184,6 +187,9 @@ impl AgentArgs {
             Some(name) => settings.for_profile(profiles.clone(), name.to_owned()),
             None => settings.for_newcomer(profiles.clone(), None),
         };
+        if self.allow_discovery {
+            settings = settings.allowing_discovery();
+        }
         if let Some(file) = &self.reminders {
             settings = settings.with_reminders(Reminders::read(file).map_err(agent_error)?);
         }

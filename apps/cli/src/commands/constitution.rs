@@ -73,7 +73,7 @@ pub(crate) struct DiffArgs {
 /// diff and the digest. If you do not pass a path, the constitution that ships with this cgs version
 /// is proposed. Accepting the proposal drops all other open proposals.
 ///
-/// A strict profile votes for a constitution that cgs never released only with --accept custom-rules.
+/// A vote for a constitution that cgs never released needs --accept custom-rules.
 ///
 ///   cgs constitution propose --vote
 ///   cgs constitution propose constitution.js --vote

@@ -150,7 +150,7 @@ pub(crate) enum DataCommand {
     /// Upload an encrypted file to your profile's store
     ///
     /// Replaces any object with the same name, and checks that the whole file arrived. If you have granted
-    /// that object with another key, or your profile is strict, the file gets a new name. A file that is
+    /// that object, the file gets a new name. A file that is
     /// not encrypted in the age format is refused. The command uses your own credentials: AWS_ACCESS_KEY_ID
     /// and AWS_SECRET_ACCESS_KEY or ~/.aws/credentials for S3, and your Azure sign-in for Azure Blob
     /// Storage.
@@ -164,9 +164,9 @@ pub(crate) enum DataCommand {
     /// same options as for `cgs data grant`. The command changes no service. Review the script, and run it
     /// as an administrator of those services. With --output json, the policies are also given as fields.
     ///
-    /// A strict profile runs the same checks as for a deposit, and stores the verified token signing keys
+    /// The command runs the same checks as for a deposit, and stores the verified token signing keys
     /// in Vault. Repeat the setup after the keys are rotated. AWS, Azure and MinIO fetch the keys from the
-    /// issuer URL, so a strict profile needs either --host-keys, if you control that URL, or --accept
+    /// issuer URL, so they need either --host-keys, if you control that URL, or --accept
     /// sole-decryptor.
     ///
     ///   cgs data setup trial > setup.sh

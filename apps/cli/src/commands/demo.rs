@@ -58,7 +58,7 @@ For the pilot, the web UI and simulated clean rooms, install the full cgs from t
 /// the result before it is released. When one member withdraws consent, the next key request is
 /// refused. Finally, the ledger is verified offline.
 ///
-/// The demo runs without a TEE and takes a few seconds. Its service and profiles are strict. It
+/// The demo runs without a TEE and takes a few seconds. It
 /// removes its files afterwards, unless you pass --dir or --keep.
 ///
 ///   cgs demo

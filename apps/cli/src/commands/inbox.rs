@@ -155,7 +155,6 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::Rehearsal => "run a drill:",
         InboxKind::ExposedDeposit | InboxKind::StaleKey => "replace:",
         InboxKind::TokenKeys => "update:",
-        InboxKind::StrictProfile => "recommended:",
         InboxKind::Custody => "verify:",
         InboxKind::SpareKeyInProfile => "move:",
         InboxKind::Pause => "remove or keep:",

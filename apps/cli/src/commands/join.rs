@@ -41,7 +41,7 @@ use crate::{
 ///
 ///   cgs join --name ada
 ///
-/// With the invitation that you receive, it creates a strict profile, verifies the service and your
+/// With the invitation that you receive, it creates a profile, verifies the service and your
 /// recovery key, shows the groups that could decrypt your deposits without you, and asks you to
 /// confirm. It then activates your membership, creates a spare key and runs a recovery drill. If it is
 /// interrupted, run it again.
@@ -175,7 +175,7 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
     };
     let mut joined = Ok(());
     let checks = Box::pin(async {
-        let login = LoginArgs::strict(&me.profile, me.credentials(), &invitation.url, None);
+        let login = LoginArgs::for_member(&me.profile, me.credentials(), &invitation.url, None);
         login::run_with(&login, Some(&invitation), &expected, &quiet).await?;
         let [_, recovery_key] = me.public_keys()?;
         context
@@ -196,7 +196,7 @@ async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
     context.show(&value, || {
         let next = format!("\nnext: {}", context.follow_up().command_as(&me.profile, "status"));
         format!(
-            "you are an active member of {}, with the strict profile {}{}",
+            "you are an active member of {}, with the profile {}{}",
             one_line(&invitation.url),
             me.profile,
             if args.review { "" } else { &next }

@@ -35,13 +35,13 @@ use warnings::{warn_if_anonymous, warn_if_secrets_readable};
 /// match --image, the --expect-* options or the invitation. If you provide none of them, cgs asks the
 /// service on first use which policy the members voted for, and checks the evidence against it.
 ///
-/// A strict profile refuses to join a service that it has not verified, or to send a key that others
-/// could obtain, until you accept the risk. Other profiles only warn. The profile keeps the invitation,
-/// and `cgs service verify` compares the service with it.
+/// cgs refuses to join a service that you have not verified, or to send a key that others could obtain,
+/// until you accept the risk. The profile keeps the invitation, and `cgs service verify` compares the
+/// service with it.
 ///
-///   cgs login ada --strict --url https://10.0.0.5:8080 --service-cert service_cert.pem \
+///   cgs login ada --url https://10.0.0.5:8080 --service-cert service_cert.pem \
 ///       --member-cert ada_cert.pem --member-key ada_privk.pem
-///   cgs login ada --strict --invitation invitation.json \
+///   cgs login ada --invitation invitation.json \
 ///       --member-cert ada_cert.pem --member-key ada_privk.pem
 ///
 /// With --image, cgs computes the expected launch measurement from a node image that you trust, and
@@ -50,7 +50,7 @@ use warnings::{warn_if_anonymous, warn_if_secrets_readable};
 /// new profile, and cgs obtains the certificate from the attested node. Further --image options with
 /// clean room images replace the ones that the profile trusts.
 ///
-///   cgs login ada --strict --url https://10.0.0.5:8080 --image node-0.4.0-amd64.guest.json \
+///   cgs login ada --url https://10.0.0.5:8080 --image node-0.4.0-amd64.guest.json \
 ///       --member-cert ada_cert.pem --member-key ada_privk.pem
 ///
 /// If the key is protected by a passphrase, each command prompts for it. In scripts, set
@@ -59,9 +59,9 @@ use warnings::{warn_if_anonymous, warn_if_secrets_readable};
 /// To use a key in a PKCS#11 token or Azure Key Vault, pass its URI. The certificate is read from the
 /// same place unless you pass --member-cert.
 ///
-///   cgs login ada --strict --url https://10.0.0.5:8080 --service-cert service_cert.pem \
+///   cgs login ada --url https://10.0.0.5:8080 --service-cert service_cert.pem \
 ///       --member-cert ada_cert.pem --member-key 'pkcs11:token=cgs;object=ada'
-///   cgs login ada --strict --invitation invitation.json \
+///   cgs login ada --invitation invitation.json \
 ///       --member-key https://ada.vault.azure.net/certificates/ada
 ///
 /// When you update an existing profile, any settings that you omit are kept. If the service has moved,
@@ -107,17 +107,14 @@ pub(crate) struct LoginArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["member_cert", "member_key"])]
     token_file: Option<PathBuf>,
     /// Replace an existing profile even if it is for a different service. This discards the profile's credentials
-    /// and node attestation requirements, except that a strict profile keeps its minimum firmware
+    /// and node attestation requirements, except for the minimum firmware
     #[arg(long)]
     replace: bool,
-    /// Make the profile strict. It stays strict at later logins
-    #[arg(long)]
-    strict: bool,
 }
 
 impl LoginArgs {
-    /// Returns the arguments for a member's strict profile. Without `service_cert`, the node must be attested.
-    pub(crate) fn strict(name: &str, member: [PathBuf; 2], url: &str, service_cert: Option<PathBuf>) -> Self {
+    /// Returns the arguments for a member's profile. Without `service_cert`, the node must be attested.
+    pub(crate) fn for_member(name: &str, member: [PathBuf; 2], url: &str, service_cert: Option<PathBuf>) -> Self {
         let [member_cert, member_key] = member.map(Some);
         Self {
             name: name.to_owned(),
@@ -125,7 +122,6 @@ impl LoginArgs {
             service_cert,
             member_cert,
             member_key,
-            strict: true,
             ..Self::default()
         }
     }
@@ -271,15 +267,15 @@ async fn create_profile(
     let nodes = match &profile.nodes {
         None => {
             let fetched = fetch_initial_node_policy(&profile, context).await.map_err(refused)?;
-            replacement_node_policy(args, fetched, replaced_policy, context)?
+            replacement_node_policy(args, fetched, replaced_policy)?
         }
-        known => updated_node_policy(args, known.clone(), replaced_policy, context)?,
+        known => updated_node_policy(known.clone(), replaced_policy, context),
     };
     let profile = Profile { nodes, ..profile.clone() };
     let (identity, profile) = args.identity(profile)?;
     let member = identity.as_ref().map(Identity::id);
     let service = Service::without_pin(profile.connection()?);
-    let may_be_unchecked = args.strict && is_new && member.is_some();
+    let may_be_unchecked = is_new && member.is_some();
     let confirmation =
         async { Ok::<_, ClientError>(may_be_unchecked && service.awaits_recovery_confirmation().await?) };
     let (answer, awaits_confirmation, members) = tokio::join!(service.network(), confirmation, service.members());
@@ -290,15 +286,11 @@ async fn create_profile(
     warn_if_anonymous(member, &profile, context);
     let profiles = context.profiles()?;
     let selected = profiles.current()?;
-    if args.strict {
-        // A new profile has seen nothing, so it cannot confirm that a recovery lost nothing (D88).
-        let is_unchecked = answer.is_ok() && awaits_confirmation?;
-        profiles.save_strict(&args.name, &profile)?;
-        if is_unchecked {
-            profiles.record_unchecked_recovery(&args.name)?;
-        }
-    } else {
-        profiles.save(&args.name, &profile)?;
+    // A new profile has seen nothing, so it cannot confirm that a recovery lost nothing (D88).
+    let is_unchecked = answer.is_ok() && awaits_confirmation?;
+    profiles.save(&args.name, &profile)?;
+    if is_unchecked {
+        profiles.record_unchecked_recovery(&args.name)?;
     }
     if let Some(invitation) = invitation {
         profiles.keep_invitation(&args.name, invitation)?;
@@ -307,19 +299,11 @@ async fn create_profile(
     if member.is_some() && answer.is_ok() && invitation.is_none() {
         register(&service, profiles, &args.name, context).await;
     }
-    let is_strict = profiles.is_strict(&args.name)?;
-    if !is_strict && member.is_some() {
-        context.note(format!(
-            "note: this profile is not strict, so it only warns about risks to your keys. To make it refuse, run: {}",
-            context.follow_up().command_as(&args.name, "profile strict")
-        ));
-    }
     profiles.set_trusted_programs(&args.name, &args.trusted_programs(given, earlier_programs))?;
     note_default_profile_change(context, selected.as_deref(), &args.name);
     let members = members.unwrap_or_default();
     let status = answer.map_or_else(|error| error.to_string(), |network| network.service_status);
-    let value =
-        json!({ "profile": args.name, "url": profile.url, "memberId": member, "service": status, "strict": is_strict });
+    let value = json!({ "profile": args.name, "url": profile.url, "memberId": member, "service": status });
     context.show(&value, || {
         let who = match (member, &profile.token_file) {
             (Some(id), _) => Names::new(&members).of(id).to_owned(),
@@ -372,7 +356,7 @@ async fn update_profile(args: &LoginArgs, url: &str, given: &TrustedPrograms, co
         service_certificate: before.service_certificate.clone(),
         member_certificate_file: certificate.or(before.member_certificate_file.clone()),
         member_key_file: key.or(before.member_key_file.clone()),
-        nodes: updated_node_policy(args, args.node_policy(given), before.nodes.clone(), context)?,
+        nodes: updated_node_policy(args.node_policy(given), before.nodes.clone(), context),
         token_file: absolute(args.token_file.as_deref())?.or(before.token_file.clone()),
     };
     if args.member_key.is_some() || args.token_file.is_some() {
@@ -407,13 +391,8 @@ async fn update_profile(args: &LoginArgs, url: &str, given: &TrustedPrograms, co
         }
     };
     profiles.set_trusted_programs(name, &programs)?;
-    if args.strict {
-        profiles.make_strict(name)?;
-    }
-    let is_strict = profiles.is_strict(name)?;
     note_default_profile_change(context, selected.as_deref(), name);
-    let value =
-        json!({ "profile": name, "url": profile.url, "memberId": member, "service": status, "strict": is_strict });
+    let value = json!({ "profile": name, "url": profile.url, "memberId": member, "service": status });
     context.show(&value, || {
         let next = context.follow_up().command_as(name, next);
         format!("profile {name} now uses {}\nservice: {status}\nnext: {next}", profile.url)

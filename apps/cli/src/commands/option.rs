@@ -36,7 +36,7 @@ pub(crate) enum OptionCommand {
     /// autoapprove-{constitution,jsapp,deploymentspec,deploymentinfo,cleanroompolicy}-proposal. The service
     /// option members-only-governance hides members, proposals and contracts from unauthenticated callers.
     ///
-    /// A strict profile votes for autoapprove-constitution-proposal only with --accept custom-rules.
+    /// A vote for autoapprove-constitution-proposal needs --accept custom-rules.
     ///
     ///   cgs option enable logging --contract trial --vote
     ///   cgs option enable autoapprove-cleanroompolicy-proposal --vote

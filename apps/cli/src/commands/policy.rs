@@ -226,8 +226,7 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
     // A replacement is a complete policy, so host data alone needs the remaining claims.
     let change = if wanted.is_host_data { wanted.change.with_default_claims() } else { wanted.change };
     let is_generated = args.claims.source.file.is_none();
-    let mut action =
-        nonce::secure(change, is_generated, &Map::new(), session, context.reporter())?.action(&args.contract);
+    let mut action = nonce::secure(change, is_generated, &Map::new(), context.reporter()).action(&args.contract);
     let from = args.from.as_deref().map(parse::parse_moment).transpose()?;
     let from = from.map(|from| from.to_string());
     session.require_accepted(&args.contract).await?;
@@ -249,13 +248,8 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
 }
 
 /// Returns the actions that set a new contract's attestation policy, or an empty list if no policy was given.
-pub(crate) fn initial_actions(
-    policy: &InitialPolicyArgs,
-    contract: &str,
-    session: &Session,
-    context: &Context,
-) -> Result<Vec<Action>> {
-    let secure = |part| nonce::secure(part, policy.is_host_data(), &Map::new(), session, context.reporter());
+pub(crate) fn initial_actions(policy: &InitialPolicyArgs, contract: &str, context: &Context) -> Result<Vec<Action>> {
+    let secure = |part| nonce::secure(part, policy.is_host_data(), &Map::new(), context.reporter());
     let parts = policy.parts(context.reporter())?.into_iter();
-    parts.map(|part| Ok(secure(part)?.action(contract))).collect()
+    Ok(parts.map(|part| secure(part).action(contract)).collect())
 }

@@ -17,23 +17,11 @@ pub(crate) enum ProfileCommand {
     ///   cgs profile list
     #[command(verbatim_doc_comment)]
     List,
-    /// Show a profile's service, identity and strictness
+    /// Show a profile's service and identity
     ///
     ///   cgs profile show
     #[command(verbatim_doc_comment)]
     Show {
-        /// Profile name [default: the selected profile]
-        name: Option<String>,
-    },
-    /// Make a profile strict
-    ///
-    /// A strict profile refuses to send a secret, a grant or a sealed text while there is a risk that you
-    /// have not accepted. `cgs service verify` lists the risks. This cannot be undone, and does not change
-    /// the service or your earlier deposits.
-    ///
-    ///   cgs profile strict
-    #[command(verbatim_doc_comment)]
-    Strict {
         /// Profile name [default: the selected profile]
         name: Option<String>,
     },
@@ -63,22 +51,12 @@ pub(crate) enum ProfileCommand {
 }
 
 pub(crate) fn run(verb: &ProfileCommand, context: &Context) -> Result {
-    let chosen = |name: &Option<String>| name.clone().map_or_else(|| context.profile(), Ok);
     match verb {
-        ProfileCommand::Show { name } => show(&chosen(name)?, context),
-        ProfileCommand::Strict { name } => make_strict(&chosen(name)?, context),
+        ProfileCommand::Show { name } => show(&name.clone().map_or_else(|| context.profile(), Ok)?, context),
         ProfileCommand::List => list(context),
         ProfileCommand::Use { name } => select(name, context),
         ProfileCommand::Remove { name } => remove(name, context),
     }
-}
-
-fn make_strict(name: &str, context: &Context) -> Result {
-    context.profiles()?.make_strict(name)?;
-    context.show(&json!({ "name": name, "strict": true }), || {
-        let next = context.follow_up().command_as(name, "service verify");
-        format!("profile {name} is now strict\nnext: {next}")
-    })
 }
 
 fn select(name: &str, context: &Context) -> Result {
@@ -149,11 +127,10 @@ struct ProfileSummary {
     member_certificate: Option<String>,
     member_name: Option<String>,
     current: bool,
-    strict: bool,
 }
 
 impl ProfileSummary {
-    const HEAD: [&str; 6] = ["", "NAME", "SERVICE", "MEMBER", "CERTIFICATE", "STRICT"];
+    const HEAD: [&str; 5] = ["", "NAME", "SERVICE", "MEMBER", "CERTIFICATE"];
 
     fn read(name: &str, context: &Context) -> Result<Self> {
         let profiles = context.profiles()?;
@@ -164,18 +141,16 @@ impl ProfileSummary {
             member_certificate: profile.member_certificate_file.map(|file| file.display().to_string()),
             url: profile.url,
             current: context.profile().is_ok_and(|current| current == name),
-            strict: profiles.is_strict(name)?,
         })
     }
 
-    fn row(&self) -> [String; 6] {
+    fn row(&self) -> [String; 5] {
         [
             if self.current { "*" } else { "" },
             &self.name,
             &self.url,
             self.member_name.as_deref().unwrap_or("-"),
             self.member_certificate.as_deref().unwrap_or("-"),
-            if self.strict { "yes" } else { "no" },
         ]
         .map(str::to_owned)
     }

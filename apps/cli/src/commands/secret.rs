@@ -85,10 +85,9 @@ pub(crate) enum SecretCommand {
 /// again. The host of a node without a TEE (the `virtual` platform) can read the secret. So can a group
 /// of members with enough recovery shares and a copy of the ledger. `cgs service verify` lists them.
 ///
-/// Before it sends anything, the command checks who else could obtain the secret. A strict profile
-/// refuses with exit code 12 or 13 unless you have accepted each risk, and other profiles print
-/// warnings. A strict profile's secret is released only under the current policy, or one that you vote
-/// for.
+/// Before it sends anything, the command checks who else could obtain the secret. It refuses with exit
+/// code 12 or 13 unless you have accepted each risk. The secret is released only under the current
+/// policy, or one that you vote for.
 ///
 /// The value is read from a file, standard input or a hidden prompt. It is stored exactly as given,
 /// including any trailing newline.

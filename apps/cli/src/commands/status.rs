@@ -90,7 +90,6 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                 chains: workflows::check::unless_refused(chains)?.unwrap_or_default(),
                 hosted: HostedRooms::read(context),
                 chosen: Box::pin(carry_over::describe_due(None, session, context)).await,
-                is_strict: session.is_strict()?,
                 withdrawals: context.profiles()?.pending_withdrawals(&session.profile)?,
             };
             context.show(&status.value(context), || status.text(context))?;
@@ -125,8 +124,6 @@ struct Status<'a> {
     hosted: Option<HostedRooms>,
     /// The reminder to sign what the caller has already chosen to carry over.
     chosen: String,
-    /// Whether the profile is strict.
-    is_strict: bool,
     /// The profile's pending withdrawals.
     withdrawals: Vec<AccessWithdrawal>,
 }
@@ -182,7 +179,6 @@ impl Status<'_> {
             },
             "me": {
                 "profile": self.session.profile,
-                "strict": self.is_strict,
                 "memberId": self.session.me(),
                 "name": self.me().map(|me| self.people.name(&me.id)),
                 "status": self.me().map(|me| &me.status),
@@ -217,8 +213,7 @@ impl Status<'_> {
         {
             table.pair("restart", awaited);
         }
-        let profile = if self.is_strict { "strict profile" } else { "profile" };
-        table.pair("you", format!("{} ({profile} {})", self.describe_caller(), self.session.profile));
+        table.pair("you", format!("{} (profile {})", self.describe_caller(), self.session.profile));
         for withdrawal in &self.withdrawals {
             table.pair("pending", withdrawal);
         }

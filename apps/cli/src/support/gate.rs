@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use client::{
     ClientError,
+    assessment::Verdict,
     custody::{Acceptance, Concern, Refusal, Risk, RiskFinding, RiskOwner, with_gate, with_risk_owner},
 };
 use locks::Mutex;
@@ -142,8 +143,15 @@ fn offer_digest(error: CliError) -> CliError {
     let Some(digest) = refusal.digest() else {
         return error;
     };
+    // These risks concern the whole service, so the profile has not accepted them in a verification.
+    let standing = if refusal.verdict() == Verdict::NotVerifiable {
+        ". To accept them for all your deposits, pass the same to `cgs service verify`, and then run `cgs service \
+         acknowledge`"
+    } else {
+        ""
+    };
     CliError::Named {
-        text: format!("{error}. To accept only these causes, pass --accept {digest}"),
+        text: format!("{error}{standing}. To accept only these causes, pass --accept {digest}"),
         source: Box::new(error),
     }
 }

@@ -39,8 +39,6 @@ pub struct GuestExpectation<'a> {
     pub bindings: &'a [GuestBinding],
     /// The bindings to the contracts that this one replaces.
     pub replaced: &'a [GuestBinding],
-    /// Whether the caller's profile is strict, so that a new policy must require fresh evidence.
-    pub is_strict: bool,
 }
 
 /// A claim's accepted values that the caller did not compute.
@@ -80,7 +78,7 @@ pub(crate) fn check_guests(
         check_machine_claims(policy, &mut findings);
         // The requirement would also apply to the clean rooms that are already admitted, which may be unable to meet it.
         let can_require = Kind::Caci.part(before).is_empty() || requires(before, NONCE_BOUND, true);
-        let level = if expected.is_strict && can_require { Level::Wrong } else { Level::Open };
+        let level = if can_require { Level::Wrong } else { Level::Open };
         check_freshness(policy, level, &mut findings);
         report_other_claims(policy, &mut findings);
     }
@@ -218,13 +216,12 @@ mod tests {
         policy
     }
 
-    fn worst(policy: &Map<String, Value>, before: &Map<String, Value>, has_image: bool, is_strict: bool) -> Level {
+    fn worst(policy: &Map<String, Value>, before: &Map<String, Value>, has_image: bool) -> Level {
         let image = MeasuredGuest { measurement: "aa".into(), description: "the image".into() };
         let expected = GuestExpectation {
             images: &Vec::from_iter(has_image.then_some(image)),
             bindings: &[GuestBinding { host_data: "bb".into(), description: "the certificate" }],
             replaced: &[GuestBinding { host_data: "old".into(), description: "the certificate" }],
-            is_strict,
         };
         check_guests(policy, before, &expected)[0].level
     }
@@ -251,11 +248,9 @@ mod tests {
             (json!({"x-ms-sevsnpvm-vmpl": [0, 1]}), Level::Unknown),
         ] {
             let proposed = policy(&changes);
-            assert_eq!(worst(&proposed, &Map::new(), true, true), expected, "{changes}");
-            assert_eq!(worst(&proposed, &Map::new(), false, true), Level::Unknown, "{changes}");
+            assert_eq!(worst(&proposed, &Map::new(), true), expected, "{changes}");
+            assert_eq!(worst(&proposed, &Map::new(), false), Level::Unknown, "{changes}");
         }
-        let replayable = policy(&json!({NONCE_BOUND: null}));
-        assert_eq!(worst(&replayable, &Map::new(), true, false), Level::Open);
     }
 
     #[test]
@@ -267,7 +262,7 @@ mod tests {
             (json!({LAUNCH_MEASUREMENT: ["cc"]}), Level::Wrong),
         ] {
             let accepted = policy(&changes);
-            assert_eq!(worst(&accepted, &accepted, true, true), expected, "{changes}");
+            assert_eq!(worst(&accepted, &accepted, true), expected, "{changes}");
         }
     }
 }

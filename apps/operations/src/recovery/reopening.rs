@@ -105,10 +105,6 @@ impl<'a> Recovery<'a> {
                          before the recovery, or has already accepted a rollback";
         match pin {
             Some(_) if !is_circular => Ok(pin),
-            Some(_) if !self.profile.profiles.is_strict(&self.profile.name)? => {
-                self.profile.reporter.note(format!("warning: {unchecked}"));
-                Ok(None)
-            }
             _ => Err(CliError::usage(format!(
                 "{unchecked}. Use a different profile, or compare the last transaction with another member and then \
                  pass --accept-rollback"

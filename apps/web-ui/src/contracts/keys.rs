@@ -103,8 +103,7 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Mult
     if is_table && form.text("rows").is_empty() {
         return again(ROWS.into(), false, may_be_private_key);
     }
-    // Other profiles are only warned by the form, because they have always been able to store such a key (D63).
-    if is_unpinned && form.text("any").is_empty() && visit.service().is_strict()? {
+    if is_unpinned && form.text("any").is_empty() {
         return again(UNPINNED.into(), false, may_be_private_key);
     }
     if is_private_key(&value) {

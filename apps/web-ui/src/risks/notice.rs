@@ -12,7 +12,6 @@ use crate::{context::PartContext, user};
 #[template(path = "risks/notice.html")]
 struct DepositNotice {
     address: String,
-    is_strict: bool,
     /// The blocking findings, or the reason why they could not be determined.
     outcome: Result<Vec<RiskFinding>, String>,
     /// The findings that stop no deposit and have no risk to accept.
@@ -32,16 +31,8 @@ pub(crate) async fn deposit_notice(context: &PartContext, contract: &str) -> ask
     let is_advice = |finding: &&RiskFinding| !finding.is_blocking() && !finding.is_accepted;
     let advice = findings.iter().flatten().filter(is_advice).cloned().collect();
     let blocking = findings.map(|findings| findings.into_iter().filter(RiskFinding::is_blocking).collect());
-    let (is_strict, outcome) = match service.is_strict() {
-        Ok(is_strict) => (is_strict, blocking),
-        Err(why) => (false, Err(why)),
-    };
-    let notice = DepositNotice {
-        address: risks_url(Some(contract)),
-        is_strict,
-        outcome: outcome.map_err(|why| why.to_string()),
-        advice,
-    };
+    let notice =
+        DepositNotice { address: risks_url(Some(contract)), outcome: blocking.map_err(|why| why.to_string()), advice };
     notice.render().map(Safe)
 }
 

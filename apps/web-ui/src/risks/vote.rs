@@ -13,14 +13,12 @@ use crate::form::seen;
 #[derive(Debug, Default)]
 pub(crate) struct VoteRisks {
     findings: Vec<RiskFinding>,
-    /// Whether the client refuses the vote unless the findings are accepted.
-    is_strict: bool,
 }
 
 impl VoteRisks {
     /// Determines the risks of approving `actions`.
     pub(crate) async fn read(service: &Service, actions: &[Action]) -> client::Result<Self> {
-        Ok(Self { findings: Box::pin(service.ballot_risks(actions)).await?, is_strict: service.is_strict()? })
+        Ok(Self { findings: Box::pin(service.ballot_risks(actions)).await? })
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -37,7 +35,7 @@ impl VoteRisks {
 
     /// Renders the checkbox that accepts the findings, if the vote needs it. Its value is their digest.
     pub(crate) fn checkbox(&self) -> Safe<String> {
-        if self.is_empty() || !self.is_strict {
+        if self.is_empty() {
             return Safe(String::new());
         }
         Safe(format!(
@@ -55,7 +53,7 @@ impl VoteRisks {
         if submitted == seen(&self.findings) {
             return Ok(acceptance_of(&self.findings));
         }
-        if self.is_empty() || !self.is_strict {
+        if self.is_empty() {
             return Ok(Acceptance::default());
         }
         Err("This change could let others decrypt your keys without you. To approve it anyway, select the \

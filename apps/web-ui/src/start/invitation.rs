@@ -48,7 +48,7 @@ struct AssessmentPage<'a> {
     rules: Option<Safe<String>>,
     /// Statement that the member must confirm in order to join, or `None` if the service must not be joined.
     condition: Option<&'static str>,
-    /// The risks that `condition` does not cover, and that would stop the deposits of a strict profile.
+    /// The risks that `condition` does not cover, and that would stop deposits.
     risks: Vec<RiskFinding>,
     is_member: bool,
     /// Whether the member must download a spare key before it can join.
@@ -141,7 +141,7 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
         condition: verification.condition(),
         risks: verification.further_risks(),
         is_member,
-        needs_spare_key: verification.is_strict && !is_member,
+        needs_spare_key: !is_member,
         transaction: &assessment.judged.transaction_id,
         fingerprint: &assessment.judged.service,
         codes: codes(&assessment.members),
@@ -196,7 +196,7 @@ pub(super) async fn accept(
         Some(_) => {}
     }
     let key = key(&site)?;
-    if verification.is_strict && !is_active(&assessment.members, &key) && site.spare_key().is_none() {
+    if !is_active(&assessment.members, &key) && site.spare_key().is_none() {
         let why = "Go back, download your spare key and store it safely. Then sign again.";
         return Err(Refusal::invalid("Nothing was signed.", why));
     }
@@ -234,8 +234,6 @@ pub(super) async fn accept(
 struct Verification {
     assessment: Assessment,
     report: CustodyReport,
-    /// Whether the member's profile is strict, or will be once the member joins.
-    is_strict: bool,
 }
 
 impl Verification {
@@ -370,7 +368,7 @@ async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> R
     let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation, build: None };
     let trusted = TrustedPrograms::default();
     let (assessment, _, report) = Box::pin(assess(service, expectations, &trusted)).await?;
-    Ok(Verification { assessment, report, is_strict: service.is_strict()? })
+    Ok(Verification { assessment, report })
 }
 
 /// Builds the user-facing error for a failure involving a service that the member has not joined yet.

@@ -73,7 +73,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
         if edit.is_ambiguous() {
             findings.push(ProposalFinding::warning(
                 "this schedules a replacement and also makes other changes to the policy, so its effect depends on the \
-                 date of the last vote. Strict profiles' deposits would be withheld. Propose the changes separately",
+                 date of the last vote. Deposits would be withheld. Propose the changes separately",
             ));
         }
         let current = state.policies.get(contract).cloned().unwrap_or_default();
@@ -81,7 +81,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
             findings.push(lost_requirement(&edit));
         }
         for change in scheduled {
-            findings.extend(check_result(Map::new(), &[change], state.is_strict));
+            findings.extend(check_result(Map::new(), &[change]));
         }
         if immediate.iter().any(|change| change.operation == "replace")
             && let Some(next) = state.next_policies.get(contract)
@@ -92,7 +92,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
             )));
         }
         if !immediate.is_empty() {
-            findings.extend(check_result(current, &immediate, state.is_strict));
+            findings.extend(check_result(current, &immediate));
         }
     }
     findings
@@ -103,7 +103,7 @@ fn lost_requirement(edit: &PolicyEdit) -> ProposalFinding {
         ProposalFinding::note("this drops or changes a requirement")
     } else {
         ProposalFinding::warning(
-            "this drops or changes a requirement, which can withhold strict profiles' deposits even if their owners \
+            "this drops or changes a requirement, which can withhold deposits even if their owners \
              vote for it. State the whole policy with `cgs policy replace` instead",
         )
     }
@@ -111,11 +111,7 @@ fn lost_requirement(edit: &PolicyEdit) -> ProposalFinding {
 
 /// Checks the policy that results from applying `changes` in order. A change can look harmless in isolation and still
 /// leave the policy too permissive.
-fn check_result(
-    mut policy: Map<String, Value>,
-    changes: &[&PolicyAction<'_>],
-    is_strict: bool,
-) -> Vec<ProposalFinding> {
+fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -> Vec<ProposalFinding> {
     let is_addition = !policy.is_empty()
         && changes.iter().all(|change| change.operation != "replace")
         && changes.iter().any(|change| change.operation == "add" && change.kind == Kind::Caci.name());
@@ -142,11 +138,11 @@ fn check_result(
     // Relying on TPM registers without identifying the paravisor is an error only if this proposal adds confidential VM
     // claims, because the existing policy may already have that flaw.
     let adds_machines = changes.iter().any(|change| change.operation != "remove" && change.kind == Kind::Cvm.name());
-    // The same flaw in a policy for verifier tokens stops only a strict profile (D87).
+    // A policy for verifier tokens can have the same flaw (D87).
     let adds_tokens = changes.iter().any(|change| change.admits_verifier_tokens());
     let errors = [
         policy_lint::unproven_registers(&policy).filter(|_| adds_machines),
-        policy_lint::unproven_token_claims(&policy).filter(|_| is_strict && adds_tokens),
+        policy_lint::unproven_token_claims(&policy).filter(|_| adds_tokens),
     ];
     findings.extend(errors.iter().flatten().map(|text| ProposalFinding::new(Severity::Error, text)));
     let warnings = policy_lint::check_policy(&policy).into_iter();

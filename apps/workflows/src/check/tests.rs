@@ -64,14 +64,12 @@ fn resulting_policy_is_checked() {
 }
 
 #[test]
-fn d87_strict_profile_refuses_token_policy_without_firmware() {
+fn d87_token_policy_without_firmware_is_refused() {
     for (workload, system) in [("tdx_rtmr1", "tdx_mrtd"), ("submods.container.image_digest", "swname")] {
-        let mut state = with_policy(json!({workload: ["a", "b"]}));
+        let state = with_policy(json!({workload: ["a", "b"]}));
         let change = |operation, claim: &str| [policy(operation, "verifier-token", json!({claim: ["a"]}))];
-        assert!(warnings(&state, &change("add", workload)).contains(&format!("Add {system}")));
-        state.is_strict = true;
         let errors = |operation, claim| messages(&state, &change(operation, claim), Severity::Error);
-        assert!(errors("add", workload).contains(system));
+        assert!(errors("add", workload).contains(&format!("Add {system}")));
         assert!(errors("replace", workload).contains(system));
         assert_eq!(errors("add", system), "");
         assert_eq!(errors("remove", workload), "");

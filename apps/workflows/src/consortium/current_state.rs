@@ -36,8 +36,6 @@ pub struct CurrentState {
     pub documents: BTreeMap<String, CurrentText>,
     /// All open proposals, plus the closed proposals that are relevant to a plan.
     pub(super) proposals: Vec<KnownProposal>,
-    /// Whether the profile that read the state is strict.
-    pub(super) is_strict: bool,
 }
 
 /// A contract's current state. If the consortium file does not list the contract, only its text is fetched.
@@ -89,7 +87,6 @@ impl Default for CurrentState {
             contracts: BTreeMap::new(),
             documents: BTreeMap::new(),
             proposals: Vec::new(),
-            is_strict: false,
         }
     }
 }
@@ -122,7 +119,6 @@ impl CurrentState {
         let texts = fetch_all(documents.iter().map(|id| TextKind::Document.read(service, id))).await?;
         let open = proposals.into_iter().filter(Proposal::is_open);
         Ok(Self {
-            is_strict: service.is_strict()?,
             members,
             recovery_threshold: info.configuration.recovery_threshold,
             issuers,
@@ -166,7 +162,6 @@ impl CurrentState {
     pub(super) fn for_check(&self) -> ServiceState {
         let contracts = self.contracts.iter();
         ServiceState {
-            is_strict: self.is_strict,
             members: self.members.clone(),
             recovery_threshold: self.recovery_threshold,
             issuers: Some(self.issuers.clone()),

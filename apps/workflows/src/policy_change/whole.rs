@@ -1,4 +1,4 @@
-//! States a strict profile's change as the whole resulting policy, which a deposit always follows (D180).
+//! States a change as the whole resulting policy, which a deposit always follows (D180).
 
 use attestation::{EvidenceKind, policy::weakens};
 use client::{Action, DryRunStep, PolicyStatus, Service};
@@ -15,14 +15,14 @@ use crate::{
     tasks::caller,
 };
 
-/// Returns the actions to propose instead of `actions`, which change at most one contract's policy. For a strict
-/// profile, they fail if that policy changes first. A first policy stays as it is, and so does any change on a service
+/// Returns the actions to propose instead of `actions`, which change at most one contract's policy. They fail
+/// if that policy changes first. A first policy stays as it is, and so does any change on a service
 /// that cannot enforce this condition.
 pub async fn as_whole_policy(actions: &[Action], service: &Service) -> client::Result<Vec<Action>> {
     let unchanged = Ok(actions.to_vec());
     let contract = arguments_of(actions, SET_CLEAN_ROOM_POLICY).find_map(|args| args.text("contractId"));
     let (Some(contract), Some(me)) = (contract, caller(service)) else { return unchanged };
-    if has_action(actions, &[SET_CONTRACT]) || !service.is_strict()? {
+    if has_action(actions, &[SET_CONTRACT]) {
         return unchanged;
     }
     let status = service.policy_details(contract).await?;
@@ -35,7 +35,7 @@ pub async fn as_whole_policy(actions: &[Action], service: &Service) -> client::R
     whole.push(Action::new(ASSERT_SERVICE_IDENTITY, condition));
     // Restating must neither hide a mistake in the change, nor let a flaw in the rest of the policy block it.
     let policies = [(contract.to_owned(), status.present.claims)].into();
-    let state = ServiceState { policies, is_strict: true, ..ServiceState::default() };
+    let state = ServiceState { policies, ..ServiceState::default() };
     for candidate in [&changes, &whole] {
         let has_error = state.check(candidate).iter().any(ProposalFinding::is_error);
         if has_error || service.dry_run(&[DryRunStep::propose(me, candidate)?]).await?.is_some() {

@@ -184,7 +184,7 @@ impl Agenda {
 
 /// Returns whether an inbox item only informs the caller, and so is no task.
 pub fn is_notice(item: &InboxItem) -> bool {
-    matches!(item.kind, InboxKind::Result | InboxKind::JobRejection | InboxKind::Software | InboxKind::StrictProfile)
+    matches!(item.kind, InboxKind::Result | InboxKind::JobRejection | InboxKind::Software)
 }
 
 impl ListedTask {

@@ -25,7 +25,7 @@ use crate::support::{
 const PUT: &str = "secret put study key --value synthetic --accept virtual-platform --accept sole-decryptor \
      --accept existing-contract";
 
-/// A service with the founder and Birch, whose profile is strict.
+/// A service with the founder and Birch.
 struct Study {
     founder: TestUser,
     birch: TestUser,
@@ -38,8 +38,7 @@ impl Study {
     fn new() -> Self {
         let (scratch, node, founder) = open_service();
         founder.write("study.json", &json!({"purpose": "study"}));
-        let birch = founder.with_member("birch");
-        birch.online("birch", async |service| service.make_strict());
+        let birch = founder.with_member("birch").wary();
         birch.run_line("service verify --accept virtual-platform").expect_exit(0);
         Self { room: CleanRoom::connect(&node), founder, birch, _node: node, _scratch: scratch }
     }
@@ -89,7 +88,7 @@ fn policy(contract: &str, host_data: &str) -> String {
 
 #[test]
 #[ignore = "slow"]
-fn sole_party_cannot_change_who_receives_a_strict_deposit() {
+fn sole_party_cannot_change_who_receives_a_deposit() {
     let study = Study::new();
     let Study { founder, birch, .. } = &study;
     founder.run_json("contract create study --file study.json --party member0 --until 2098-01-01");
@@ -116,7 +115,7 @@ fn sole_party_cannot_change_who_receives_a_strict_deposit() {
 
 #[test]
 #[ignore = "slow"]
-fn strict_deposit_follows_its_owners_votes() {
+fn deposit_follows_its_owners_votes() {
     let study = Study::new();
     let Study { founder, birch, .. } = &study;
     founder.run_json("contract create study --file study.json --until 2098-01-01");
@@ -168,7 +167,7 @@ fn d162_last_voter_cannot_hold_an_addition_back_until_it_admits_any_container() 
 
 #[test]
 #[ignore = "slow"]
-fn d180_strict_profile_proposes_the_whole_policy_that_it_has_read() {
+fn d180_member_proposes_the_whole_policy_that_it_has_read() {
     let study = Study::new();
     let Study { founder, birch, .. } = &study;
     founder.run_json("contract create study --file study.json");

@@ -32,12 +32,9 @@ fn dev_exits_with_workload_exit_code() {
 }
 
 #[test]
-fn demo_leaves_strict_profiles_of_a_strict_service() {
+fn demo_leaves_a_protected_service() {
     let scratch = tempfile::tempdir().unwrap();
     run_demo(scratch.path(), &["demo", "--dir", "kept"]);
-    let profiles = TestUser::new(scratch.path(), "nobody").run_json("profile list --profile-dir kept/profiles");
-    let strictness: Vec<_> = profiles.as_array().unwrap().iter().map(|profile| &profile["strict"]).collect();
-    assert_eq!(strictness, [true; 3]);
     let configuration = fs::read(scratch.path().join("kept/node/node.json")).unwrap();
     let configuration: serde_json::Value = serde_json::from_slice(&configuration).unwrap();
     assert_eq!(configuration["command"]["start"]["strict"], true);

@@ -17,11 +17,6 @@ use crate::support::{
     open_service, open_service_with, write_keys,
 };
 
-/// Makes a user's profile strict.
-fn make_strict(person: &TestUser, profile: &str) {
-    person.online(profile, async |service| service.make_strict());
-}
-
 /// Has `proposer` run a proposing command with its vote, and `voter` accept the proposal.
 #[track_caller]
 fn agree(proposer: &TestUser, line: &str, voter: &TestUser) {
@@ -50,15 +45,13 @@ fn open_proposals(person: &TestUser) -> usize {
 #[ignore = "slow"]
 fn withdrawal_outlasts_departure_of_warned_member() {
     let (_scratch, node, founder) = with_policy();
-    let birch = founder.with_member("birch");
+    let birch = founder.with_member("birch").wary();
     let room = CleanRoom::connect(&node);
     assert!(room.may_run("trial"));
     birch.run_line("consent withdraw trial").expect_exit(0);
-    let warned = birch.run_line("member remove birch --vote").expect_exit(0);
-    assert!(
-        warned.contains("warning: once you give up your vote") && warned.contains("consent withdraw CONTRACT"),
-        "{warned}"
-    );
+    let warned = birch.run_line("member remove birch --vote").expect_exit(13);
+    assert!(warned.contains("once you give up your vote") && warned.contains("consent withdraw CONTRACT"), "{warned}");
+    birch.run_line("member remove birch --vote --accept sole-decryptor").expect_exit(0);
     founder.run_line("proposal vote --accept").expect_exit(0);
     assert_eq!(founder.run_json("member list").as_array().unwrap().len(), 1);
     assert!(!room.may_run("trial"));
@@ -68,10 +61,9 @@ fn withdrawal_outlasts_departure_of_warned_member() {
 
 #[test]
 #[ignore = "slow"]
-fn strict_profile_signs_no_exposing_ballot_without_acceptance() {
+fn member_signs_no_exposing_ballot_without_acceptance() {
     let (_scratch, _node, founder) = open_service();
-    let birch = founder.with_member("birch");
-    make_strict(&birch, "birch");
+    let birch = founder.with_member("birch").wary();
     birch.write("operator.json", &json!({"identifier": "birch", "isOperator": true}));
     let removal = json!({"name": "remove_member", "args": {"member_id": birch.run_json("member show")["memberId"]}});
     birch.write("removal.json", &json!({"actions": [removal]}));

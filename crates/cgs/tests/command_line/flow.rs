@@ -33,7 +33,7 @@ fn d42_a_member_acknowledges_exactly_the_assessed_state() {
         wrong.contains("Use the form https://HOST:PORT") && !founder.directory.join("wrong.json").exists(),
         "{wrong}"
     );
-    let early = ada.run_line("member activate").expect_exit(1);
+    let early = ada.run_line("member activate").expect_exit(13);
     assert!(early.contains("cgs service verify"), "{early}");
     let judged = ada.run_line("service verify --invitation ada.json --output json").json(12);
     let good = |what: &str| {
@@ -45,7 +45,7 @@ fn d42_a_member_acknowledges_exactly_the_assessed_state() {
     }
     assert_eq!(judged["constitutionDifference"], "");
     let _birch = invite(&founder, "birch");
-    let refused = ada.run_line("member activate").expect_exit(13);
+    let refused = ada.run_line("member activate --accept virtual-platform").expect_exit(13);
     assert!(refused.contains("was added") && refused.contains("was accepted"), "{refused}");
     ada.run_line("service verify --invitation ada.json").expect_exit(12);
     ada.run_line("member activate").expect_exit(0);
@@ -70,7 +70,7 @@ fn d42_mismatch_with_invitation_is_reported() {
     fs::write(&path, invitation.to_string()).unwrap();
     let said = ada.run_line("service verify --invitation ada.json").expect_exit(13);
     assert!(said.contains("FAILURE") && said.contains("do not accept"), "{said}");
-    assert_eq!(ada.run_line("member activate").code, 1, "nothing that failed can be acknowledged");
+    assert_eq!(ada.run_line("member activate").code, 13, "nothing that failed can be acknowledged");
     let other = "ab".repeat(32);
     founder.run_line(&format!("service verify --expect-build {other}")).expect_exit(13);
     founder.run_line("service verify --expect-build xyz").expect_exit(2);

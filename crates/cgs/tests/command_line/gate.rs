@@ -9,12 +9,12 @@ use crate::support::{TestUser, open_service, open_service_with, write_keys};
 
 const VERIFY: &str = "service verify --accept virtual-platform";
 
-fn log_in(founder: &TestUser, name: &str, options: &str) -> TestUser {
+fn log_in(founder: &TestUser, name: &str) -> TestUser {
     let invite = format!("member invite {name} --file {name}.json");
     founder.run_line(&invite).expect_exit(0);
-    let member = TestUser::new(&founder.directory, &format!("profiles-{name}"));
+    let member = TestUser::new(&founder.directory, &format!("profiles-{name}")).wary();
     let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
-    let login = format!("login {name} {options} --invitation {name}.json {keys}");
+    let login = format!("login {name} --invitation {name}.json {keys}");
     member.run_line(&login).expect_exit(0);
     member
 }
@@ -45,7 +45,7 @@ fn partners_join_together_and_deposit_once_both_keys_are_confirmed() {
     founder.run_line("service acknowledge").expect_exit(0);
     add(&founder, "birch", "");
     add(&founder, "cedar", "");
-    let [birch, cedar] = ["birch", "cedar"].map(|name| log_in(&founder, name, "--strict"));
+    let [birch, cedar] = ["birch", "cedar"].map(|name| log_in(&founder, name));
     let quorums = birch.run_json(VERIFY)["quorums"].clone();
     let thresholds = ["current", "afterActivation"].map(|when| quorums[when]["threshold"].clone());
     assert_eq!(thresholds, [1, 2], "{quorums:#}");

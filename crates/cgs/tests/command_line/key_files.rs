@@ -88,7 +88,7 @@ fn key_vault_exports_work_as_member_credentials() {
     let vault = sample("rc2.pfx");
     let said = founder.run_line(&format!("member add vault --cert {vault} --vote")).expect_exit(1);
     assert!(said.contains("CGS_PASSPHRASE_FILE"), "{said}");
-    let added = with_passphrase(&founder, &format!("member add vault --cert {vault} --vote"));
+    let added = with_passphrase(&founder, &format!("member add vault --cert {vault} --vote --accept sole-decryptor"));
     assert!(added.status.success(), "{added:?}");
     let member = TestUser::new(&founder.directory, "vault");
     let log_in = format!(
@@ -99,7 +99,7 @@ fn key_vault_exports_work_as_member_credentials() {
     );
     for line in [log_in.as_str(), "member activate"] {
         if line == "member activate" {
-            assert_eq!(with_passphrase(&member, "service verify").status.code(), Some(12));
+            assert!(with_passphrase(&member, "service verify --accept virtual-platform").status.success());
         }
         let output = with_passphrase(&member, line);
         assert!(output.status.success(), "{output:?}");

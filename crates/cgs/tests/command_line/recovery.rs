@@ -417,16 +417,10 @@ fn d124_recovery_withholds_data_until_a_pending_withdrawal_arrives() {
 
 #[test]
 #[ignore = "slow"]
-fn d88_new_strict_profile_cannot_confirm_a_recovery_without_review() {
-    assert_new_profile_needs_review("login --strict");
-    assert_new_profile_needs_review("login");
-}
-
-fn assert_new_profile_needs_review(login: &str) {
+fn d88_new_profile_cannot_confirm_a_recovery_without_review() {
     let (scratch, mut node, me) = open_service();
     let ada = me.with_member("ada");
     crate::resume::add_third_member("bob", &me, &ada);
-    me.run_line("profile strict").expect_exit(0);
     me.run_line("service backup copy").expect_exit(0);
     lose_machine(&mut node);
     let successor = recover(scratch.path(), &me, "copy");
@@ -442,16 +436,15 @@ fn assert_new_profile_needs_review(login: &str) {
     for (name, holds) in [("ada", false), ("bob", true)] {
         let laptop = TestUser::new(&me.directory, &format!("laptop-{name}"));
         let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
-        let login = format!("{login} {name} --url {url} --service-cert recovered.pem {keys}");
+        let login = format!("login {name} --url {url} --service-cert recovered.pem {keys}");
         laptop.run_line(&login).expect_exit(0);
-        laptop.run_line("profile strict").expect_exit(0);
         let is_held = laptop.online(name, async |service| {
             service.acknowledge(&service.update_state_digest().await?).await?;
             service.awaits_consent_review().await
         });
         assert_eq!(is_held, holds, "{name}");
     }
-    // The audit replays the strict profile's proposal to reopen, which is bound to the new service key (D86).
+    // The audit replays the proposal to reopen, which is bound to the new service key (D86).
     me.run_line("service backup after").expect_exit(0);
     me.run_line("audit report after --service-cert recovered.pem").expect_exit(0);
 }

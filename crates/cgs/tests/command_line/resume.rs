@@ -309,41 +309,34 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
 }
 
 #[test]
-fn d88_strict_profile_holds_data_although_another_profile_confirmed() {
+fn d88_profile_holds_data_although_another_profile_confirmed() {
     let (scratch, mut node, me) = open_service();
-    let duplicate = |name| {
-        let other = TestUser::new(&me.directory, name);
-        copy(&me.profiles, &other.profiles);
-        other
-    };
-    let outdated = duplicate("outdated");
+    let outdated = TestUser::new(&me.directory, "outdated");
+    copy(&me.profiles, &outdated.profiles);
     node.kill();
     let yesterday = scratch.path().join("yesterday");
     copy(&node.directory, &yesterday);
     node.start();
     me.run_line("member confirm-restart").expect_exit(0);
-    let strict = duplicate("strict");
-    strict.run_line("profile strict").expect_exit(0);
     restore(&mut node, &yesterday);
     outdated.run_line("member confirm-restart").expect_exit(0);
 
     let is_held = || outdated.online("me", async |service| service.awaits_consent_review().await);
-    for (person, holds) in [(&me, false), (&strict, true)] {
-        person.run_line("status").expect_exit(11);
-        person.run_line("status --accept-rollback").expect_exit(0);
-        assert_eq!(is_held(), holds);
-    }
-    strict.run_line("member review").expect_exit(0);
-    strict.run_line("member confirm").expect_exit(0);
+    me.run_line("status").expect_exit(11);
+    assert!(!is_held());
+    me.run_line("status --accept-rollback").expect_exit(0);
+    assert!(is_held());
+    me.run_line("member review").expect_exit(0);
+    me.run_line("member confirm").expect_exit(0);
     assert!(!is_held());
 }
 
 #[test]
-fn d88_second_restart_does_not_let_a_new_strict_profile_vouch_for_the_first() {
+fn d88_second_restart_does_not_let_a_new_profile_vouch_for_the_first() {
     let (_scratch, mut node, me) = open_service();
     let laptop = TestUser::new(&me.directory, "laptop");
     let profile = client::Profiles::in_directory(me.profiles.clone()).load("me").unwrap();
-    client::Profiles::in_directory(laptop.profiles.clone()).save_strict("me", &profile).unwrap();
+    client::Profiles::in_directory(laptop.profiles.clone()).save("me", &profile).unwrap();
     node.kill();
     node.start();
     laptop.online("me", async |service| {

@@ -93,8 +93,7 @@ fn clean_room_starts_its_workload_once_nothing_is_missing() {
 #[ignore = "slow"]
 fn withheld_data_is_for_its_owner_to_fix() {
     let (_scratch, _node, founder) = open_service();
-    let birch = founder.with_member("birch");
-    birch.online("birch", async |service| service.make_strict());
+    let birch = founder.with_member("birch").wary();
     birch.run_line("service verify --accept virtual-platform").expect_exit(0);
     founder.write("trial.json", &json!({ "purpose": "testing" }));
     founder.run_json("contract create trial --file trial.json --party member0");

@@ -1,4 +1,4 @@
-//! Tests strict services and profiles against real nodes.
+//! Tests the deposit gate and activation against real nodes.
 
 #![allow(
     clippy::unwrap_used,
@@ -22,7 +22,7 @@ use crate::support::{Node, TestUser, open_service_by, recorder::Recorder, write_
 
 const BIRCH_KEYS: &str = "--member-cert birch_cert.pem --member-key birch_privk.pem";
 
-/// A strict service whose founder has the profile `me`, which is not strict. Birch reaches it through a recorder.
+/// A service whose founder has the profile `me`. Birch reaches it through a recorder.
 struct Consortium {
     founder: TestUser,
     birch: TestUser,
@@ -53,7 +53,7 @@ impl Consortium {
         founder.write("text.json", &json!("Counts of people."));
         Self {
             recorder: Recorder::start(&node.directory, &node.url, &certificate, &key),
-            birch: TestUser::new(scratch.path(), "profiles-birch"),
+            birch: TestUser::new(scratch.path(), "profiles-birch").wary(),
             founder,
             node,
             _scratch: scratch,
@@ -65,27 +65,31 @@ impl Consortium {
         self.founder.decide(&format!("member add birch --cert birch_cert.pem {options}"));
         let invite = format!("member invite birch --file birch.json --url {}", self.recorder.url);
         let said = self.founder.run_line(&invite).expect_exit(0);
-        assert!(said.contains("--strict --invitation birch.json"), "{said}");
+        assert!(said.contains("login NAME --invitation birch.json"), "{said}");
     }
 
-    fn log_in(&self, options: &str) {
-        let login = format!("login birch {options} --invitation birch.json {BIRCH_KEYS}");
+    fn log_in(&self) {
+        let login = format!("login birch --invitation birch.json {BIRCH_KEYS}");
         succeed(&self.birch, &[&login]);
     }
 
-    /// Has Birch join with a strict profile, and accept only that the node has no TEE.
+    /// Has Birch join, and accept only that the node has no TEE.
     fn join(&self, options: &str) {
         self.invite(options);
-        self.log_in("--strict");
+        self.log_in();
         succeed(&self.birch, &["service verify --accept virtual-platform", "member activate"]);
     }
 
-    /// Has Birch join without accepting the risk of the node's platform, which needs a profile that is not strict.
+    /// Gives Birch the state of a profile that version 0.4 activated without the acceptance of any risk.
     fn join_unverified(&self, options: &str) {
         self.invite(options);
-        self.log_in("");
+        self.log_in();
         self.birch.run_line("service verify").expect_exit(12);
-        succeed(&self.birch, &["member activate"]);
+        self.birch.online("birch", async |service| {
+            let payload = json!({ "stateDigest": service.update_state_digest().await? }).to_string();
+            let (path, body) = service.sign(client::MemberRequest::Acknowledgement(&payload)).await?;
+            service.connection().post(&path, body).await
+        });
     }
 
     /// Has the founder, while it is the only member, put a constitution in force that cgs never released.

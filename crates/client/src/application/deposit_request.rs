@@ -88,19 +88,19 @@ impl Service {
     /// Runs the gate, and also returns whether the terms require the caller to countersign.
     async fn deposit_conditions(&self, deposit: &DepositRequest<'_>) -> Result<(DepositConditions, bool)> {
         let clearance = self.check_deposit(deposit.contract).await?;
-        let is_tied = clearance.is_strict() && deposit.item != ConsentItem::SealedText;
+        let is_tied = deposit.item != ConsentItem::SealedText;
         let policy = clearance.release_policy().filter(|_| is_tied);
-        if (clearance.is_strict() && clearance.head().is_none()) || (is_tied && policy.is_none()) {
+        if clearance.head().is_none() || (is_tied && policy.is_none()) {
             return Err(ClientError::Refused {
                 status: 400,
                 code: "UpgradeIncomplete".into(),
                 message: "Nothing was sent, because a node runs a cgs version that would ignore the conditions of a \
-                     strict profile's deposit. Upgrade all nodes, then try again."
+                     deposit. Upgrade all nodes, then try again."
                     .into(),
             });
         }
-        if deposit.item != ConsentItem::SealedText {
-            let loose = (!is_tied || deposit.allows_trusted_host()).then_some(Condition::Policy);
+        if is_tied {
+            let loose = deposit.allows_trusted_host().then_some(Condition::Policy);
             for condition in clearance.broken.iter().copied().chain(loose) {
                 self.note_exposure(deposit.contract, condition)?;
             }
@@ -121,19 +121,15 @@ impl Service {
         conditions: &DepositConditions,
         countersigner: Option<&str>,
     ) -> Result<Answer> {
-        let mut body = deposit.body.clone();
-        // Without a custody head, the service may have nodes that know only the ordinary body.
-        if conditions.custody.is_some() || countersigner.is_some() {
-            let action = ConsentAction::Deposit {
-                conditions: conditions.clone(),
-                allow_trusted_host: deposit.allows_trusted_host(),
-            };
-            let signed = self.sign_consent(deposit.contract, (deposit.item.clone(), action), deposit.read_at);
-            let signed = signed.await?;
-            body = Map::from_iter([("deposit".into(), body.into()), ("conditions".into(), json!(conditions))]);
-            add_some(&mut body, "request", signed);
-            add_some(&mut body, "countersigner", countersigner);
-        }
+        let action = ConsentAction::Deposit {
+            conditions: conditions.clone(),
+            allow_trusted_host: deposit.allows_trusted_host(),
+        };
+        let signed = self.sign_consent(deposit.contract, (deposit.item.clone(), action), deposit.read_at).await?;
+        let mut body =
+            Map::from_iter([("deposit".into(), deposit.body.clone().into()), ("conditions".into(), json!(conditions))]);
+        add_some(&mut body, "request", signed);
+        add_some(&mut body, "countersigner", countersigner);
         let connection = self.connection();
         let body = Body::Json(body.into());
         // Writing a draft twice fails on the draft's version.

@@ -18,16 +18,16 @@ use crate::{
 /// The [`Power`] holder label for the members that held enough shares before the service kept a custody chain.
 pub const EARLIER_HOLDERS: &str = "earlier share holders such as the founder";
 
-/// Returns the findings about custody. An invalid origin affects the verdict, and so do a strict profile's wrong recovery
-/// key and unproven custody.
-pub(super) fn findings(report: &CustodyReport, names: &Names, is_strict: bool) -> Vec<Finding> {
+/// Returns the findings about custody. An invalid origin affects the verdict, and so do a wrong recovery key and
+/// unproven custody.
+pub(super) fn findings(report: &CustodyReport, names: &Names) -> Vec<Finding> {
     let is_refused = |risk: &RiskFinding| risk.risk == Some(Risk::UnprovenCustody) && risk.is_blocking();
     // Without an attested program, the caller has not asked for proof.
     let is_attested = report.risks.iter().all(|risk| risk.concern != Concern::UnattestedProgram);
-    let needs_proof = is_strict && is_attested && report.risks.iter().any(is_refused);
+    let needs_proof = is_attested && report.risks.iter().any(is_refused);
     let mut findings: Vec<Finding> =
         report.custody.keys.keys().iter().map(|key| describe_key(key, needs_proof)).collect();
-    findings.extend(report.risks.iter().filter_map(|risk| describe_risk(risk, is_strict)));
+    findings.extend(report.risks.iter().filter_map(describe_risk));
     if report.custody.is_strict {
         findings.push(Finding::new(Level::Good, CUSTODY, "the service is strict"));
     }
@@ -102,7 +102,7 @@ fn describe_key(key: &KeyRecord, needs_proof: bool) -> Finding {
     Finding::new(level, SERVICE_KEY, &key.text)
 }
 
-fn describe_risk(risk: &RiskFinding, is_strict: bool) -> Option<Finding> {
+fn describe_risk(risk: &RiskFinding) -> Option<Finding> {
     let (level, what) = match risk.concern {
         // Other findings report these.
         Concern::VirtualPlatform
@@ -111,8 +111,8 @@ fn describe_risk(risk: &RiskFinding, is_strict: bool) -> Option<Finding> {
         | Concern::UnprovenKey
         | Concern::InvalidOrigin
         | Concern::UnwitnessedRestarts => return None,
-        Concern::WrongRecoveryKey if is_strict => (Level::Failure, RECOVERY_KEY),
-        Concern::WrongRecoveryKey | Concern::UnconfirmedRecoveryKey => (Level::Warning, RECOVERY_KEY),
+        Concern::WrongRecoveryKey => (Level::Failure, RECOVERY_KEY),
+        Concern::UnconfirmedRecoveryKey => (Level::Warning, RECOVERY_KEY),
         Concern::OldService | Concern::Unchecked => (Level::Warning, CUSTODY),
         _ => (Level::Warning, RISK),
     };

@@ -56,7 +56,7 @@ pub const QUORUMS: &str = "who can decrypt";
 /// Name of the findings about the groups that can decrypt the caller's existing deposits.
 pub const DEPOSITS: &str = "your deposits";
 
-/// Name of the findings that stop a strict profile's deposits until they are accepted.
+/// Name of the findings that stop deposits until they are accepted.
 pub const RISK: &str = "risk";
 
 /// Name of the finding that compares the caller's registered recovery key with its own.

@@ -288,7 +288,7 @@ pub(super) fn check_private_keys(exposed: Result<Vec<ExposedRecord>>) -> Result<
     }))
 }
 
-pub(super) fn compare_invitation(
+fn compare_invitation(
     invitation: &Invitation,
     connection: &Connection,
     judged: &Judged,

@@ -11,7 +11,7 @@ use super::{
     recovery_key::{RecoveryKey, RecoveryKeyStatus},
     risks::{check_recovery_key, failed_verification},
     state::{AcceptedRisks, Verification},
-    survey::{Refusals, Survey, unchecked},
+    survey::{Refusals, Survey},
 };
 use crate::{ClientError, Member, MemberKeys, MemberRequest, Result, Service, protection::TrustedPrograms};
 
@@ -51,11 +51,11 @@ pub struct Acknowledged {
     pub state_digest: String,
     /// How the registered recovery key compares with the member's own.
     pub recovery_key: RecoveryKeyStatus,
-    /// The findings that the member has not accepted. The [blocking](RiskFinding::is_blocking) ones will stop a strict
-    /// profile's deposits.
+    /// The findings that the member has not accepted. The [blocking](RiskFinding::is_blocking) ones will stop its
+    /// deposits.
     pub warnings: Vec<RiskFinding>,
-    /// Whether the profile is strict and the member has no spare key. The caller must then create and register one,
-    /// because the other members of a strict service may be unable to replace a member whose key is lost.
+    /// Whether the member has no spare key. The caller must then create and register one, because the other members
+    /// may be unable to replace a member whose key is lost.
     pub needs_spare_key: bool,
 }
 
@@ -63,8 +63,8 @@ pub struct Acknowledged {
 #[derive(Debug)]
 pub(crate) struct PreparedAcknowledgement {
     fields: SignedFields,
-    /// All that the member has accepted, or `None` if the checks could not be completed.
-    accepted: Option<AcceptedRisks>,
+    /// All that the member has accepted.
+    accepted: AcceptedRisks,
     outcome: Acknowledged,
 }
 
@@ -82,7 +82,7 @@ impl Service {
     /// Like [`Self::acknowledge`], but also confirms the member's recovery key and signs the risks that it accepts.
     ///
     /// # Errors
-    /// [`ClientError::Blocked`] if a strict profile holds another recovery key, or would activate the member without a
+    /// [`ClientError::Blocked`] if the profile holds another recovery key, or would activate the member without a
     /// passed verification, or if the service would not record that all shares are required.
     pub async fn acknowledge_confirming(&self, state_digest: &str, options: &Acknowledge) -> Result<Acknowledged> {
         self.check_not_activating().await?;
@@ -106,9 +106,9 @@ impl Service {
         self.send_acknowledgement(&digest, prepared).await.map(drop)
     }
 
-    /// Refuses an acknowledgement that would activate a strict profile's member without [`Self::activate_with`].
+    /// Refuses an acknowledgement that would activate the member without [`Self::activate_with`].
     pub(crate) async fn check_not_activating(&self) -> Result<()> {
-        if self.is_strict()? && !self.is_active_member().await? {
+        if !self.is_active_member().await? {
             return block(&[not_verified()]);
         }
         Ok(())
@@ -120,35 +120,11 @@ impl Service {
     }
 
     /// Runs the checks for an acknowledgement. `is_verified` says whether it concerns the state that the profile's
-    /// last verification assessed. If the profile is not strict and the member has asked for nothing, a check that
-    /// cannot be completed is only a warning.
-    pub(crate) async fn prepare_acknowledgement(
-        &self,
-        options: &Acknowledge,
-        is_verified: bool,
-    ) -> Result<PreparedAcknowledgement> {
-        let is_strict = self.is_strict()?;
-        match self.check_acknowledgement(options, is_verified, is_strict).await {
-            Err(why) if !is_strict && *options == Acknowledge::default() => Ok(PreparedAcknowledgement {
-                fields: SignedFields::default(),
-                accepted: None,
-                outcome: Acknowledged {
-                    state_digest: String::new(),
-                    recovery_key: RecoveryKeyStatus::Unconfirmed,
-                    warnings: vec![unchecked("your recovery key", &why)],
-                    needs_spare_key: false,
-                },
-            }),
-            prepared => prepared,
-        }
-    }
-
-    /// The future is boxed to limit the nesting depth of its callers' types.
-    fn check_acknowledgement<'a>(
+    /// last verification assessed. The future is boxed to limit the nesting depth of its callers' types.
+    pub(crate) fn prepare_acknowledgement<'a>(
         &'a self,
         options: &'a Acknowledge,
         is_verified: bool,
-        is_strict: bool,
     ) -> Preparation<'a> {
         Box::pin(async move {
             let id = self.connection().identity()?.id();
@@ -156,7 +132,7 @@ impl Service {
             let (survey, keys) = tokio::join!(surveying, self.members_keys());
             let mut survey = survey?;
             let is_joining = !survey.caller.as_ref().is_some_and(Member::is_active);
-            if is_strict && is_joining {
+            if is_joining {
                 self.check_recovery_key_is_unshared(survey.caller.as_ref())?;
                 let verification = survey.state.verification;
                 block(check_verification(verification, is_verified, &options.acceptance).as_slice())?;
@@ -165,14 +141,12 @@ impl Service {
                 Some(caller) => {
                     let confirmation = survey.custody.confirmations.get(id);
                     let given = options.recovery_key.as_ref();
-                    self.recovery_key_status(caller, confirmation, given, is_strict && is_joining)?
+                    self.recovery_key_status(caller, confirmation, given, is_joining)?
                 }
                 None => RecoveryKeyStatus::NoShare,
             };
             let key_finding = check_recovery_key(key);
-            if is_strict {
-                block(key_finding.as_slice())?;
-            }
+            block(key_finding.as_slice())?;
             if options.requires_all_shares {
                 block(check_all_shares(&survey, key).as_slice())?;
             }
@@ -192,9 +166,9 @@ impl Service {
                 state_digest: String::new(),
                 recovery_key: key,
                 warnings,
-                needs_spare_key: is_strict && keys?.iter().flatten().any(lacks_spare),
+                needs_spare_key: keys?.iter().flatten().any(lacks_spare),
             };
-            Ok(PreparedAcknowledgement { fields, accepted: Some(accepted), outcome })
+            Ok(PreparedAcknowledgement { fields, accepted, outcome })
         })
     }
 
@@ -207,14 +181,13 @@ impl Service {
         let payload = json!(Payload { state_digest, fields }).to_string();
         self.submit(MemberRequest::Acknowledgement(&payload)).await?;
         self.reserve_recovery_key(fields.confirmation.recovery_key.as_ref())?;
-        if let Some(accepted) = prepared.accepted {
-            self.update_gate_state(|state| {
-                // From now on, the member votes on the changes that would contradict its invitation.
-                state.invitation = None;
-                state.accepted = Some(accepted);
-            })?;
-        }
-        Ok(Acknowledged { state_digest: state_digest.to_owned(), ..prepared.outcome })
+        let PreparedAcknowledgement { accepted, outcome, .. } = prepared;
+        self.update_gate_state(|state| {
+            // From now on, the member votes on the changes that would contradict its invitation.
+            state.invitation = None;
+            state.accepted = Some(accepted);
+        })?;
+        Ok(Acknowledged { state_digest: state_digest.to_owned(), ..outcome })
     }
 }
 
@@ -223,7 +196,7 @@ fn block(findings: &[RiskFinding]) -> Result<()> {
 }
 
 fn not_verified() -> RiskFinding {
-    let text = "a strict profile becomes active only after a passed verification. Run `cgs service verify`, and then \
+    let text = "a member becomes active only after a passed verification. Run `cgs service verify`, and then \
                 `cgs member activate`";
     RiskFinding::new(Concern::NotVerified, text)
 }

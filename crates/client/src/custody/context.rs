@@ -1,4 +1,4 @@
-//! The profile whose strictness and acceptances apply to a connection.
+//! The profile whose acceptances apply to a connection.
 
 use std::sync::{Arc, MutexGuard};
 
@@ -9,7 +9,7 @@ use super::{
 use crate::{Connection, Identity, Profiles, Result, Service};
 
 impl Service {
-    /// Applies a profile's strictness, acceptances and trusted programs to a service that was not opened from it.
+    /// Applies a profile's acceptances and trusted programs to a service that was not opened from it.
     #[must_use]
     pub fn with_gate_profile(self, profiles: &Profiles, name: &str) -> Self {
         self.with_gate_context(GateContext {
@@ -27,24 +27,6 @@ impl Service {
             profile: profile.map(|(profiles, name)| (profiles.clone(), name.to_owned())),
             cache: self.gate_context().cache.clone(),
         })
-    }
-
-    /// Returns whether this service's profile is strict. A service without a profile is not.
-    ///
-    /// # Errors
-    /// See [`Profiles::is_strict`].
-    pub fn is_strict(&self) -> Result<bool> {
-        (self.gate_profile()).map_or(Ok(false), |(profiles, name)| profiles.is_strict(name))
-    }
-
-    /// Makes this service's profile strict.
-    ///
-    /// # Errors
-    /// [`ClientError::NoIdentity`](crate::ClientError::NoIdentity) if the service has no profile, or see
-    /// [`Profiles::make_strict`].
-    pub fn make_strict(&self) -> Result<()> {
-        let (profiles, name) = self.gate_profile().ok_or(crate::ClientError::NoIdentity)?;
-        profiles.make_strict(name)
     }
 
     pub(crate) fn gate_profile(&self) -> Option<(&Profiles, &str)> {

@@ -56,7 +56,7 @@ impl Service {
         })
     }
 
-    /// Checks one contract. Nothing has been decided about a draft, and a strict deposit is released only under the
+    /// Checks one contract. Nothing has been decided about a draft, and a deposit is released only under the
     /// terms and policy that it names or that its owner votes for, so a draft causes no finding.
     pub(super) async fn check_contract(&self, survey: &Survey, id: &str) -> Result<ContractCheck> {
         ContractFacts::check(self.read_contract(id).await?, survey, id)
@@ -133,9 +133,8 @@ impl ContractFacts {
         let has_say = survey.caller.as_ref().is_some_and(|member| member.decides() && is_party(member));
         if policy.accepted && !has_say {
             let text = format!(
-                "you are not a party to contract {id}, so others can change its policy without you. A strict \
-                 profile's deposit is then withheld until you store it again, but any other deposit follows the new \
-                 policy. To stop its release, run `cgs secret delete {id} NAME`"
+                "you are not a party to contract {id}, so others can change its policy without you. Your deposit is \
+                 then withheld until you store it again"
             );
             findings.push(RiskFinding::new(Concern::NoSay, text));
         }

@@ -1,4 +1,4 @@
-//! The gate's findings, and the refusal that they cause in a strict profile.
+//! The gate's findings, and the refusal that they cause.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -172,7 +172,7 @@ impl RiskFinding {
         }
     }
 
-    /// Returns whether the finding stops a strict profile's deposit.
+    /// Returns whether the finding stops a deposit.
     pub fn is_blocking(&self) -> bool {
         !self.concern.is_advice() && !self.is_accepted
     }

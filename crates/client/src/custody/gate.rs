@@ -11,7 +11,7 @@ use super::{
     contract::ContractFacts,
     finding::{Refusal, RiskFinding},
     risks::preconditions,
-    survey::{Refusals, unchecked},
+    survey::Refusals,
 };
 use crate::{ClientError, Result, Service, pin::Fork, same_copy};
 
@@ -42,7 +42,6 @@ pub async fn with_risk_owner<T>(owner: Arc<dyn RiskOwner>, requests: impl Future
 /// The gate's permission to send one deposit, with the state that the gate checked.
 #[derive(Debug, Default)]
 pub struct Clearance {
-    is_strict: bool,
     head: Option<CustodyHead>,
     policy: Option<ReleasePolicy>,
     findings: Vec<RiskFinding>,
@@ -51,25 +50,14 @@ pub struct Clearance {
 }
 
 impl Clearance {
-    /// Returns the custody chain that was checked, which the deposit must name. It is always present for a strict
-    /// profile, and absent if the service keeps no chain or the check failed.
+    /// Returns the custody chain that was checked, which the deposit must name.
     pub fn head(&self) -> Option<CustodyHead> {
         self.head
     }
 
-    /// Returns whether the profile is strict, so that the deposit must be tied to its policy.
-    pub fn is_strict(&self) -> bool {
-        self.is_strict
-    }
-
-    /// Returns the terms and policy that were checked, unless the check failed or the node cannot tie deposits to them.
+    /// Returns the terms and policy that were checked, unless the node cannot tie deposits to them.
     pub fn release_policy(&self) -> Option<&ReleasePolicy> {
         self.policy.as_ref()
-    }
-
-    /// Returns the findings that the owner has not accepted.
-    pub fn warnings(&self) -> &[RiskFinding] {
-        &self.findings
     }
 }
 
@@ -89,32 +77,12 @@ impl Service {
     /// Checks who could obtain a secret, grant or sealed text that is about to be stored under a contract.
     ///
     /// # Errors
-    /// For a strict profile, [`ClientError::Blocked`] if a finding has not been accepted, or any error that prevents
-    /// the check. For other callers, these become [warnings](Clearance::warnings), and the only error is that the
-    /// profile's strictness cannot be read.
+    /// [`ClientError::Blocked`] if a finding has not been accepted, or any error that prevents the check.
     pub async fn check_deposit(&self, contract: &str) -> Result<Clearance> {
-        let is_strict = self.is_strict()?;
-        let mut clearance = match self.examine(Some(contract), is_strict).await {
-            Err(why) if !is_strict => Clearance {
-                findings: vec![unchecked("the service's custody of secrets", &why)],
-                ..Clearance::default()
-            },
-            clearance => clearance?,
-        };
-        let broken = super::Condition::broken_by(&clearance.findings);
-        refuse_or_warn(&mut clearance.findings, is_strict)?;
-        clearance.broken = broken;
+        let mut clearance = self.examine(Some(contract), Refusals::Fail).await?;
+        clearance.broken = super::Condition::broken_by(&clearance.findings);
+        refuse_or_warn(&mut clearance.findings)?;
         Ok(clearance)
-    }
-
-    /// Applies the gate's rule to findings about something other than a deposit. Only the acceptance of an enclosing
-    /// [`with_gate`] covers them.
-    ///
-    /// # Errors
-    /// [`ClientError::Blocked`] for a strict profile.
-    pub(crate) fn require_acceptance(&self, mut findings: Vec<RiskFinding>) -> Result<()> {
-        current_acceptance().mark(&mut findings, &BTreeSet::new());
-        refuse_or_warn(&mut findings, self.is_strict()?)
     }
 
     /// Returns everything that the gate finds, including accepted findings, without refusing or warning. Without a
@@ -123,12 +91,12 @@ impl Service {
     /// # Errors
     /// See [`Self::custody`].
     pub async fn deposit_risks(&self, contract: Option<&str>) -> Result<Vec<RiskFinding>> {
-        Ok(self.examine(contract, false).await?.findings)
+        Ok(self.examine(contract, Refusals::Report).await?.findings)
     }
 
     /// Examines one copy of the service, and starts again if its chain changes meanwhile. The future is boxed because
     /// callers nest it in their own, and the compiler limits the nesting depth of types.
-    fn examine<'a>(&'a self, contract: Option<&'a str>, is_strict: bool) -> Examination<'a> {
+    fn examine<'a>(&'a self, contract: Option<&'a str>, refusals: Refusals) -> Examination<'a> {
         Box::pin(async move {
             let mut attempts = 0;
             loop {
@@ -136,12 +104,11 @@ impl Service {
                 let custody = self.custody().await?;
                 let Some(known) = custody.head() else {
                     return Ok(Clearance {
-                        is_strict,
                         findings: preconditions(&self.gate_state()?, false),
                         ..Clearance::default()
                     });
                 };
-                match same_copy::watch(known, self.examine_chain(custody, contract, is_strict)).await {
+                match same_copy::watch(known, self.examine_chain(custody, contract, refusals)).await {
                     (clearance, None) | (clearance @ Err(_), _) => return clearance,
                     // The chain may have come from a shared response.
                     (_, Some(_)) if attempts < MAX_ATTEMPTS => crate::shared_reads::discard(),
@@ -154,8 +121,7 @@ impl Service {
         })
     }
 
-    async fn examine_chain(&self, custody: Custody, contract: Option<&str>, is_strict: bool) -> Result<Clearance> {
-        let refusals = if is_strict { Refusals::Fail } else { Refusals::Report };
+    async fn examine_chain(&self, custody: Custody, contract: Option<&str>, refusals: Refusals) -> Result<Clearance> {
         let facts = async {
             match contract {
                 Some(id) => self.read_contract(id).await,
@@ -169,13 +135,7 @@ impl Service {
         let checked = refusals.apply(checked, "the contract", &mut findings)?;
         findings.extend(checked.findings);
         current_acceptance().mark(&mut findings, &self.accepted_risks(&survey)?.causes);
-        Ok(Clearance {
-            is_strict,
-            head: survey.custody.head(),
-            policy: checked.policy,
-            findings,
-            ..Clearance::default()
-        })
+        Ok(Clearance { head: survey.custody.head(), policy: checked.policy, findings, ..Clearance::default() })
     }
 }
 
@@ -185,9 +145,19 @@ fn current_acceptance() -> Acceptance {
     SCOPE.try_with(|scope| scope.acceptance.clone()).unwrap_or_default()
 }
 
-/// Refuses a strict profile's blocking findings. Otherwise, retains the unaccepted findings and reports them.
-fn refuse_or_warn(findings: &mut Vec<RiskFinding>, is_strict: bool) -> Result<()> {
-    if let Some(refusal) = Refusal::from_findings(findings).filter(|_| is_strict) {
+/// Applies the gate's rule to findings about something other than a deposit. Only the acceptance of an enclosing
+/// [`with_gate`] covers them.
+///
+/// # Errors
+/// [`ClientError::Blocked`] if a finding has not been accepted.
+pub(crate) fn require_acceptance(mut findings: Vec<RiskFinding>) -> Result<()> {
+    current_acceptance().mark(&mut findings, &BTreeSet::new());
+    refuse_or_warn(&mut findings)
+}
+
+/// Refuses the blocking findings unless their owner accepts them now, and reports the advice.
+fn refuse_or_warn(findings: &mut Vec<RiskFinding>) -> Result<()> {
+    if let Some(refusal) = Refusal::from_findings(findings) {
         if refusal.digest().is_none() || !OWNER.try_with(|owner| owner.accepts(&refusal)).unwrap_or(false) {
             return Err(ClientError::Blocked { refusal });
         }
@@ -196,11 +166,6 @@ fn refuse_or_warn(findings: &mut Vec<RiskFinding>, is_strict: bool) -> Result<()
     findings.retain(|finding| !finding.is_accepted);
     findings.iter().for_each(warn);
     Ok(())
-}
-
-/// Returns whether the current task runs inside [`with_gate`], so that somebody sees its warnings.
-pub(crate) fn collects_warnings() -> bool {
-    SCOPE.try_with(|_| ()).is_ok()
 }
 
 fn warn(finding: &RiskFinding) {

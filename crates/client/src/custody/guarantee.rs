@@ -148,9 +148,7 @@ impl Service {
             let is_moot =
                 |gap: &Gap| gap.condition == Condition::CleanRoom && standing.exposures.contains(&gap.condition);
             gaps.extend(findings.iter().filter_map(finding_gap).filter(|gap| !is_moot(gap)));
-            if !self.is_strict()? {
-                gaps.push(Gap::new(Condition::Service, "this profile is not strict. Run `cgs profile strict`"));
-            } else if self.gate_state()?.verification != Verification::Passed && !has(&gaps, Condition::Service) {
+            if self.gate_state()?.verification != Verification::Passed && !has(&gaps, Condition::Service) {
                 gaps.push(Gap::unknown(Condition::Service, "the service is not verified. Run `cgs service verify`"));
             }
             let names = Names::new(&members);
@@ -282,8 +280,7 @@ fn countersigning_gaps(standing: &Standing) -> Vec<Gap> {
             gaps.push(Gap::for_key(Condition::Countersigning, key, why, AGAIN));
         }
         if !key.is_tied {
-            let why =
-                "you allowed a trusted host to receive that key, or provided it from a profile that was not strict";
+            let why = "you allowed a trusted host to receive that key, or provided it without tying it to the policy";
             gaps.push(Gap::for_key(Condition::Policy, key, why, "To protect newer data, provide it for TEEs only"));
         }
     }

@@ -22,7 +22,7 @@ use crate::{
 
 const WHAT: &str = "a private key for decrypting recovery shares";
 
-/// Lists the digests of the recovery keys that a strict profile's member has confirmed.
+/// Lists the digests of the recovery keys that a profile's member has confirmed.
 const CONFIRMED_FILE: &str = "recovery-keys.json";
 
 type PassphraseSource = fn(&Path) -> Result<Zeroizing<String>, String>;
@@ -102,7 +102,7 @@ impl Profile {
 }
 
 impl Profiles {
-    /// Refuses a recovery key for the profile `name` if a strict profile uses it for another service. A share
+    /// Refuses a recovery key for the profile `name` if a profile uses it for another service. A share
     /// does not identify its service, so one service could have the member decrypt the other's share (D92).
     ///
     /// # Errors
@@ -148,11 +148,9 @@ impl Service {
         })
     }
 
-    /// Reserves a confirmed recovery key for this service, if the profile is strict.
+    /// Reserves a confirmed recovery key for this service.
     pub(super) fn reserve_recovery_key(&self, digest: Option<&String>) -> Result<()> {
-        if let Some(((profiles, name), digest)) = self.gate_profile().zip(digest)
-            && self.is_strict()?
-        {
+        if let Some(((profiles, name), digest)) = self.gate_profile().zip(digest) {
             let mut keys = profiles.confirmed_keys(name)?;
             let key = RecoveryKey { digest: digest.clone() };
             // The digest comes from the service, which must not be able to block another service's key.

@@ -14,7 +14,7 @@ use crate::{Profiles, Result};
 /// What a profile requires of the programs that hold a service's keys. Later variants include the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RequiredProof {
-    /// Only what the profile has pinned, because it is not strict or its owner trusts the hosts.
+    /// Only what the profile has pinned, because its owner trusts the hosts.
     Pinned,
     /// A bound key must be bound to a program that the owner has identified.
     CurrentProgram,
@@ -26,9 +26,6 @@ impl Profiles {
     /// Returns what a profile requires, given the binding of its `pinned` key and the risks that are accepted `now`. An
     /// earlier acceptance of the hosts counts only while its cause remains.
     pub(crate) fn required_proof(&self, name: &str, pinned: Option<&Binding>, now: &[Risk]) -> Result<RequiredProof> {
-        if !self.is_strict(name)? {
-            return Ok(RequiredProof::Pinned);
-        }
         let earlier = self.gate_state(name)?.accepted.unwrap_or_default().causes;
         let has_accepted = |concern: Concern| concern.cause().is_some_and(|cause| earlier.contains(&cause));
         let trusted = self.trusted_programs(name)?;
@@ -137,7 +134,7 @@ mod tests {
             nodes: None,
             token_file: None,
         };
-        profiles.save_strict("a", &profile).unwrap();
+        profiles.save("a", &profile).unwrap();
         let bound = Binding {
             program: Program::Image { measurement: "00".repeat(48), host_data: String::new() },
             minimum_tcb: Default::default(),

@@ -1,15 +1,11 @@
-//! The gate's state beside a profile. It is kept in separate files, because earlier versions reject a profile with
-//! unknown fields.
+//! The gate's state, which is kept in separate files beside a profile.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::custody::{CustodyHead, Risk};
 use serde::{Deserialize, Serialize};
 
-use crate::{Invitation, Profile, Profiles, Result, pin::CUSTODY_HEAD_FILE};
-
-/// The file that makes a profile strict. Nothing but the removal of the profile deletes it.
-const STRICT_FILE: &str = "strict.json";
+use crate::{Invitation, Profiles, Result, pin::CUSTODY_HEAD_FILE};
 
 const STATE_FILE: &str = "gate.json";
 
@@ -57,33 +53,6 @@ pub(super) struct AcceptedRisks {
 }
 
 impl Profiles {
-    /// Returns whether a profile is strict (D63).
-    ///
-    /// # Errors
-    /// See [`Self::recall`]. A damaged record is an error, so that it cannot switch the gate off.
-    pub fn is_strict(&self, name: &str) -> Result<bool> {
-        Ok(self.recall(name, STRICT_FILE)?.unwrap_or(false))
-    }
-
-    /// Makes an existing profile strict. It stays strict after a new login and after a recovery.
-    ///
-    /// # Errors
-    /// See [`Self::load`] and [`Self::remember`].
-    pub fn make_strict(&self, name: &str) -> Result<()> {
-        self.load(name)?;
-        self.remember(name, STRICT_FILE, &true)
-    }
-
-    /// Like [`Self::save`], but the profile is strict before it can be used.
-    ///
-    /// # Errors
-    /// See [`Self::save`].
-    pub fn save_strict(&self, name: &str, profile: &Profile) -> Result<()> {
-        self.create_directory(name)?;
-        self.remember(name, STRICT_FILE, &true)?;
-        self.save(name, profile)
-    }
-
     /// Stores the invitation with which the service is compared until the member is active. Call this after
     /// [`Self::save`].
     ///
@@ -133,7 +102,7 @@ impl Profiles {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ClientError;
+    use crate::{ClientError, Profile};
 
     fn profile(certificate: &str) -> Profile {
         Profile {
@@ -147,35 +116,33 @@ mod tests {
     }
 
     #[test]
-    fn new_login_keeps_strictness_and_forgets_only_another_service() {
+    fn new_login_forgets_only_another_service() {
         let directory = tempfile::tempdir().unwrap();
         let profiles = Profiles::in_directory(directory.path().into());
-        profiles.save_strict("a", &profile("one")).unwrap();
+        profiles.save("a", &profile("one")).unwrap();
         let fail = |state: &mut GateState| state.verification = Verification::Mismatch;
         profiles.update_gate_state("a", fail).unwrap();
         let head = CustodyHead::default().extended(&[1; 32]);
         profiles.advance_custody_head("a", head).unwrap();
         let remembered = || {
             let verification = profiles.gate_state("a").unwrap().verification;
-            let is_strict = profiles.is_strict("a").unwrap();
-            (is_strict, verification, profiles.custody_head("a").unwrap())
+            (verification, profiles.custody_head("a").unwrap())
         };
         profiles.save("a", &profile("one")).unwrap();
-        assert_eq!(remembered(), (true, Verification::Mismatch, head));
+        assert_eq!(remembered(), (Verification::Mismatch, head));
         profiles.save("a", &profile("two")).unwrap();
-        assert_eq!(remembered(), (true, Verification::Missing, CustodyHead::default()));
+        assert_eq!(remembered(), (Verification::Missing, CustodyHead::default()));
     }
 
     #[test]
     fn damaged_state_is_an_error() {
         let directory = tempfile::tempdir().unwrap();
         let profiles = Profiles::in_directory(directory.path().into());
-        profiles.save_strict("a", &profile("one")).unwrap();
+        profiles.save("a", &profile("one")).unwrap();
         for content in ["", "{}", "null"] {
-            for file in [STRICT_FILE, STATE_FILE, CUSTODY_HEAD_FILE] {
+            for file in [STATE_FILE, CUSTODY_HEAD_FILE] {
                 std::fs::write(directory.path().join("a").join(file), content).unwrap();
             }
-            assert!(matches!(profiles.is_strict("a"), Err(ClientError::Content { .. })));
             assert!(matches!(profiles.gate_state("a"), Err(ClientError::Content { .. })));
             assert!(matches!(profiles.custody_head("a"), Err(ClientError::Content { .. })));
         }

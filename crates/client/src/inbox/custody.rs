@@ -20,7 +20,7 @@ const REPLACE_DEPOSIT: &str = "A rekey cannot protect it, because old copies of 
      every copy of the old file.";
 
 const CONFIRM_RECOVERY_KEY: &str = "Until you confirm it, the other members must assume that any member may hold it, \
-     and their strict profiles can refuse deposits. Verify the service, and then run `cgs service acknowledge`. Add \
+     and their profiles can refuse deposits. Verify the service, and then run `cgs service acknowledge`. Add \
      `--encryption-key FILE` if the private key has a passphrase or is not next to your signing key.";
 
 const RAISE_QUORUM_FIRST: &str = "One other member can still decrypt new deposits, so first agree on a recovery \
@@ -36,9 +36,6 @@ const UPDATE_TOKEN_KEYS: &str = "The service has rotated its token keys. Until y
 
 const APPROVE_UPGRADE: &str = "New nodes wait to take over the service. Obtain or build their image yourself, and run \
      `cgs review --image MANIFEST`. For nodes on Azure, pass `--expect-host-data` instead.";
-
-const MAKE_STRICT: &str = "A strict profile refuses to send a key that somebody else could read, unless you accept that \
-     risk. This profile only warns.";
 
 /// The responses from which the items about custody follow.
 pub(super) struct CustodyFacts {
@@ -111,21 +108,13 @@ impl Service {
             }
         }
         items.extend(if_available(token_keys)?.into_iter().map(token_keys_item));
-        // A service that was created without `--strict` at this level had the choice, so its members are not asked.
-        let is_offered = chain.is_strict() || !chain.is_complete();
-        if let Some(me) = me.filter(|me| is_offered && custody.lacks_key_confirmation(me)) {
+        // The clients for which a service admits Azure's containers cannot confirm a key, so its members are not asked.
+        let is_asked = chain.is_strict() || !chain.is_complete();
+        if let Some(me) = me.filter(|me| is_asked && custody.lacks_key_confirmation(me)) {
             let summary = "your recovery key, which is unconfirmed";
             items.push(InboxItem {
                 advice: Some(CONFIRM_RECOVERY_KEY.into()),
                 ..InboxItem::new(InboxKind::RecoveryKey, me.id.clone(), summary.into())
-            });
-        }
-        if let Some((_, name)) = self.profile().filter(|_| is_offered)
-            && !self.is_strict()?
-        {
-            items.push(InboxItem {
-                advice: Some(MAKE_STRICT.into()),
-                ..InboxItem::new(InboxKind::StrictProfile, name.into(), "make this profile strict".into())
             });
         }
         Ok(items)

@@ -246,7 +246,6 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
         | InboxKind::WithheldDeposit
         | InboxKind::StaleKey
         | InboxKind::TokenKeys
-        | InboxKind::StrictProfile
         | InboxKind::RecoveryKey
         | InboxKind::Upgrade
         | InboxKind::SpareKeyInProfile
@@ -330,7 +329,6 @@ impl InboxEntry {
             | InboxKind::WithheldDeposit
             | InboxKind::StaleKey
             | InboxKind::TokenKeys
-            | InboxKind::StrictProfile
             | InboxKind::RecoveryKey
             | InboxKind::Upgrade
             | InboxKind::SpareKeyInProfile

@@ -220,7 +220,7 @@ impl Recovering {
     }
 
     /// Runs every check of the programs that would receive the member's share: [`Self::check_key`], that the service has
-    /// not returned to a program that it replaced and, in a strict profile, that all its keys were bound (D96) and
+    /// not returned to a program that it replaced, that all its keys were bound (D96) and
     /// excluded Milan (D114), and that its firmware is no weaker than that of the profile's earlier keys (D113).
     ///
     /// # Errors

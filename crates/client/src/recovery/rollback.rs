@@ -33,8 +33,7 @@ pub enum RollbackReport {
     Nothing,
     /// The service is withholding the member's data until the member confirms its consents.
     Held,
-    /// The service is not withholding the member's data, either because it was not waiting for this member to confirm a
-    /// restart or recovery, or because the member has no vote.
+    /// The service is not withholding the member's data, because the member has no vote.
     NotHeld,
     /// No data is withheld, because the node runs an older version that treats the member's vote or signature as a
     /// confirmation.
@@ -45,7 +44,7 @@ impl Profiles {
     /// Records that a profile cannot tell whether a recovery lost transactions. The profile then
     /// [reports a rollback](Service::report_rollback) before it signs anything.
     pub fn record_unchecked_recovery(&self, name: &str) -> Result<()> {
-        self.rollback_file(name)?.record(true)
+        self.rollback_file(name)?.record()
     }
 }
 
@@ -65,14 +64,14 @@ impl Service {
         }
     }
 
-    /// Records a rollback if a strict profile without a pinned receipt finds that the service awaits its member's
+    /// Records a rollback if a profile without a pinned receipt finds that the service awaits its member's
     /// confirmation (D88). Its first receipt would otherwise vouch for this unchecked ledger at the next restart.
     pub(crate) async fn record_unchecked_ledger(&self) -> Result<()> {
         let (Some((profiles, name)), Some(me)) = (self.profile(), self.calling_member()) else {
             return Ok(());
         };
         let file = profiles.rollback_file(name)?;
-        if profiles.pin_file(name)?.read()?.is_some() || !self.is_strict()? || file.read()?.is_some() {
+        if profiles.pin_file(name)?.read()?.is_some() || file.read()?.is_some() {
             return Ok(());
         }
         let is_awaited: Boxed<'_, bool> = Box::pin(async {
@@ -80,7 +79,7 @@ impl Service {
             Ok(restart?.is_some_and(|status| status.awaits(me)) || is_recovered?)
         });
         if is_awaited.await? {
-            file.record(true)?;
+            file.record()?;
         }
         Ok(())
     }
@@ -126,11 +125,10 @@ impl Service {
             return Ok(RollbackReport::Nothing);
         }
         // The service may have stopped waiting because another profile, which never saw the lost transactions, has
-        // confirmed for this member. A strict profile therefore always requests the hold (D88).
-        let needs_hold = is_held || is_recovering || note.needs_hold || was_reported_here || self.is_strict()?;
+        // confirmed for this member. The hold is therefore always requested (D88).
         let report = if is_held && is_reported {
             RollbackReport::Nothing
-        } else if member.decides() && (needs_hold || self.awaits_confirmation().await?) {
+        } else if member.decides() {
             self.request_hold().await?
         } else {
             RollbackReport::NotHeld
@@ -139,7 +137,7 @@ impl Service {
             file.remove()?;
             return Ok(report);
         }
-        file.write(&RollbackNote { needs_hold: true, reported_to: Some(service_key), is_new: false, hold: None })?;
+        file.write(&RollbackNote { reported_to: Some(service_key), is_new: false, hold: None })?;
         if !is_recovering && let Err(why) = self.pin_hold().await {
             // Failing to pin a receipt for the hold on the member's data is not fatal. The stored rollback note
             // protects the member in the meantime, and the next rollback report retries the pinning.
@@ -173,11 +171,6 @@ impl Service {
         self.keep_pin().await?;
         let pin = self.pins()?.pop().filter(|pin| pin.tx_id() >= seen);
         pin.ok_or_else(|| ClientError::NotYet { what: "the latest receipt".into() })
-    }
-
-    async fn awaits_confirmation(&self) -> Result<bool> {
-        let kinds = [InboxKind::Recovery, InboxKind::Resume];
-        Ok(self.inbox().await?.items.iter().any(|item| kinds.contains(&item.kind)))
     }
 
     async fn request_hold(&self) -> Result<RollbackReport> {

@@ -119,7 +119,7 @@ impl Service {
             // Discard the pinned receipt only after the service has responded, so that it still protects the next call
             // if the service is unreachable.
             self.network().await?;
-            stored.profiles.rollback_file(&stored.name)?.record(false)?;
+            stored.profiles.rollback_file(&stored.name)?.record()?;
             return stored.pin.forget();
         }
         match stored.pin.read()? {
@@ -157,7 +157,7 @@ impl Service {
         let kept = stored.pin.read()?;
         if kept.is_none() {
             // Only the member can find out whether it has yet to confirm this ledger, so leave the first pin to it (D88).
-            if self.calling_member().is_none() && self.is_strict()? {
+            if self.calling_member().is_none() {
                 let profile = stored.profiles.load(&stored.name)?;
                 if profile.member_key_file.is_some() && profile.token_file.is_none() {
                     return Ok(());
@@ -248,7 +248,7 @@ async fn follow_recovery(
     if policy == PinPolicy::Enforce {
         service.check_stored_pin().await?;
     } else {
-        profiles.rollback_file(name)?.record(true)?;
+        profiles.rollback_file(name)?.record()?;
     }
     profiles.switch_to_successor(name, &moved, &known)?;
     if policy == PinPolicy::Forget {

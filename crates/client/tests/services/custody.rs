@@ -3,8 +3,8 @@
 use std::{path::Path, time::Duration};
 
 use client::{
-    ClientError, PinPolicy, Profiles, Service,
-    custody::{Acceptance, Concern, Risk, with_gate},
+    ClientError, PinPolicy, Service,
+    custody::{Acceptance, Risk, with_gate},
     pin::Fork,
 };
 use protocol::custody::{CustodyEvent, CustodyHead, CustodyRecord, PageEntry};
@@ -97,17 +97,12 @@ async fn altered_or_missing_entry_is_rejected() {
 }
 
 #[tokio::test]
-async fn old_service_stops_only_a_strict_profile() {
+async fn old_service_stops_a_deposit() {
     let (keys, directory) = (Keys::generate(), tempfile::tempdir().unwrap());
     let (server, service) = open(&keys, directory.path(), old_service(), PinPolicy::Enforce).await;
-    let twice = async { (service.check_deposit("c").await, service.check_deposit("c").await) };
-    let ((clearance, _), warnings) = with_gate(Acceptance::default(), twice).await;
-    assert_eq!(clearance.unwrap().head(), None);
-    assert_eq!(Vec::from_iter(warnings.iter().map(|found| found.concern)), [Concern::OldService]);
-
-    service.make_strict().unwrap();
     let user = service.with_connection(service.connection().without_identity().unwrap());
-    for service in [&service, &user] {
+    let without_profile = Service::without_pin(service.connection().without_identity().unwrap());
+    for service in [&service, &user, &without_profile] {
         let (stored, _) = with_gate(Acceptance::from_risks(&Risk::ALL), service.put_secret("c", "s", "v")).await;
         assert!(matches!(stored, Err(ClientError::Blocked { .. })), "{stored:?}");
     }
@@ -115,13 +110,10 @@ async fn old_service_stops_only_a_strict_profile() {
 }
 
 #[tokio::test]
-async fn failed_check_stops_only_a_strict_profile() {
+async fn failed_check_stops_a_deposit() {
     let (keys, directory) = (Keys::generate(), tempfile::tempdir().unwrap());
     // The service responds to nothing but the request for its chain.
     let (_server, service) = open(&keys, directory.path(), chain(&["a"]), PinPolicy::Enforce).await;
-    let clearance = service.check_deposit("c").await.unwrap();
-    assert_eq!(clearance.warnings()[0].concern, Concern::Unchecked);
-    Profiles::in_directory(directory.path().into()).make_strict("me").unwrap();
     let why = service.check_deposit("c").await.unwrap_err();
     assert!(matches!(why, ClientError::Refused { status: 500, .. }), "{why}");
 }

@@ -54,7 +54,7 @@ impl Holder {
     }
 }
 
-/// A risk that stops the deposits of a strict profile until its owner accepts the risk (D63).
+/// A risk that stops deposits until their owner accepts the risk (D63).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]

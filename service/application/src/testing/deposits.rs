@@ -92,7 +92,7 @@ impl DepositWorld {
         Ok(tables)
     }
 
-    /// Returns the conditions that a strict profile would send now.
+    /// Returns the conditions that cgs would send now.
     pub(crate) fn conditions(&mut self, contract: &str) -> Value {
         let policy = release_policy::read(&mut self.tx, contract, NOW).unwrap();
         json!({ "custody": custody::tip(&mut self.tx).unwrap().head, "policy": policy.digest() })
@@ -123,7 +123,7 @@ impl DepositWorld {
         self.put_as(&member("active"), "c", "k", body)
     }
 
-    /// Stores the secret `k` of `active` as a strict profile does, without replacing another value.
+    /// Stores the secret `k` of `active` as cgs does, without replacing another value.
     pub(crate) fn put_tied(&mut self, contract: &str) {
         let body = json!({ "deposit": { "valueIfAbsent": "secret" }, "conditions": self.conditions(contract) });
         self.put_as(&member("active"), contract, "k", &body).unwrap();

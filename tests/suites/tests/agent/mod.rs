@@ -22,7 +22,7 @@ impl Agents {
         let directory = |name: &str| world.node.directory().with_file_name(name);
         let mut agents = BTreeMap::from([("new", Agent::start(&directory("new"), &[], &[])?)]);
         for (name, member) in ["ana", "ben", "cem"].into_iter().zip(&world.consortium.members) {
-            let agent = Agent::start(&directory(name), &[], &[])?;
+            let agent = Agent::start(&directory(name), &[], &[Agent::PASSPHRASE])?;
             agent.configure_member(&world.node, member)?;
             agents.insert(name, agent);
         }
@@ -74,6 +74,9 @@ async fn agent_responses_match_cgs_client() -> Result<()> {
     for exchange in &load_exchanges()?.exchanges {
         let Exchange { caller, method, path, .. } = exchange;
         let agent = agents.agents.get(caller.as_str()).ok_or_else(|| format!("nobody is called {caller}"))?;
+        if method == "PUT" && path.contains("/secrets/") {
+            agent.verify(&["virtual-platform", "sole-decryptor", "existing-contract"])?;
+        }
         let body = exchange.body.as_ref().map(|body| fill(body, &words));
         let answer = agent.ask(method, &fill_path(path, &words), body.as_ref())?;
         if let Err(why) = exchange.compare(&answer, &mut words) {

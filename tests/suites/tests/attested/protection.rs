@@ -23,6 +23,9 @@ use super::{
 const ATTESTED: &str = "program-attested";
 const ENCRYPTED: &str = "memory-encrypted";
 
+/// These tests concern the nodes' program, and their service's key is not bound.
+const VERIFY: [&str; 4] = ["service", "verify", "--accept", "unproven-custody"];
+
 struct Fixture {
     directory: PathBuf,
     keys: KeyFolder,
@@ -46,7 +49,7 @@ impl Fixture {
 
     /// Checks the exit code and level of `cgs service verify`, and returns its output.
     fn expect_level(&self, options: &[&str], code: i32, level: &str) -> Result<String> {
-        let said = self.cgs(&[&["service", "verify", "--output", "json"], options].concat())?;
+        let said = self.cgs(&[&VERIFY[..], &["--output", "json"], options].concat())?;
         let report: Value = serde_json::from_str(&said.stdout).map_err(|why| format!("{why}: {said:?}"))?;
         assert_eq!((said.code, &report["protection"]), (code, &json!(level)), "{}", report["findings"]);
         Ok(report["findings"].to_string())
@@ -107,7 +110,7 @@ async fn program_is_attested_only_by_images_that_member_supplies() -> Result<()>
     wrong_images_are_explained(&fixture, &old, &new)?;
     level_follows_expectation(&fixture, &old)?;
     installed_release_needs_no_image(&fixture, &old, &new)?;
-    d110_strict_profile_keeps_minimum_firmware(&fixture, &old)?;
+    d110_profile_keeps_minimum_firmware(&fixture, &old)?;
     copied_node_record_attests_no_other_service(&fixture, &old)?;
     level_follows_join_policy(&fixture, &old, &new).await?;
     new.list_binary_of(&fixture.node).await?;
@@ -138,7 +141,7 @@ fn installed_release_needs_no_image(fixture: &Fixture, booted: &Image, other: &I
         let nodes: Value = serde_json::from_str(&nodes.expect_success("cgs deployment guest")?)?;
         fs::write(&file, json!({"version": "1", "nodes": nodes, "images": {}}).to_string())?;
         fs::set_permissions(&file, fs::Permissions::from_mode(mode))?;
-        let said = installed(&[&["service", "verify"], options].concat())?;
+        let said = installed(&[&VERIFY[..], options].concat())?;
         let report: Value = serde_json::from_str(&said.stdout).map_err(|why| format!("{why}: {said:?}"))?;
         assert_eq!(report["protection"], level, "{said:?}");
         assert_eq!(said.code, code, "{said:?}");
@@ -198,7 +201,7 @@ fn level_follows_expectation(fixture: &Fixture, image: &Image) -> Result<()> {
     Ok(())
 }
 
-fn d110_strict_profile_keeps_minimum_firmware(fixture: &Fixture, image: &Image) -> Result<()> {
+fn d110_profile_keeps_minimum_firmware(fixture: &Fixture, image: &Image) -> Result<()> {
     let profiles = fixture.directory.join("firmware-profiles");
     let file = profiles.join("ada/profile.json");
     let url = fixture.node.url();
@@ -214,13 +217,8 @@ fn d110_strict_profile_keeps_minimum_firmware(fixture: &Fixture, image: &Image) 
     let [this_model, other_milan, genoa] = ["00a00f11", "00a00f12", "00a10f11"];
 
     log_in(&[&pinned])?.expect_success("cgs login")?;
-    let warned = log_in(&[&image.options()])?;
-    assert!(warned.code == 0 && warned.stderr.contains("firmware"), "{warned:?}");
-    require(this_model)?;
-    let warned = log_in(&[&pinned, &["--replace"]])?;
-    assert!(warned.code == 0 && warned.stderr.contains("firmware"), "{warned:?}");
     require(other_milan)?;
-    log_in(&[&image.options(), &["--strict"]])?.expect_success("a login after a move to another model")?;
+    log_in(&[&image.options()])?.expect_success("a login after a move to another model")?;
     assert!(fs::read_to_string(&file)?.contains("ff18000000000004"));
     require(this_model)?;
     for refused in [

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Value, json};
-use suites::{Consortium, Node, ProgramOutput, Result, action, cgs_binary, open_service, run};
+use suites::{Consortium, Node, ProgramOutput, Result, action, cgs_binary, open_service, run, run_accepting};
 
 /// A three-member service, plus a fourth member whose key is under test.
 struct KeyFixture {
@@ -39,7 +39,7 @@ impl KeyFixture {
     fn try_run(&self, arguments: &[&str]) -> Result<ProgramOutput> {
         let mut command = Command::new(cgs_binary());
         command.args(["--profile-dir", &self.path("profiles")]).args(arguments).current_dir(&self.directory);
-        run(command.envs(self.environment.iter().map(|(name, value)| (name, value))))
+        run_accepting(command.envs(self.environment.iter().map(|(name, value)| (name, value))))
     }
 
     fn run(&self, arguments: &[&str]) -> Result<String> {

@@ -7,7 +7,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 use simulated_guest::Claims;
-use suites::{Azurite, Result, run};
+use suites::{Azurite, Result, run_accepting};
 use test_support::azure::entra::start_app_service;
 use test_support::azure::federation::{CLIENT, Entra, PRINCIPAL, TENANT};
 use test_support::azure::key_vault::KeyVault;
@@ -56,7 +56,7 @@ impl Tenant {
         let mut command = service.command(member);
         command.env("IDENTITY_ENDPOINT", &self.identity.url);
         command.env("IDENTITY_HEADER", PLATFORM_SECRET);
-        run(command.args(arguments))?.expect_success(&arguments.join(" "))
+        run_accepting(command.args(arguments))?.expect_success(&arguments.join(" "))
     }
 
     /// Like [`Self::cgs`], but adds the options that specify the application.

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use suites::{Minio, Result, run};
+use suites::{Minio, Result, run_accepting};
 
 use super::owner::{BUCKET, Owner, data_key_in, text, vault_options};
 use super::scene::Scene;
@@ -10,7 +10,7 @@ use super::service::CONTRACT;
 
 /// Runs a command with Birch's credentials and the profile in `home`, and returns the error that it must report.
 fn refusal(scene: &Scene, home: &str, arguments: &[&str]) -> Result<String> {
-    let output = run(scene.birch.command(&scene.service, home).args(arguments))?;
+    let output = run_accepting(scene.birch.command(&scene.service, home).args(arguments))?;
     Ok(output.expect_success("").expect_err("the command succeeded").to_string())
 }
 
@@ -110,17 +110,13 @@ pub async fn setup_keeps_another_source_of_signing_keys(scene: &Scene) -> Result
     let script = birch.cgs(service, &birch.setup_arguments(&["--keys-from-issuer", "--no-store"]))?;
     assert!(birch.run_script(&script).is_err());
     let config = birch.vault.api()?.get("/v1/auth/cgs/config").await?.json()?;
-    assert_eq!(config["data"]["jwks_url"], format!("{}/keys", service.issuer()));
+    assert_eq!(config["data"]["oidc_discovery_url"], "");
     Ok(())
 }
 
-pub async fn strict_setup_replaces_fetched_keys_with_stored_keys(scene: &Scene) -> Result<()> {
+pub async fn setup_replaces_stored_keys(scene: &Scene) -> Result<()> {
     let Scene { service, birch, .. } = scene;
-    birch.cgs(service, &["profile", "strict"])?;
-    let risks = ["virtual-platform", "sole-decryptor", "existing-contract", "custom-rules"];
-    let mut options: Vec<&str> = risks.iter().flat_map(|risk| ["--accept", risk]).collect();
-    options.push("--no-store");
-    let script = birch.cgs(service, &birch.setup_arguments(&options))?;
+    let script = birch.cgs(service, &birch.setup_arguments(&["--no-store"]))?;
     // The second run replaces stored keys, as after a rotation.
     for _ in 0..2 {
         birch.run_script(&script)?;

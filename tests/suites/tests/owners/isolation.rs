@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use suites::{Api, Minio, Result, run};
+use suites::{Api, Minio, Result, run, run_accepting};
 
 use super::owner::{BUCKET, Owner, text, vault_options};
 use super::proxy::{Proxy, Request};
@@ -82,7 +82,7 @@ pub async fn grant_of_ada_opens_nothing_at_birch(scene: &Scene) -> Result<()> {
         let mut command = birch.command(service, "impostor");
         command.current_dir(&birch.home).args(["data", "grant", CONTRACT, name]);
         command.args(["--only", "patients.csv.age", "--object", object]);
-        run(command.args(vault_options(&birch.vault_proxy)))?.expect_success("cgs data grant")
+        run_accepting(command.args(vault_options(&birch.vault_proxy)))?.expect_success("cgs data grant")
     };
     grant("all-of-birch", birch, "patients.csv.age")?;
     // The sidecar contacts the vault only after it has found the file, so this grant names a copy in Ada's bucket.

@@ -62,6 +62,6 @@ async fn owners_keep_control_of_their_keys_and_data() -> Result<()> {
     granting::signed_url_is_not_saved_and_held_key_cannot_move(&scene).await?;
     granting::every_grant_of_a_file_reports_its_version(&scene).await?;
     granting::setup_keeps_another_source_of_signing_keys(&scene).await?;
-    granting::strict_setup_replaces_fetched_keys_with_stored_keys(&scene).await?;
+    granting::setup_replaces_stored_keys(&scene).await?;
     records::logs_contain_no_token_or_key(&scene)
 }

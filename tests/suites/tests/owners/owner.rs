@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use suites::{Api, Minio, Result, Vault, run};
+use suites::{Api, Minio, Result, Vault, run, run_accepting};
 
 use super::proxy::{Proxy, Request};
 use super::service::{CONTRACT, Service};
@@ -70,7 +70,7 @@ impl Owner {
 
     /// Runs a `cgs` command that must succeed, and returns its output.
     pub fn cgs(&self, service: &Service, arguments: &[&str]) -> Result<String> {
-        run(self.command(service, self.name).args(arguments))?.expect_success(&arguments.join(" "))
+        run_accepting(self.command(service, self.name).args(arguments))?.expect_success(&arguments.join(" "))
     }
 
     /// Makes this owner's bucket, reached through `proxy`, the store of a profile.

@@ -8,7 +8,9 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use simulated_guest::{Chip, Claims};
 use suites::secrets::{LedgerSecrets, RecoveryShareSet};
-use suites::{Api, Consortium, KeyFolder, Node, Result, Settings, action, cgs_binary, evidence, run, scratch};
+use suites::{
+    Api, Consortium, KeyFolder, Node, Result, Settings, action, cgs_binary, evidence, run_accepting, scratch,
+};
 
 use crate::sidecar::place::Sidecar;
 
@@ -106,7 +108,7 @@ impl Service {
 
     /// Runs a `cgs` command that must succeed, and returns its output.
     pub fn cgs(&self, member: &str, arguments: &[&str]) -> Result<String> {
-        run(self.command(member).args(arguments))?.expect_success(&arguments.join(" "))
+        run_accepting(self.command(member).args(arguments))?.expect_success(&arguments.join(" "))
     }
 
     /// Like [`Self::cgs`], for arguments without spaces.

@@ -1,7 +1,7 @@
 //! The use of a transit key in a real Vault, and mistakes in its settings that Vault's own errors do not identify.
 
 use serde_json::json;
-use suites::{Result, Vault, run};
+use suites::{Result, Vault, run_accepting};
 
 use super::owner::{AUTH_MOUNT, TRANSIT_KEY, VAULT_ROLE, text};
 use super::scene::Scene;
@@ -18,7 +18,7 @@ fn grant(scene: &Scene, token: &str, name: &str, options: &[&str]) -> Result<Opt
     command.args(["data", "grant", CONTRACT, name, "--only", "patients.csv.age"]);
     command.args(["--vault", &birch.vault_proxy.url, "--vault-role", VAULT_ROLE]);
     command.args(["--vault-ca", text(&birch.vault_proxy.ca_file)]).args(options);
-    let output = run(&mut command)?;
+    let output = run_accepting(&mut command)?;
     assert!(!output.stderr.contains(token), "{}", output.stderr);
     Ok((output.code != 0).then_some(output.stderr))
 }

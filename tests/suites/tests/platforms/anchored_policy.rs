@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::json;
-use suites::{Result, cgs};
+use suites::{Result, wary_cgs};
 
 use super::host::isolated;
 use crate::attested::image::Image;
@@ -20,10 +20,10 @@ fn d157_voter_recomputes_the_anchor_of_a_generated_policy() -> Result<()> {
         service.consortium.open(&service.node).await?;
         image.list_binary_of(&service.node).await?;
         let profiles = host.directory.join("profiles");
-        let options = [&image.options()[..], &["--strict"]].concat();
+        let options = image.options();
         let login = service.node.log_in(&profiles, "founder", service.consortium.first(), &options)?;
         login.expect_success("cgs login")?;
-        let run = |line: &str| cgs(&profiles, &line.split(' ').collect::<Vec<_>>());
+        let run = |line: &str| wary_cgs(&profiles, &line.split(' ').collect::<Vec<_>>());
         let succeed = |line: &str| run(line)?.expect_success(line);
 
         let directory = host.directory.display();

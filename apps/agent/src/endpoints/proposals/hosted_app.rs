@@ -63,6 +63,18 @@ pub(crate) async fn propose(call: &Call) -> Result<Answer, Failure> {
     Ok(answer)
 }
 
+/// Returns what to do after a refused vote, if `service deploy` may have submitted the proposal. The command stops at
+/// that vote, so [`propose`] never withdraws the proposal.
+pub(super) fn withdrawal_advice(proposal: &str) -> Option<String> {
+    let is_first_step = DEPLOYMENT.lock().as_ref().is_some_and(|begun| begun.constitution == proposal);
+    is_first_step.then(|| {
+        format!(
+            " If you ran `service deploy`, withdraw the proposal instead, with `proposal withdraw --proposal-id \
+             {proposal}`. {ADVICE}"
+        )
+    })
+}
+
 fn single_action(proposal: &Value) -> Option<&Value> {
     match proposal.get("actions")?.as_array()?.as_slice() {
         [action] => Some(action),

@@ -11,7 +11,7 @@ use toolkit::{
 };
 use workflows::{
     analyses::{Accuracy, Analysis, CheckedSql, SqlSource, engine_request},
-    answers::{AnalysisText, Language, tables_of_analysis},
+    answers::{AnalysisText, tables_of_analysis},
     decisions::DocumentDecision,
 };
 
@@ -87,8 +87,7 @@ pub(crate) fn quote_sql(sql: &CheckedSql) -> String {
     text
 }
 
-/// Refuses an analysis that no clean room can run. For the languages before `people_3`, only a strict profile refuses,
-/// and other profiles warn, because existing scripts can propose an analysis before its tables are published.
+/// Refuses an analysis that no clean room can run.
 pub(crate) async fn check_before_proposing(document: &UserDocument, session: &Session, context: &Context) -> Result {
     let UserDocument { id, contract_id, data, .. } = document;
     let fault = match Analysis::from_document(data) {
@@ -104,12 +103,8 @@ pub(crate) async fn check_before_proposing(document: &UserDocument, session: &Se
     let Some(fault) = fault else {
         return Ok(());
     };
-    if data.pointer("/analysis/language") == Some(&serde_json::json!(Language::People3)) || session.is_strict()? {
-        let edit = context.command(&format!("user-document edit {id}"));
-        bail!("{fault}\nNothing was proposed. Correct the draft: {edit}");
-    }
-    context.note(format!("warning: the clean room cannot run this query on the current tables.\n{fault}"));
-    Ok(())
+    let edit = context.command(&format!("user-document edit {id}"));
+    bail!("{fault}\nNothing was proposed. Correct the draft: {edit}")
 }
 
 /// Returns what is known about an analysis, and the error if the query engine could not be asked.

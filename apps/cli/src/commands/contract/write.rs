@@ -91,7 +91,7 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
 
 /// Returns the actions that set the contract's first attestation policy.
 async fn policy_actions(args: &ProposeArgs, session: &Session, context: &Context) -> Result<Vec<Action>> {
-    let mut policy = initial_actions(&args.policy, &args.id, session, context)?;
+    let mut policy = initial_actions(&args.policy, &args.id, context)?;
     let operator = match (&args.trusted_host, &args.operator) {
         (Some(file), Some(name)) => read_operator(file, name)?,
         _ if args.host_here => {

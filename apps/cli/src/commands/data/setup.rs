@@ -103,7 +103,7 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
         has_vault: matches!(kek, Some(Kek::Vault(_))),
         has_cloud: matches!(kek, Some(Kek::Azure(_))) || matches!(store, Some(Store::S3(_) | Store::AzureBlob(_))),
     };
-    if !identity.has_signing_key && session.is_strict()? {
+    if !identity.has_signing_key {
         return Err(token_error(OwnerTokenError::NotReady(missing), context));
     }
     let preparing = args.keys.prepare(contract, issuer, verifiers, session, context);
@@ -114,12 +114,7 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
     match &kek {
         Some(Kek::Vault(key)) => {
             let profile = context.profiles()?.load(&session.profile)?;
-            let service = vault::KeySource {
-                url: profile.url,
-                certificate: profile.service_certificate,
-                prefers_issuer: args.keys.keys_from_issuer,
-                pinned,
-            };
+            let service = vault::KeySource { url: profile.url, certificate: profile.service_certificate, pinned };
             sections.push(vault::section(key, &service, &tokens));
         }
         Some(Kek::Azure(key)) => {

@@ -189,9 +189,9 @@ pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
     let total = file.metadata().map_err(CliError::file(file))?.len();
     let profile = context.profile()?;
     let target = match &store {
-        ProfileStore::Remote(store) => Some(UploadTarget::choose(store, name, file, context.profiles()?, &profile)?),
+        ProfileStore::Remote(store) => Some(UploadTarget::choose(store, name, context.profiles()?, &profile)?),
         ProfileStore::Folder(folder) => {
-            check_replacement(&folder.join(name), context.profiles()?.is_strict(&profile)?, context)?;
+            check_replacement(&folder.join(name))?;
             None
         }
     };
@@ -229,27 +229,19 @@ pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
 }
 
 /// Grants do not name a directory, so any existing file in one may be some contract's data.
-fn check_replacement(target: &Path, is_strict: bool, context: &Context) -> Result {
+fn check_replacement(target: &Path) -> Result {
     if target.exists() {
-        let problem = format!("{} already exists, and clean rooms may be reading it", shell_path(target));
-        if is_strict {
-            return Err(CliError::Conflict(format!(
-                "nothing was uploaded, because {problem}. To replace it, delete it first. {KEEP_APART}"
-            )));
-        }
-        context.note(format!("warning: {problem}. This upload replaces it. {KEEP_APART}"));
+        return Err(CliError::Conflict(format!(
+            "nothing was uploaded, because {} already exists, and clean rooms may be reading it. To replace it, delete \
+             it first. {KEEP_APART}",
+            shell_path(target)
+        )));
     }
     Ok(())
 }
 
 /// Says how an upload affects the existing grants.
 fn announce(target: &UploadTarget, context: &Context) {
-    if !target.replaced.is_empty() {
-        context.note(format!(
-            "warning: this replaces the file that you granted as {}. {KEEP_APART}",
-            target.replaced.join(", ")
-        ));
-    }
     if !target.kept.is_empty() {
         context.note(format!(
             "note: clean rooms keep reading the earlier file of {} until you grant this one",

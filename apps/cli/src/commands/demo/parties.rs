@@ -47,7 +47,7 @@ impl Organisation {
         Ok(Action::new("set_member", member))
     }
 
-    /// Saves the organisation's profile and connects to the service, as `cgs login --strict` does.
+    /// Saves the organisation's profile and connects to the service, as `cgs login` does.
     pub(super) async fn log_in(
         &self,
         files: &MemberFiles,
@@ -56,7 +56,6 @@ impl Organisation {
         timeline: Timeline,
     ) -> Result<Party> {
         let service = local_service::log_in(self.login, files, service, profiles).await?;
-        service.make_strict()?;
         Ok(Party { login: self.login, name: self.name, id: files.id.clone(), service, timeline })
     }
 }

@@ -10,30 +10,22 @@ use toolkit::{
 use super::{LoginArgs, is_unusable};
 use crate::context::Context;
 
-const FIRMWARE_DROPPED: &str = "warning: this profile is not strict, so this login drops its minimum firmware versions \
-    for the nodes. To restore them, log in with --strict and a current invitation";
-
 /// Returns an existing profile's policy after a login. It keeps what `given` omits, because a host could otherwise make
 /// the client require less than the member was promised (D110).
 pub(super) fn updated_node_policy(
-    args: &LoginArgs,
     given: Option<NodePolicy>,
     earlier: Option<NodePolicy>,
     context: &Context,
-) -> Result<Option<NodePolicy>> {
+) -> Option<NodePolicy> {
     let (given, earlier) = match (given, earlier) {
         (Some(given), Some(earlier)) if !earlier.minimum_tcb.is_empty() => (given, earlier),
-        (given, earlier) => return Ok(given.or(earlier)),
+        (given, earlier) => return given.or(earlier),
     };
-    if !given.minimum_tcb.is_empty() {
-        warn_of_lower_firmware(&given, &earlier, context);
-        return Ok(Some(given));
+    if given.minimum_tcb.is_empty() {
+        return Some(given.with_firmware_of(&earlier));
     }
-    if is_strict(args, context)? {
-        return Ok(Some(given.with_firmware_of(&earlier)));
-    }
-    context.note(FIRMWARE_DROPPED);
-    Ok(Some(given))
+    warn_of_lower_firmware(&given, &earlier, context);
+    Some(given)
 }
 
 /// Returns the policy of the profile that `--replace` discards. A host can make this option necessary, for example by
@@ -47,23 +39,18 @@ pub(super) fn policy_before_replacement(args: &LoginArgs, context: &Context) -> 
 }
 
 /// Returns the policy of a profile that has replaced another and was given no policy. `fetched` is only the service's
-/// word, so it can raise a strict profile's minimum firmware versions, but not lower or remove them (D110).
+/// word, so it can raise the profile's minimum firmware versions, but not lower or remove them (D110).
 pub(super) fn replacement_node_policy(
     args: &LoginArgs,
     fetched: Option<NodePolicy>,
     replaced: Option<NodePolicy>,
-    context: &Context,
 ) -> Result<Option<NodePolicy>> {
     let Some(replaced) = replaced.filter(|replaced| !replaced.minimum_tcb.is_empty()) else {
         return Ok(fetched);
     };
-    if !is_strict(args, context)? {
-        context.note(FIRMWARE_DROPPED);
-        return Ok(fetched);
-    }
     let Some(fetched) = fetched else {
         return Err(argument!(
-            "profile {} is strict and requires a minimum firmware, but this service provided no attestation policy for \
+            "profile {} requires a minimum firmware, but this service provided no attestation policy for \
              its nodes. Pass the nodes' --image, or use a new profile name for a service without a TEE",
             args.name
         ));
@@ -75,10 +62,6 @@ pub(super) fn replacement_node_policy(
         }
     }
     Ok(Some(policy))
-}
-
-fn is_strict(args: &LoginArgs, context: &Context) -> Result<bool> {
-    Ok(args.strict || context.profiles()?.is_strict(&args.name)?)
 }
 
 fn warn_of_lower_firmware(invited: &NodePolicy, earlier: &NodePolicy, context: &Context) {

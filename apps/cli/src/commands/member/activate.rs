@@ -11,7 +11,7 @@ use operations::recovery::rollback_notice;
 use serde_json::json;
 use signer::KeyReference;
 use toolkit::{
-    error::{CliError, Result, usage},
+    error::{CliError, Result},
     files::extend,
     key_files::has_passphrase,
 };
@@ -32,13 +32,13 @@ const KEEP_DATA_KEYS_NOTE: &str = "note: keep your own copy of every data key. T
 /// active, your vote counts.
 ///
 /// The command also compares the recovery key that was registered for you with your own, and signs the
-/// result together with the risks that you accept. A strict profile exits with 13 if the keys differ,
-/// and requires a verification that passed. Other profiles print a warning.
+/// result together with the risks that you accept. It exits with 13 if the keys differ, and requires a
+/// verification that passed.
 ///
-/// A spare key can replace your signing key if it is lost or stolen (see `cgs member spare-key`). A
-/// strict profile always creates one, with your signing key's passphrase. It asks for a folder, and
-/// in a script saves the key next to your signing key. With --spare, any profile creates one in the
-/// current directory, and asks for a passphrase unless your signing key is in an unencrypted file.
+/// A spare key can replace your signing key if it is lost or stolen (see `cgs member spare-key`). This
+/// command always creates one, with your signing key's passphrase. It asks for a folder, and in a script
+/// saves the key next to your signing key. With --spare, it creates the key in the current directory,
+/// and asks for a passphrase unless your signing key is in an unencrypted file.
 ///
 ///   cgs service verify
 ///   cgs member activate
@@ -48,7 +48,7 @@ const KEEP_DATA_KEYS_NOTE: &str = "note: keep your own copy of every data key. T
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct MemberActivateArgs {
-    /// Also create a spare key if you do not have one. Store the file, NAME_spare_privk.pem, separately from your
+    /// Create the spare key in the current directory. Store the file, NAME_spare_privk.pem, separately from your
     /// signing key
     #[arg(long)]
     spare: bool,
@@ -87,7 +87,7 @@ pub(crate) async fn acknowledge(args: &AcknowledgeArgs, context: &Context) -> Re
     run(&args, context).await
 }
 
-/// Activates a strict profile's member, unless an earlier attempt has.
+/// Activates the member, unless an earlier attempt has.
 pub(crate) async fn complete(
     risks: &StandingRisks,
     require_all_shares: bool,
@@ -104,7 +104,7 @@ pub(crate) async fn complete(
     Ok(())
 }
 
-/// Creates a strict profile's spare key, unless an earlier attempt has.
+/// Creates the member's spare key, unless an earlier attempt has.
 pub(crate) async fn complete_spare_key(session: &Session, context: &Context) -> Result {
     if let Some(spare) = with_shared_reads(Box::pin(create_first_spare_key(false, session, context))).await? {
         context.note_each(spare.remarks());
@@ -138,9 +138,8 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
                 context.note(KEEP_DATA_KEYS_NOTE);
             }
             rollback_notice::remind(session, context.reporter()).await;
-            match spare? {
-                Some(spare) => context.note_each(spare.remarks()),
-                None => advise_spare_key(session, context).await,
+            if let Some(spare) = spare? {
+                context.note_each(spare.remarks());
             }
             Ok(())
         })
@@ -183,33 +182,13 @@ fn is_unencrypted_key_file(key: &Path) -> bool {
     KeyReference::parse(key).is_none() && has_passphrase(key) == Some(false)
 }
 
-/// Advises a member without a spare key to create one. Prints nothing if the service's version does not support spare
-/// keys.
-async fn advise_spare_key(session: &Session, context: &Context) {
-    let keys = session.members_keys().await.ok().flatten().unwrap_or_default();
-    let mine = keys.iter().find(|keys| session.me() == Some(&keys.member_id));
-    if mine.is_some_and(|mine| mine.spare_key.is_none()) {
-        context.remark(
-            "you have no spare key, so you cannot replace your signing key if you lose it. To create one, run `cgs \
-             member spare-key`",
-        );
-    }
-}
-
 async fn accept(args: &MemberActivateArgs, session: &Session) -> Result<Acknowledged> {
     let Some(judged) = session.verified_state()? else {
-        return Err(if session.is_strict()? {
-            CliError::NotAsExpected(
-                "nothing was acknowledged, because the service has not been verified, or did not match your \
-                 invitation or your recovery key. Run `cgs service verify` and review its output"
-                    .into(),
-            )
-        } else {
-            usage!(
-                "you have not verified the service yet. Run `cgs service verify` (with --invitation FILE, if you \
-                 have one) and review its output"
-            )
-        });
+        return Err(CliError::NotAsExpected(
+            "nothing was acknowledged, because the service has not been verified, or did not match your invitation or \
+             your recovery key. Run `cgs service verify` and review its output"
+                .into(),
+        ));
     };
     let mut request = Acknowledge::default()
         .accept(Acceptance::from_risks(&args.confirming.risks.accept))

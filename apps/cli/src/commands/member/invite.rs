@@ -193,7 +193,7 @@ async fn invite_member(who: &str, file: &Path, args: &InviteArgs, session: &Sess
     let invitation = write(id, &service_url(args, session, context)?, file, session).await?;
     context.show(&invitation, || format!("wrote the invitation for {} to {}", people.name(id), file.display()))?;
     context.note(format!(
-        "service fingerprint: {}\na member that asked with `cgs join --name` accepts it with `cgs join`. Any other logs in with: cgs login NAME --strict --invitation {} --member-cert \
+        "service fingerprint: {}\na member that asked with `cgs join --name` accepts it with `cgs join`. Any other logs in with: cgs login NAME --invitation {} --member-cert \
          FILE --member-key FILE",
         session.connection().service().id(),
         crypto::shell_path(file.file_name().map_or(file, Path::new))

@@ -26,7 +26,7 @@ use crate::{
 ///
 /// An attestation policy is a JSON object that lists the allowed values for each claim. Evidence must
 /// match every claim. Proposed values are added to the existing values, or removed if you pass
-/// --remove. A strict profile proposes the whole resulting policy, and its proposal fails if the policy
+/// --remove. cgs proposes the whole resulting policy, and the proposal fails if the policy
 /// changes first.
 ///
 /// A policy usually specifies the container group's host data, which is the SHA-256 hash of its
@@ -55,7 +55,7 @@ use crate::{
 /// A trusted host receives only the data and secrets that their owners store with --allow-trusted-host.
 /// The operator creates its key pair with `cgs room keygen`.
 ///
-/// With a strict profile, a new policy from --evidence requires fresh evidence, except for containers
+/// A new policy from --evidence requires fresh evidence, except for containers
 /// on Azure, whose sidecar usually cannot supply it. Other policies that do not require it get a
 /// warning.
 ///
@@ -96,10 +96,10 @@ pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context
     let voted = session.policy(&args.contract).await?.claims;
     let changes = if wanted.is_host_data { wanted.change.adapt_to(&voted) } else { vec![wanted.change] };
     let is_generated = args.claims.source.file.is_none();
-    let secure = |change| nonce::secure(change, is_generated, &voted, session, context.reporter());
+    let secure = |change| nonce::secure(change, is_generated, &voted, context.reporter());
     let changes = match operation {
         Operation::Remove => changes,
-        _ => changes.into_iter().map(secure).collect::<Result<_>>()?,
+        _ => changes.into_iter().map(secure).collect(),
     };
     let actions: Vec<_> = changes.into_iter().map(|change| change.action(&args.contract)).collect();
     args.accept.deposit(context, voting::propose(session, context, &actions, args.proposing)).await

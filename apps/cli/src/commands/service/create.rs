@@ -41,7 +41,7 @@ use crate::{
 /// Create a strict service, with you as its first member
 ///
 /// This command creates your keys, configures a node and starts it in the background. It then saves a
-/// strict profile, verifies and opens the service, and creates your spare key. The private keys stay in
+/// profile, verifies and opens the service, and creates your spare key. The private keys stay in
 /// the .keys folder of your profile directory. If the command is interrupted, run it again.
 ///
 ///   cgs service create --name helio --address 10.0.0.5:8080 --accept virtual-platform
@@ -125,7 +125,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
     let quiet = context.for_step(&me.profile, Results::Hidden);
     let checks = Box::pin(async {
         let certificate = (!node.require_tee).then(|| args.dir.join(SERVICE_CERT_FILE));
-        let login = LoginArgs::strict(&me.profile, me.credentials(), &url, certificate);
+        let login = LoginArgs::for_member(&me.profile, me.credentials(), &url, certificate);
         login::run_with(&login, None, &expected, &quiet).await?;
         verify_own(&me, has_profile, &risks, &expected, context).await
     });

@@ -42,7 +42,7 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 /// forged.
 ///
 /// The verified state is saved to your profile, and `cgs member activate` acknowledges exactly that
-/// state. A strict profile refuses deposits after a mismatch, and while the report lists a risk that
+/// state. The profile refuses deposits after a mismatch, and while the report lists a risk that
 /// you have not accepted. An acceptance covers only what this report shows, and not a later weakening.
 ///
 /// The report gives one of three protection levels. The level covers every node, and every node that
@@ -73,8 +73,8 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 ///
 /// Exit codes:
 ///    0  The service was verified
-///   12  No evidence proves which software is running, as is always the case without a TEE, or a strict
-///       profile finds an attested program but cannot prove the custody of the service's keys
+///   12  No evidence proves which software is running, as is always the case without a TEE, or the
+///       program is attested but the custody of the service's keys cannot be proven
 ///   13  The service does not match the expected values
 #[derive(Debug, Default, clap::Args)]
 #[command(verbatim_doc_comment)]

@@ -1,19 +1,15 @@
 //! Keeps an upload from replacing an object that was granted as other data (D93).
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::collections::BTreeMap;
 
 use client::Profiles;
-use crypto::{
-    Zeroizing,
-    age::{Decryptor, read_key_file},
-};
 use owner_services::Store;
 use toolkit::error::Result;
 
 use super::previous::{Location, PROFILE_FILE, PreviousGrant, SavedGrants};
 use crate::data::{
     owner::{Owner, update_profile},
-    record::{fingerprints, version_now},
+    record::version_now,
 };
 
 /// Maps the address that an upload asked for to the object that it got instead.
@@ -27,39 +23,26 @@ const VERSIONS: &str = "versions/";
 #[derive(Debug)]
 pub struct UploadTarget {
     pub object: String,
-    /// The grants, as `CONTRACT/NAME`, whose clean rooms read the new file at once.
-    pub replaced: Vec<String>,
-    /// The grants that keep their earlier file of the same name.
+    /// The grants, as `CONTRACT/NAME`, that keep their earlier file of the same name.
     pub kept: Vec<String>,
     address: String,
 }
 
 impl UploadTarget {
-    /// Chooses the object for `file`, which the owner calls `name`. A granted object is replaced only by a file for the same
-    /// key, and never in a strict profile.
-    pub fn choose(store: &Store, name: &str, file: &Path, profiles: &Profiles, profile: &str) -> Result<Self> {
-        let is_strict = profiles.is_strict(profile)?;
+    /// Chooses the object for the file that the owner calls `name`. A granted object is never replaced.
+    pub fn choose(store: &Store, name: &str, profiles: &Profiles, profile: &str) -> Result<Self> {
         let saved: SavedGrants = profiles.recall(profile, PROFILE_FILE)?.unwrap_or_default();
-        let mut granted = BTreeMap::new();
-        let mut refreshed = None;
+        let mut kept = Vec::new();
         for (id, grant) in saved {
             if let Ok(grant) = serde_json::from_value::<PreviousGrant>(grant)
                 && let Location::Stored(stored) = &grant.location
                 && address(&stored.store, original_name(&stored.file)) == address(store, name)
             {
-                if !is_strict && opens(&grant, file).unwrap_or(refreshed.is_none()) {
-                    refreshed = Some(stored.file.clone());
-                }
-                granted.insert(id, stored.file.clone());
+                kept.push(id);
             }
         }
-        let object = match refreshed {
-            Some(object) => object,
-            None if granted.is_empty() => name.to_owned(),
-            None => format!("{VERSIONS}{}/{name}", version_now()),
-        };
-        let (replaced, kept) = granted.keys().cloned().partition(|id| granted.get(id) == Some(&object));
-        Ok(Self { object, replaced, kept, address: address(store, name) })
+        let object = if kept.is_empty() { name.to_owned() } else { format!("{VERSIONS}{}/{name}", version_now()) };
+        Ok(Self { object, kept, address: address(store, name) })
     }
 
     /// Records the finished upload, so that the next grant finds it.
@@ -86,13 +69,4 @@ fn address(store: &Store, name: &str) -> String {
 fn original_name(object: &str) -> &str {
     let versioned = object.strip_prefix(VERSIONS).and_then(|rest| rest.split_once('/'));
     versioned.map_or(object, |(_, name)| name)
-}
-
-/// Returns whether a grant's key decrypts `file`, or `None` if the key is not available.
-fn opens(grant: &PreviousGrant, file: &Path) -> Option<bool> {
-    let text = Zeroizing::new(fs::read_to_string(grant.key_path.as_ref()?).ok()?);
-    let keys = read_key_file(&text).ok()?;
-    let is_opened = Decryptor::new(&keys, file.is_file().then(|| fs::File::open(file))?.ok()?).is_ok();
-    // If the key file has been replaced, a file for its new key is still known not to be for the old one.
-    if fingerprints(&keys) == grant.keys { Some(is_opened) } else { is_opened.then_some(false) }
 }

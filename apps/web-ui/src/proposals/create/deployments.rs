@@ -72,7 +72,7 @@ pub(super) async fn actions(fields: &ProposalFields, visit: &PageContext) -> Res
             chosen.merge_change(PolicyChange::for_deployment(&room, &policy));
         }
     }
-    let actions = chosen.actions(&contract, policy, service.is_strict()?);
+    let actions = chosen.actions(&contract, policy);
     if actions.is_empty() {
         return Err(ProposeError::input("Choose a template, a policy or both."));
     }
@@ -94,7 +94,7 @@ pub(super) async fn trusted_host_actions(
     let mut chosen = UploadedDeployment::default();
     chosen.merge_change(PolicyChange::for_trusted_host(&TrustedOperator::new(&key, &name)));
     let service = visit.service();
-    Ok(chosen.actions(&contract, service.policy(&contract).await?.claims, service.is_strict()?))
+    Ok(chosen.actions(&contract, service.policy(&contract).await?.claims))
 }
 
 /// Returns whether this build knows the container images for the query engine's clean room.
@@ -191,7 +191,7 @@ impl UploadedDeployment {
 
     /// Returns the proposal's actions for a contract whose current policy is `policy`. Host data from an uploaded
     /// policy file takes precedence over the template's.
-    fn actions(mut self, contract: &str, mut policy: Map<String, Value>, is_strict: bool) -> Vec<Action> {
+    fn actions(mut self, contract: &str, mut policy: Map<String, Value>) -> Vec<Action> {
         let names_software = |change: &PolicyChange| {
             [HOST_DATA, SOFTWARE_PUBLISHER].iter().any(|claim| change.claims.contains_key(*claim))
         };
@@ -205,7 +205,7 @@ impl UploadedDeployment {
             actions.push(Action::new("set_deployment_spec", spec));
         }
         for change in self.changes {
-            let needs_nonce = is_strict && !self.kinds_from_files.contains(&change.kind);
+            let needs_nonce = !self.kinds_from_files.contains(&change.kind);
             for mut change in change.adapt_to(&policy) {
                 if needs_nonce {
                     change = change.requiring_nonce(&policy);
@@ -363,14 +363,12 @@ mod tests {
     }
 
     #[test]
-    fn strict_profile_requires_nonce_only_in_generated_claims() {
+    fn nonce_is_required_only_in_generated_claims() {
         let guest = || PolicyChange::for_guest("aa", "bb");
         let has_nonce = |value: Value| value.to_string().contains("nonce-bound");
-        for is_strict in [false, true] {
-            let mut chosen = UploadedDeployment::default();
-            chosen.merge_change(guest());
-            assert_eq!(has_nonce(json!(chosen.actions("trial", Map::new(), is_strict))), is_strict);
-        }
+        let mut chosen = UploadedDeployment::default();
+        chosen.merge_change(guest());
+        assert!(has_nonce(json!(chosen.actions("trial", Map::new()))));
         assert!(!has_nonce(json!(changes(&[guest().claims.into()], &json!({})))));
     }
 

@@ -22,7 +22,6 @@ fn record<T: serde::de::DeserializeOwned>(value: Value) -> T {
 /// Returns the state of a service without members.
 fn empty() -> CurrentState {
     CurrentState {
-        is_strict: false,
         members: Vec::new(),
         recovery_threshold: 1,
         issuers: record(json!({})),

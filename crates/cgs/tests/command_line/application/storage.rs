@@ -25,8 +25,6 @@ fn only_encrypted_files_are_uploaded_and_grants_omit_a_folder() {
     assert_eq!(fs::read_dir(file("share")).unwrap().count(), 0);
     person.run_json("data upload patients.csv.age");
     assert_eq!(fs::read(file("share/patients.csv.age")).unwrap(), fs::read(file("patients.csv.age")).unwrap());
-    let replaced = person.run_line("data upload patients.csv.age");
-    assert!(replaced.code == 0 && replaced.err.contains("replaces it"), "{replaced:?}");
 
     let granted = person.run_json("data grant trial patients --allow-trusted-host");
     assert_eq!((granted.get("store"), &granted["allowsTrustedHost"]), (None, &json!(true)));
@@ -36,7 +34,6 @@ fn only_encrypted_files_are_uploaded_and_grants_omit_a_folder() {
     assert_eq!(allowed(), [granted["secretId"].as_str().unwrap()]);
     person.run_json("data grant trial patients --no-trusted-host");
     assert!(allowed().is_empty());
-    person.run_json("profile strict");
     person.run_line("data upload patients.csv.age").expect_exit(5);
     assert_eq!(person.run_json("data store --remove")["store"], Value::Null);
     person.run_line("data upload patients.csv.age").expect_exit(1);
@@ -53,13 +50,13 @@ fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
         missing.contains("cgs oidc enable --vote") && missing.contains("cgs oidc issuer set URL --vote"),
         "{missing}"
     );
+    person.decide("oidc enable");
     person.decide("oidc issuer set https://tokens.example/role_policy=consoleAdmin");
     let refused = person.run_line("data setup trial").expect_exit(1);
     assert!(refused.contains("cannot be used safely"), "{refused}");
     person.decide("oidc issuer set https://tokens.example/cgs");
 
     let setup = person.run_json(&format!("data setup trial --pin-software {KEY_VAULT}"));
-    assert_eq!(setup["missing"][0]["fix"], "cgs oidc enable --vote");
     let member = person.online("me", async |service| Ok(service.members().await?.remove(0).id));
     let subject = format!("urn:cgs:owner:{member}:trial");
     assert_eq!(
@@ -120,6 +117,7 @@ fn setup_binds_cloud_roles_to_the_owner_and_the_software() {
 #[ignore = "slow"]
 fn setup_remembers_its_key_service_and_is_undone_without_the_service() {
     let (_scratch, mut node, person) = with_policy();
+    person.decide("oidc enable");
     person.decide("oidc issuer set https://tokens.example/cgs");
     let profiles = client::Profiles::in_directory(person.profiles.clone());
     let remembered = || json!(workflows::key_services::remembered(&profiles, "me", "trial").unwrap());
@@ -160,6 +158,7 @@ fn setup_remembers_its_key_service_and_is_undone_without_the_service() {
 #[ignore = "slow"]
 fn setup_warns_of_an_issuer_that_aws_cannot_use() {
     let (_scratch, _node, person) = with_policy();
+    person.decide("oidc enable");
     person.run_json(AWS_STORE);
     for (host, is_usable) in [("127.0.0.1", false), ("tokens.example:8443", false), ("tokens.example", true)] {
         person.decide(&format!("oidc issuer set https://{host}/cgs"));
@@ -171,6 +170,7 @@ fn setup_warns_of_an_issuer_that_aws_cannot_use() {
 #[test]
 fn role_can_use_only_the_kms_key_of_the_store() {
     let (_scratch, _node, person) = with_policy();
+    person.decide("oidc enable");
     person.decide("oidc issuer set https://tokens.example/cgs");
     let store = |value: &str| person.run_line(&AWS_STORE.replace("/cgs", &format!("/cgs?sse={value}")));
     for invalid in ["", "aes", "arn:aws:kms:eu-west-1:1:key/*", "arn:aws:kms:eu-west-1:1:alias/data"] {

@@ -10,7 +10,7 @@ fn with_issuer() -> (tempfile::TempDir, Node, TestUser) {
     let (scratch, node, owner) = with_policy();
     owner.decide("oidc enable");
     owner.decide("oidc issuer set https://tokens.example/cgs");
-    (scratch, node, owner)
+    (scratch, node, owner.wary())
 }
 
 fn published_keys(owner: &TestUser) -> Value {
@@ -24,15 +24,8 @@ fn outdated(owner: &TestUser) -> Vec<String> {
 
 #[test]
 #[ignore = "slow"]
-fn strict_profile_stores_verified_keys_in_vault() {
-    let (_scratch, node, owner) = with_issuer();
-    let warned = owner.run_line(SETUP).expect_exit(0);
-    assert!(warned.contains("warning: your services would fetch"), "{warned}");
-    let fetching = owner.run_json(SETUP)["vault"]["authConfig"].take();
-    assert_eq!(fetching["jwks_url"], format!("{}/app/oidc/keys", node.url));
-
-    make_strict(&owner, "me");
-    owner.run_line(SETUP).expect_exit(12);
+fn setup_stores_verified_keys_in_vault() {
+    let (_scratch, _node, owner) = with_issuer();
     let pinned = || owner.run_json(&format!("{SETUP} {VIRTUAL}"))["vault"]["authConfig"].take();
     let expected = || {
         let key = crypto::KeyParts::from_jwk(&published_keys(&owner)["keys"][0]).unwrap();
@@ -59,9 +52,8 @@ fn strict_profile_stores_verified_keys_in_vault() {
 
 #[test]
 #[ignore = "slow"]
-fn strict_profile_lets_clouds_fetch_only_keys_that_owner_hosts() {
+fn setup_lets_clouds_fetch_only_keys_that_owner_hosts() {
     let (_scratch, node, owner) = with_issuer();
-    make_strict(&owner, "me");
     owner.run_json(STORE);
     let setup = format!("data setup trial {VIRTUAL}");
     let refused = owner.run_line(&setup).expect_exit(13);
@@ -81,7 +73,6 @@ fn strict_profile_lets_clouds_fetch_only_keys_that_owner_hosts() {
 #[ignore = "slow"]
 fn old_disk_cannot_supply_its_token_key() {
     let (scratch, mut node, owner) = with_issuer();
-    make_strict(&owner, "me");
     let old_key = published_keys(&owner)["keys"][0]["kid"].take();
     let old_disk = scratch.path().join("old");
     node.kill();

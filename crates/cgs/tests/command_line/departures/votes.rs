@@ -1,4 +1,4 @@
-//! Tests that a strict profile's votes expose its deposits only with an acceptance.
+//! Tests that a member's votes expose its deposits only with an acceptance.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn strict_service() -> (tempfile::TempDir, Node, TestUser) {
     (scratch, node, founder)
 }
 
-/// Has a new member join with a strict profile. The first of the `voters` proposes it, and none accepts a risk.
+/// Has a new member join. The first of the `voters` proposes it, and none accepts a risk.
 #[track_caller]
 fn join(name: &str, voters: &[&TestUser], adding: &str, activating: &str) -> TestUser {
     let founder = voters[0];
@@ -27,11 +27,11 @@ fn join(name: &str, voters: &[&TestUser], adding: &str, activating: &str) -> Tes
     for voter in voters {
         vote(voter, &id, "", 0);
     }
-    let member = TestUser::new(&founder.directory, &format!("profiles-{name}"));
+    let member = TestUser::new(&founder.directory, &format!("profiles-{name}")).wary();
     let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
     for (person, line) in [
         (founder, format!("member invite {name} --file {name}.json")),
-        (&member, format!("login {name} --strict --invitation {name}.json {keys}")),
+        (&member, format!("login {name} --invitation {name}.json {keys}")),
         (&member, "service verify --accept virtual-platform".to_owned()),
         (&member, format!("member activate {activating}")),
     ] {
@@ -75,7 +75,9 @@ fn new_recovery_key_needs_acceptance_on_service_that_is_not_strict() {
     let birch = join("birch", &[&founder], "", "");
     write_keys("cedar", &founder.directory);
     let id = propose(&founder, "member add cedar --cert cedar_cert.pem");
-    assert_contains(&vote(&founder, &id, "", 0), &["warning: this proposal lets birch alone"]);
+    let founder = founder.wary();
+    assert_contains(&vote(&founder, &id, "", 13), &["this proposal lets birch alone"]);
+    vote(&founder, &id, "sole-decryptor", 0);
     assert_contains(&vote(&birch, &id, "", 13), &["lets member0 alone", "--accept sole-decryptor"]);
     assert_contains(&vote(&birch, &id, "sole-decryptor", 0), &["is Accepted"]);
 }
@@ -130,7 +132,7 @@ fn custom_rules_need_acceptance_in_votes_and_in_later_deposits() {
 #[ignore = "slow"]
 fn vote_is_checked_together_with_open_proposals() {
     let (_scratch, _node, founder) = strict_service();
-    make_strict(&founder, "me");
+    let founder = founder.wary();
     let cedar = join("cedar", &[&founder], "", "");
     let dana = join("dana", &[&founder, &cedar], "", "");
     let birch = join("birch", &[&founder, &cedar, &dana], "--no-recovery-share", "");

@@ -64,7 +64,7 @@ found() {
     cp service_cert.pem "$world/at/desk/"
     mv "$1"_* "$world/at/desk/"
     as "$1"
-    cgs login "$1" --strict --url https://10.0.0.5:8080 --service-cert service_cert.pem \
+    cgs login "$1" --url https://10.0.0.5:8080 --service-cert service_cert.pem \
         --member-cert "$1_cert.pem" --member-key "$1_privk.pem"
     cgs service verify --accept virtual-platform
     cgs member activate
@@ -86,7 +86,7 @@ join() {
     as "$sponsor"
     cgs member invite "$name" --file "for-$name.json"
     as "$name"
-    cgs login "$name" --strict --invitation "for-$name.json" \
+    cgs login "$name" --invitation "for-$name.json" \
         --member-cert "${name}_cert.pem" --member-key "${name}_privk.pem"
     cgs service verify --accept virtual-platform
     cgs member activate
@@ -140,7 +140,7 @@ quickstart_service() {
     (cd my-service && keys_of ada)
     (cd my-service && exec cgs node --config node.json) >> "$world/node.log" 2>&1 &
     until_ready 127.0.0.1:8080
-    cgs login ada --strict --url https://127.0.0.1:8080 --service-cert my-service/service_cert.pem \
+    cgs login ada --url https://127.0.0.1:8080 --service-cert my-service/service_cert.pem \
         --member-cert my-service/ada_cert.pem --member-key my-service/ada_privk.pem
     cgs service verify --accept virtual-platform
     cgs member activate

@@ -65,7 +65,6 @@ fn creation_checks_its_options_first_and_resumes() {
     helio.kill_node();
     wait_until_free(port);
     assert_eq!(helio.run_json(&create), created);
-    assert!(helio.profiles.join("helio/strict.json").exists());
     helio.paste("grep -l PRIVATE service/*.pem").expect_exit(1);
 
     let elsewhere = format!("{} {TRUST}", create_command(free_port()));
@@ -159,7 +158,6 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     let joined = ada.run_json(&join);
     assert_eq!(ada.run_json(&join), joined);
     ada.expect(&format!("{join} --require-all-shares"), 13, "already active");
-    assert!(ada.profiles.join("ada/strict.json").exists());
     assert_eq!(ada.paste("ls .config/cgs/.keys/*spare*").out.lines().count(), 1);
     assert_eq!(ada.online("ada", async |service| service.recoveries().await).rehearsals.len(), 2);
 

@@ -19,7 +19,7 @@ pub(super) struct Organisation {
 impl Organisation {
     pub(super) fn new() -> Self {
         let home = tempfile::tempdir().unwrap();
-        Self { user: TestUser::new(home.path(), ".config"), _home: home }
+        Self { user: TestUser::new(home.path(), ".config").wary(), _home: home }
     }
 
     /// Runs a shell command on a terminal, and types one line for each answer.

@@ -4,14 +4,14 @@ use super::{Consortium, succeed};
 
 #[test]
 #[ignore = "slow"]
-fn strict_drill_fails_for_backup_of_another_service() {
+fn drill_fails_for_backup_of_another_service() {
     let [own, other] = [(); 2].map(|()| Consortium::found());
     for consortium in [&own, &other] {
         succeed(&consortium.founder, &["member rehearse", "service backup copy"]);
     }
     let foreign = format!("service rehearse {}", other.founder.directory.join("copy").display());
     own.founder.run_line(&foreign).expect_exit(14);
-    succeed(&own.founder, &["profile strict", "service rehearse copy"]);
+    succeed(&own.founder, &["service rehearse copy"]);
 
     let record = own.founder.run_line(&format!("{foreign} --output json")).json(14);
     assert_eq!(record["isRecoverable"], false);

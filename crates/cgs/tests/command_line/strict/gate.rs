@@ -1,6 +1,6 @@
 //! Checks, for each refusal of the deposit gate and each command that deposits, that the secret never leaves the client.
 
-use std::{collections::BTreeSet, fs};
+use std::fs;
 
 use client::custody::Risk;
 use serde_json::json;
@@ -121,12 +121,17 @@ fn failed_verification_stops_every_deposit_until_one_passes() {
 
 #[test]
 #[ignore = "slow"]
-fn node_without_tee_stops_every_deposit_of_a_profile_that_was_made_strict() {
+fn node_without_tee_stops_every_deposit_of_a_profile_that_has_not_accepted_it() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
     consortium.join_unverified("");
-    succeed(&consortium.birch, &["profile strict"]);
-    consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::VirtualPlatform, 12);
+    let deposits = consortium.deposits();
+    consortium.assert_refused(&deposits[..1], &[], 12, "`cgs service verify`, and then run `cgs service acknowledge`");
+    consortium.assert_only_acceptance_lifts(&deposits, Risk::VirtualPlatform, 12);
+    let verify = "service verify --accept virtual-platform --accept sole-decryptor";
+    let steps = [verify, "service acknowledge", "contract show study"];
+    succeed(&consortium.birch, &steps);
+    succeed(&consortium.birch, &["secret put study later --file text.json"]);
 }
 
 #[test]
@@ -135,7 +140,7 @@ fn unattested_program_stops_every_deposit() {
     let consortium = Consortium::found_in_guest();
     consortium.decide_study_alone();
     consortium.invite("");
-    consortium.log_in("--strict");
+    consortium.log_in();
     succeed(&consortium.birch, &["service verify", "member activate"]);
     let deposits = consortium.deposits();
     // Accepting a node without a TEE would include this risk.
@@ -170,10 +175,9 @@ fn recovery_key_of_somebody_else_stops_every_deposit() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
     write_keys("other", &consortium.founder.directory);
-    consortium.invite("--encryption-key other_enc_pubk.pem");
-    consortium.log_in("");
-    let steps = ["service verify --accept virtual-platform", "member activate", "profile strict"];
-    succeed(&consortium.birch, &steps);
+    // With its own private key, Birch would find the mismatch, and could not join.
+    fs::remove_file(consortium.birch.directory.join("birch_enc_privk.pem")).unwrap();
+    consortium.join("--encryption-key other_enc_pubk.pem");
     consortium.assert_only_acceptance_lifts(&consortium.deposits(), Risk::SoleDecryptor, 13);
 }
 
@@ -222,25 +226,6 @@ fn unseen_contract_stops_deposits_until_it_and_its_policy_are_shown() {
 
 #[test]
 #[ignore = "slow"]
-fn other_profiles_deposit_with_each_warning_once() {
-    let consortium = Consortium::found();
-    consortium.decide_study_alone();
-    consortium.join_unverified("--no-recovery-share");
-    for deposit in consortium.deposits() {
-        let output = consortium.attempt(&deposit, &[]);
-        assert!(output.code == 0 && consortium.recorder.has_seen(&deposit.secret), "{output:#?}");
-        for risk in [Risk::VirtualPlatform, Risk::SoleDecryptor] {
-            assert!(output.err.contains(risk.name()), "{risk}: {output:#?}");
-            assert!(!output.out.contains(risk.name()), "{output:#?}");
-        }
-        assert!(!output.err.contains(Risk::CustomRules.name()), "{output:#?}");
-        let distinct: BTreeSet<&str> = output.err.lines().collect();
-        assert_eq!(distinct.len(), output.err.lines().count(), "{output:#?}");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
 fn second_profile_inherits_only_signed_acceptances() {
     let consortium = Consortium::found();
     consortium.decide_study_alone();
@@ -251,7 +236,7 @@ fn second_profile_inherits_only_signed_acceptances() {
             "--profile {profile} secret put study key --file text.json --accept existing-contract {options}"
         ))
     };
-    succeed(birch, &[&format!("login laptop --strict --invitation birch.json {BIRCH_KEYS}")]);
+    succeed(birch, &[&format!("login laptop --invitation birch.json {BIRCH_KEYS}")]);
     put("birch", "--accept sole-decryptor").expect_exit(0);
     for profile in ["birch", "laptop"] {
         let said = put(profile, "").expect_exit(13);

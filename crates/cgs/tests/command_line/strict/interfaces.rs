@@ -189,19 +189,10 @@ fn failed_verification_stops_every_interface() {
 
 #[test]
 #[ignore = "slow"]
-fn node_without_tee_stops_every_interface_once_web_ui_makes_profile_strict() {
+fn node_without_tee_stops_every_interface() {
     let consortium = with_study();
     consortium.join_unverified("");
     consortium.show_study();
-    assert_eq!(consortium.birch.run_json("inbox")[0]["kind"], "strictProfile");
-    {
-        let server = consortium.serve(Interface::WebUi);
-        let client = server.client("lea");
-        let page = client.get("/ui/risks");
-        let made = client.post("/ui/risks/strict", &[("form_token", page.field("form_token"))]);
-        assert_eq!(made.status, 303, "{made:#?}");
-    }
-    assert_eq!(consortium.birch.run_json("inbox"), json!([]));
     consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "virtual-platform", "No TEE");
 }
 
@@ -211,7 +202,7 @@ fn unattested_program_stops_every_interface() {
     let consortium = Consortium::found_in_guest();
     consortium.decide_study_alone();
     consortium.invite("");
-    consortium.log_in("--strict");
+    consortium.log_in();
     succeed(&consortium.birch, &["service verify", "member activate"]);
     consortium.show_study();
     consortium.assert_only_acceptance_passes(ALL_DEPOSITS, "unattested-program", "Unverified program");
@@ -228,7 +219,7 @@ fn transferable_key_stops_every_interface() {
     let consortium = Consortium::found_by(start, Risk::UnattestedProgram);
     consortium.decide_study_alone();
     consortium.invite("");
-    consortium.log_in("--strict");
+    consortium.log_in();
     succeed(
         &consortium.birch,
         &["service verify --accept unattested-program --accept sole-decryptor", "member activate"],
@@ -295,29 +286,20 @@ fn unseen_contract_stops_every_interface_until_web_ui_shows_it() {
 
 #[test]
 #[ignore = "slow"]
-fn other_profiles_deposit_with_warnings() {
+fn deposit_forms_show_the_risks_and_the_advice() {
     let consortium = with_study();
-    consortium.join_unverified("--no-recovery-share");
-    consortium.for_each_deposit(&[Deposit::Key], |server, client, _, response, is_seen| {
-        assert!(is_seen && response.status < 400, "{response:#?}");
-        if server.interface == Interface::Agent {
-            server.wait_until(|| server.log().contains("sole-decryptor"));
-        } else {
-            let page = client.get("/ui/contracts/study/data").text;
-            assert!(
-                page.contains("Warning: others could obtain")
-                    && page.contains("One member alone")
-                    && page.contains("ignore your withdrawal"),
-                "{page}"
-            );
-            let data = client.get("/ui/contracts/study/data");
-            let fields = [("form_token", data.field("form_token")), ("name", "empty")];
-            let retry = client.upload("/ui/contracts/study/secrets", &fields);
-            for page in [data.text, retry.text] {
-                assert!(page.contains("ignore your withdrawal"), "{page}");
-            }
+    consortium.join("--no-recovery-share");
+    for interface in [Interface::WebUi, Interface::Portal] {
+        let server = consortium.serve(interface);
+        let client = server.client("lea");
+        let data = client.get("/ui/contracts/study/data");
+        assert!(data.text.contains("are not sent while") && data.text.contains("One member alone"), "{data:#?}");
+        let fields = [("form_token", data.field("form_token")), ("name", "empty")];
+        let retry = client.upload("/ui/contracts/study/secrets", &fields);
+        for page in [data.text, retry.text] {
+            assert!(page.contains("ignore your withdrawal"), "{page}");
         }
-    });
+    }
 }
 
 #[test]
@@ -357,7 +339,7 @@ fn send_key(consortium: &Consortium, client: &Client, token: (&str, &str)) -> bo
 
 #[test]
 #[ignore = "slow"]
-fn agent_stays_strict_for_service_in_request_headers() {
+fn agent_applies_the_gate_to_service_in_request_headers() {
     let consortium = with_study();
     consortium.join("--no-recovery-share");
     let server = consortium.serve(Interface::Agent);
@@ -381,6 +363,7 @@ fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
     let ballot = format!("/proposals/{id}/ballots/vote_accept");
     let refused = consortium.serve(Interface::Agent).client("lea").call("POST", &ballot, &json!({}), &[]);
     assert!(refused.status == 403 && refused.text.contains("sole-decryptor"), "{refused:#?}");
+    assert!(refused.text.contains(&format!("/ui/proposals/{id}")), "{refused:#?}");
 
     let server = consortium.serve(Interface::WebUi);
     let client = server.client("lea");
@@ -398,13 +381,12 @@ fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
 
 #[test]
 #[ignore = "slow"]
-fn user_of_strict_agent_reads_governance_and_passes_the_gate() {
+fn user_of_agent_reads_governance_and_passes_the_gate() {
     let consortium = with_study();
     let founder = &consortium.founder;
     let keys = json!({"issuer": "https://login.microsoftonline.com/{tenantid}/v2.0"});
     let issuer = crate::sign_in::Issuer::with_published_keys(founder, &keys);
     crate::sign_in::vote(founder, "Microsoft Entra ID");
-    succeed(founder, &["profile strict"]);
     let claims =
         json!({"iss": "https://sts.windows.net/72f98/", "aud": "4711a", "oid": "8a384", "tid": "72f98", "ver": "1.0"});
     let bearer = format!("authorization: Bearer {}", issuer.token(&claims));
@@ -415,5 +397,6 @@ fn user_of_strict_agent_reads_governance_and_passes_the_gate() {
     assert_eq!(members.status, 200, "{members:#?}");
     let refused = client.call("PUT", "/contracts/study/secrets/key", &json!({ "value": SECRET }), &headers);
     assert!(refused.status == 403 && refused.text.contains("sole-decryptor"), "{refused:#?}");
+    assert!(refused.text.contains(RISKS_PAGE), "{refused:#?}");
     assert!(!founder.run_line("secret list study").expect_exit(0).contains("_key"));
 }

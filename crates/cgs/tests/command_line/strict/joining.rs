@@ -1,4 +1,4 @@
-//! Tests creating a strict service, and joining it with a strict profile.
+//! Tests joining a service.
 
 use std::fs;
 
@@ -32,11 +32,11 @@ fn node_init_sets_strictness_only_on_request_and_explains_the_bound_key() {
 
 #[test]
 #[ignore = "slow"]
-fn strict_member_joins_only_after_a_passed_verification_and_then_deposits() {
+fn member_joins_only_after_a_passed_verification_and_then_deposits() {
     let consortium = Consortium::found();
     let Consortium { founder, birch, .. } = &consortium;
     consortium.invite("");
-    consortium.log_in("--strict");
+    consortium.log_in();
     birch.run_line("member activate").expect_exit(13);
     birch.run_line("service verify").expect_exit(12);
     let said = birch.run_line("member activate").expect_exit(12);
@@ -51,7 +51,7 @@ fn strict_member_joins_only_after_a_passed_verification_and_then_deposits() {
     assert_eq!(activated["recoveryKey"], "confirmed");
     assert!(birch.directory.join(activated["spareKey"].as_str().unwrap()).exists());
     let me = status(birch);
-    assert!(me["status"] == "Active" && me["strict"] == true, "{me}");
+    assert_eq!(me["status"], "Active");
 
     succeed(founder, &["contract create study --file text.json --party member0 --party birch"]);
     founder.decide_with(birch, "study");
@@ -68,12 +68,12 @@ fn strict_member_joins_only_after_a_passed_verification_and_then_deposits() {
 
 #[test]
 #[ignore = "slow"]
-fn strict_activation_refuses_a_recovery_key_of_somebody_else() {
+fn activation_refuses_a_recovery_key_of_somebody_else() {
     let consortium = Consortium::found();
     let birch = &consortium.birch;
     write_keys("other", &birch.directory);
     consortium.invite("--encryption-key other_enc_pubk.pem");
-    consortium.log_in("--strict");
+    consortium.log_in();
     assert!(birch.run_line(VERIFY).expect_exit(13).contains("is not your own"));
     // Without the private key, the verification cannot find the mismatch, so the activation must.
     let [own, safe] = ["birch_enc_privk.pem", "safe.pem"].map(|file| birch.directory.join(file));
@@ -92,7 +92,7 @@ fn missing_recovery_key_is_confirmed_by_a_later_acknowledgement() {
     let birch = &consortium.birch;
     fs::rename(birch.directory.join("birch_enc_privk.pem"), birch.directory.join("safe.pem")).unwrap();
     consortium.invite("");
-    consortium.log_in("--strict");
+    consortium.log_in();
     succeed(birch, &[VERIFY]);
     assert_eq!(birch.run_json("member activate")["recoveryKey"], "unconfirmed");
     succeed(birch, &[VERIFY]);
@@ -106,30 +106,24 @@ fn missing_recovery_key_is_confirmed_by_a_later_acknowledgement() {
 
 #[test]
 #[ignore = "slow"]
-fn profile_keeps_its_invitation_and_its_strictness() {
+fn profile_keeps_its_invitation() {
     let consortium = Consortium::found();
     let birch = &consortium.birch;
     consortium.invite("");
     consortium.amend_constitution();
-    consortium.log_in("--strict");
+    consortium.log_in();
     birch.run_line(VERIFY).expect_exit(13);
     birch.run_line("member activate").expect_exit(13);
     assert_eq!(status(birch)["status"], "Accepted");
 
     let again = format!("login birch --url {}", consortium.recorder.url);
-    assert_eq!(birch.run_json(&again)["strict"], true);
+    birch.run_json(&again);
     birch.run_line(VERIFY).expect_exit(13);
-    succeed(birch, &[&format!("login plain --invitation birch.json {BIRCH_KEYS}")]);
-    let listed = birch.run_json("profile list");
-    assert!(listed[0]["strict"] == true && listed[1]["strict"] == false, "{listed}");
-    succeed(birch, &["profile strict plain"]);
-    assert_eq!(birch.run_json("profile show")["strict"], true);
-    birch.run_line("profile strict absent").expect_exit(1);
 }
 
 #[test]
 #[ignore = "slow"]
-fn only_a_strict_profile_is_warned_of_a_policy_file_without_a_nonce() {
+fn proposer_is_warned_of_a_policy_file_without_a_nonce() {
     let consortium = Consortium::found();
     let founder = &consortium.founder;
     fs::create_dir(founder.directory.join("agreed")).unwrap();
@@ -144,11 +138,9 @@ fn only_a_strict_profile_is_warned_of_a_policy_file_without_a_nonce() {
         fs::write(founder.directory.join("agreed/consortium.yaml"), text).unwrap();
         founder.run_line("apply agreed").expect_exit(0).contains("does not require fresh evidence")
     };
-    assert!(!is_warned("first", &claims));
-    succeed(founder, &["profile strict"]);
-    assert!(is_warned("second", &claims));
+    assert!(is_warned("first", &claims));
     claims["container-nonce-bound"] = json!([true]);
-    assert!(!is_warned("third", &claims));
+    assert!(!is_warned("second", &claims));
 }
 
 #[test]
@@ -157,7 +149,7 @@ fn require_all_shares_binds_later_activations() {
     let consortium = Consortium::found();
     let Consortium { founder, birch, .. } = &consortium;
     consortium.invite("");
-    consortium.log_in("--strict");
+    consortium.log_in();
     succeed(birch, &[VERIFY, "member activate --require-all-shares"]);
     write_keys("cedar", &founder.directory);
     succeed(founder, &["member add cedar --cert cedar_cert.pem --vote"]);
@@ -176,7 +168,7 @@ fn spare_key_replaces_a_lost_signing_key_although_governance_is_members_only() {
     fs::remove_file(directory.join("birch_privk.pem")).unwrap();
     let birch = TestUser::new(directory, "profiles-new-laptop");
     let url = &consortium.node.url;
-    succeed(&birch, &[&format!("login birch --strict --url {url} --service-cert node/service_cert.pem")]);
+    succeed(&birch, &[&format!("login birch --url {url} --service-cert node/service_cert.pem")]);
     let assert_outsider = |line: &str| assert!(birch.run_line(line).expect_exit(4).contains("SignInNeeded"));
     assert_outsider("member list");
     assert_outsider("member renew --spare-key node/member0_privk.pem");
@@ -186,12 +178,12 @@ fn spare_key_replaces_a_lost_signing_key_although_governance_is_members_only() {
     let spare = replaced["spareKey"].as_str().unwrap();
     succeed(&birch, &[&format!("member renew --spare-key {spare}")]);
     let me = status(&birch);
-    assert!(me["name"] == "birch" && me["status"] == "Active" && me["strict"] == true, "{me}");
+    assert!(me["name"] == "birch" && me["status"] == "Active", "{me}");
 }
 
 #[test]
 #[ignore = "slow"]
-fn d92_recovery_key_of_a_strict_profile_serves_no_second_service() {
+fn d92_recovery_key_serves_no_second_service() {
     let first = Consortium::found();
     first.join("");
     let birch = &first.birch;
@@ -199,13 +191,8 @@ fn d92_recovery_key_of_a_strict_profile_serves_no_second_service() {
     let home = birch.directory.display();
     other.decide(&format!("member add birch --cert {home}/birch_cert.pem"));
     succeed(&other, &[&format!("member invite birch --file {home}/second.json")]);
-    succeed(birch, &[&format!("login second --strict --invitation second.json {BIRCH_KEYS}"), VERIFY]);
+    succeed(birch, &[&format!("login second --invitation second.json {BIRCH_KEYS}"), VERIFY]);
     let said = birch.run_line("member activate").expect_exit(13);
     assert!(said.contains("the profile birch uses the same recovery key"), "{said}");
     succeed(birch, &["--profile birch member rehearse"]);
-
-    succeed(birch, &["profile remove second", &format!("login plain --invitation second.json {BIRCH_KEYS}")]);
-    succeed(birch, &[VERIFY, "member activate"]);
-    fs::rename(birch.directory.join("birch_enc_privk.pem"), birch.directory.join("safe.pem")).unwrap();
-    birch.run_line("member rehearse --encryption-key safe.pem").expect_exit(13);
 }

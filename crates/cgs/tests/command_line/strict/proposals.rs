@@ -1,4 +1,4 @@
-//! Tests what a strict profile adds to its proposals.
+//! Tests what cgs adds to a member's proposals.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ use crate::{
 
 #[test]
 #[ignore = "slow"]
-fn d86_strict_proposal_is_rejected_by_another_service() {
+fn d86_proposal_is_rejected_by_another_service() {
     let (_scratch, node, here) = open_service();
     let (_other_scratch, _other_node, there) = open_service_by(|other| {
         for file in ["member0_cert.pem", "member0_privk.pem"] {
@@ -27,15 +27,13 @@ fn d86_strict_proposal_is_rejected_by_another_service() {
         here.online("me", async |service| service.connection().post(&path, body.clone()).await);
         there.online("me", async |service| Ok(service.connection().post(&path, body).await))
     };
-    submit_to_both().unwrap();
-    succeed(&here, &["profile strict"]);
     let refused = submit_to_both().unwrap_err();
     assert!(matches!(&refused, ClientError::Refused { code, .. } if code == "ProposalFailedToValidate"), "{refused}");
     succeed(&here, &["service backup copy", "audit report copy --service-cert node/service_cert.pem"]);
 }
 
 #[test]
-fn web_ui_warns_a_strict_profile_of_a_policy_without_a_nonce() {
+fn web_ui_warns_of_a_policy_without_a_nonce() {
     let (_scratch, _node, me) = open_service();
     me.write("trial.json", &json!({"purpose": "trial"}));
     succeed(
@@ -48,8 +46,6 @@ fn web_ui_warns_a_strict_profile_of_a_policy_without_a_nonce() {
         let form = browser.get("/ui/contracts/trial/agreement");
         let preview =
             || browser.upload_with(&form, "/ui/propose/deployment", &[("of", "trial")], "policy.json", &policy);
-        assert!(!preview().contains("does not require fresh evidence"));
-        succeed(&me, &["profile strict"]);
         let page = preview();
         assert!(page.contains("does not require fresh evidence"), "{page}");
     });

@@ -20,13 +20,19 @@ use std::{
     net::TcpStream,
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
-use client::{Action, Ballot, PinPolicy, Service};
+use client::{
+    Action, Ballot, PinPolicy, Service,
+    assessment::{Expectations, assess},
+    custody::{Refusal, Risk, RiskOwner, with_risk_owner},
+    protection::TrustedPrograms,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::node::NodeProcess;
+use test_support::{node::NodeProcess, risks::suggested_options};
 
 pub const CGS: &str = env!("CARGO_BIN_EXE_cgs");
 /// Replaces the system's root certificates, which a minimal system lacks. No test server has this certificate.
@@ -66,17 +72,34 @@ impl CommandOutput {
     }
 }
 
-/// A test user who runs commands in `directory` and has a separate configuration directory.
+/// A test user who runs commands in `directory` and has a separate configuration directory. Unless the user is
+/// [wary](Self::wary), it accepts the risks that a refusal names, and runs the command again.
 pub struct TestUser {
     pub directory: PathBuf,
     pub profiles: PathBuf,
     configuration: PathBuf,
+    is_wary: bool,
+}
+
+/// Gives the same answer to every question about a risk.
+struct Answer(bool);
+
+impl RiskOwner for Answer {
+    fn accepts(&self, _: &Refusal) -> bool {
+        self.0
+    }
 }
 
 impl TestUser {
     pub fn new(directory: &Path, configuration: &str) -> Self {
         let configuration = directory.join(configuration);
-        Self { directory: directory.to_path_buf(), profiles: configuration.join("cgs"), configuration }
+        Self { directory: directory.to_path_buf(), profiles: configuration.join("cgs"), configuration, is_wary: false }
+    }
+
+    /// Makes the user accept only the risks that a command line names.
+    #[must_use]
+    pub fn wary(self) -> Self {
+        Self { is_wary: true, ..self }
     }
 
     pub fn command(&self, arguments: &[&str]) -> Command {
@@ -120,7 +143,16 @@ impl TestUser {
     }
 
     pub fn cgs(&self, arguments: &[&str]) -> CommandOutput {
-        CommandOutput::capture(&mut self.command(arguments))
+        let mut command = self.command(arguments);
+        let mut accepted = Vec::new();
+        loop {
+            let output = CommandOutput::capture(&mut command);
+            let options = suggested_options(&output.err, &mut accepted);
+            if self.is_wary || output.code == 0 || options.is_empty() {
+                return output;
+            }
+            command.args(options);
+        }
     }
 
     /// Runs `cgs` with the whitespace-separated arguments in `line`.
@@ -187,7 +219,7 @@ impl TestUser {
         let member = Self::new(&self.directory, &format!("profiles-{name}"));
         let keys = format!("--member-cert {name}_cert.pem --member-key {name}_privk.pem");
         member.run_line(&format!("login {name} --invitation {name}.json {keys}")).expect_exit(0);
-        member.online(name, acknowledge);
+        member.online(name, activate);
         member
     }
 
@@ -197,17 +229,21 @@ impl TestUser {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let done = runtime.block_on(async {
             let service = Service::open(&profiles, profile, PinPolicy::Enforce).await?;
-            let done = work(&service).await?;
+            let done = with_risk_owner(Arc::new(Answer(!self.is_wary)), Box::pin(work(&service))).await?;
             service.keep_pin().await.map(|()| done)
         });
         done.unwrap()
     }
 }
 
-/// Activates a member like `cgs member activate`, but without assessing the service.
-async fn acknowledge(service: &Service) -> client::Result<()> {
-    let digest = service.update_state_digest().await?;
-    service.acknowledge(&digest).await
+/// Verifies the service, accepts the risk of its platform and activates the member, who creates no spare key.
+async fn activate(service: &Service) -> client::Result<()> {
+    let expectations = Expectations { constitution: sandbox::DEFAULT_CONSTITUTION, invitation: None, build: None };
+    let (assessment, _, report) = assess(service, expectations, &TrustedPrograms::default()).await?;
+    let risks = [Risk::VirtualPlatform, Risk::UnattestedProgram];
+    service.record_verification(&assessment, &report, None, &risks).await?;
+    service.activate(&assessment.judged).await?.unwrap();
+    Ok(())
 }
 
 async fn open(service: &Service) -> client::Result<()> {
@@ -375,7 +411,7 @@ pub fn open_service_by(start: impl FnOnce(&mut Node)) -> (TempDir, Node, TestUse
     let person = TestUser::new(scratch.path(), "profiles");
     person.run_line(&login("me", &node)).expect_exit(0);
     person.online("me", async |service| {
-        acknowledge(service).await?;
+        activate(service).await?;
         open(service).await
     });
     (scratch, node, person)

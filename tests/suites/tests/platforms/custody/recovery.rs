@@ -76,7 +76,7 @@ pub async fn assert_refused(strict: &StrictService<'_>, profile: &str, code: i32
 
 #[test]
 #[ignore = "needs user namespaces, /dev/fuse"]
-fn d96_strict_profile_without_a_pinned_key_sends_no_share() -> Result<()> {
+fn d96_profile_without_a_pinned_key_sends_no_share() -> Result<()> {
     isolated(async |host| {
         let mut strict = StrictService::found(&host).await?;
         // Without an image, a profile adopts the join policy, which the founder has chosen.

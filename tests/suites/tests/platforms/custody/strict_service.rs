@@ -7,7 +7,7 @@ use std::process::Command;
 
 use attestation::snp::Family;
 use serde_json::{Value, json};
-use suites::{Node, ProgramOutput, Result, Settings, action, audit_report, cgs, run};
+use suites::{Node, ProgramOutput, Result, Settings, action, audit_report, run, wary_cgs};
 
 use crate::attested::image::{Image, copy_independent_audit};
 use crate::platforms::host::Host;
@@ -65,7 +65,7 @@ impl<'a> StrictService<'a> {
         self.log_in(name, index, &[OLD, NEW])
     }
 
-    /// Creates a strict profile that trusts `images`. Each profile has its own directory.
+    /// Creates a profile that trusts `images`. Each profile has its own directory.
     pub fn log_in(&self, profile: &str, member: usize, images: &[usize]) -> Result<()> {
         self.log_in_only(profile, member, images)?;
         // A profile learns the members with its first request.
@@ -84,7 +84,7 @@ impl<'a> StrictService<'a> {
 
     /// Like [`Self::log_in`], but the profile learns nothing about the service.
     pub fn log_in_only(&self, profile: &str, member: usize, images: &[usize]) -> Result<()> {
-        let options = [self.options(images), vec!["--strict"]].concat();
+        let options = self.options(images);
         let member = &self.service.consortium.members[member];
         let login = self.service.node.log_in(&self.profiles(profile), profile, member, &options)?;
         login.expect_success("cgs login").map(drop)
@@ -95,7 +95,7 @@ impl<'a> StrictService<'a> {
     }
 
     pub fn cgs(&self, profile: &str, arguments: &[&str]) -> Result<ProgramOutput> {
-        cgs(&self.profiles(profile), arguments)
+        wary_cgs(&self.profiles(profile), arguments)
     }
 
     /// Runs a command that must succeed in a member's profile, and returns its output.
@@ -116,7 +116,7 @@ impl<'a> StrictService<'a> {
         std::thread::scope(|scope| {
             let profiles = self.service.consortium.members.iter().map(|member| self.profiles(&member.name));
             let run = |profiles: PathBuf| {
-                scope.spawn(move || cgs(&profiles, arguments)?.expect_success(&arguments.join(" ")))
+                scope.spawn(move || wary_cgs(&profiles, arguments)?.expect_success(&arguments.join(" ")))
             };
             let running: Vec<_> = profiles.map(run).collect();
             running.into_iter().try_for_each(|thread| thread.join().unwrap().map(drop))

@@ -1,7 +1,7 @@
 //! Where an owner's services get the keys that verify the clean rooms' tokens.
 //!
 //! An old disk of the service still publishes its old token key, which the founder may have been able to read, under the
-//! same service certificate. A strict profile therefore hands its services the keys that it has verified, and lets them
+//! same service certificate. cgs therefore hands the owner's services the keys that it has verified, and lets them
 //! fetch keys from the service or another party only if the owner accepts that risk (D63).
 
 use std::path::PathBuf;
@@ -16,9 +16,9 @@ use crate::{
 
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyOptions {
-    /// Make Vault fetch the token signing keys from the issuer URL. Use this if Vault cannot reach the service
+    /// Make Vault fetch the token signing keys from the issuer URL, instead of storing them
     #[arg(long, requires = "vault")]
-    pub(super) keys_from_issuer: bool,
+    keys_from_issuer: bool,
     /// Write the verified token signing keys to this directory, which you publish at the issuer URL. Use this only if
     /// you alone control that URL
     #[arg(long, value_name = "DIR")]
@@ -51,16 +51,10 @@ impl KeyOptions {
                  Propose a URL that you control: cgs oidc issuer set URL --vote"
             );
         }
-        let vault_has_own_source = verifiers.has_vault && !self.keys_from_issuer;
-        let pins_vault = vault_has_own_source && session.is_strict()?;
-        let mut sources = Vec::new();
-        if vault_has_own_source && !pins_vault {
-            sources.push(session.connection().url());
-        }
+        let pins_vault = verifiers.has_vault && !self.keys_from_issuer;
         if (verifiers.has_cloud || self.keys_from_issuer) && self.host_keys.is_none() {
-            sources.push(issuer);
+            client::check_token_key_source(issuer)?;
         }
-        session.check_token_key_sources(&sources)?;
         if !pins_vault && self.host_keys.is_none() {
             return Ok(None);
         }

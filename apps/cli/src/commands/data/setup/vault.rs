@@ -16,9 +16,7 @@ pub(super) struct KeySource {
     pub(super) url: String,
     /// The service certificate, in PEM.
     pub(super) certificate: String,
-    /// Whether Vault uses the issuer's discovery document instead of the service's key set.
-    pub(super) prefers_issuer: bool,
-    /// The keys to store in Vault, which then fetches none.
+    /// The keys to store in Vault, which otherwise uses the issuer's discovery document.
     pub(super) pinned: Option<TokenKeys>,
 }
 
@@ -41,7 +39,7 @@ pub(super) fn section(key: &TransitKey, service: &KeySource, tokens: &AcceptedTo
     let config = auth_config(service, &tokens.issuer);
     let path = format!("auth/{auth_mount}/config");
     let served_keys = format!("{}/keys", service.served_issuer());
-    let source = if service.prefers_issuer { &tokens.issuer } else { &served_keys };
+    let source = if service.pinned.is_some() { &served_keys } else { &tokens.issuer };
     let read_config = format!(
         "vault read -format=json {} 2>/dev/null |\n    sed -nE -e 's/.*_url\": \"(http[^\"]*)\".*/\\1/p'",
         shell_word(&path)
@@ -151,8 +149,6 @@ fn write(path: &str, body: &Value) -> String {
     with_input(&words(&["vault", "write", path, "-"]), body)
 }
 
-/// Keys that are not pinned come from the service itself by default, so that the owner need not trust whoever hosts the
-/// issuer URL.
 fn auth_config(service: &KeySource, issuer: &str) -> Value {
     let served = service.served_issuer();
     let mut config = Map::from_iter([
@@ -161,14 +157,11 @@ fn auth_config(service: &KeySource, issuer: &str) -> Value {
     ]);
     if let Some(keys) = &service.pinned {
         config.insert("jwt_validation_pubkeys".into(), json!(keys.public_keys));
-    } else if service.prefers_issuer {
+    } else {
         config.insert("oidc_discovery_url".into(), json!(issuer));
         if issuer == served {
             config.insert("oidc_discovery_ca_pem".into(), json!(service.certificate));
         }
-    } else {
-        config.insert("jwks_url".into(), json!(format!("{served}/keys")));
-        config.insert("jwks_ca_pem".into(), json!(service.certificate));
     }
     config.into()
 }

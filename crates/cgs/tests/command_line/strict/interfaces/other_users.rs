@@ -2,7 +2,7 @@
 
 use std::{os::unix::process::CommandExt, process::Command};
 
-use super::{Consortium, Interface, Server, succeed};
+use super::{Consortium, Interface, Server};
 use crate::support::http::Response;
 
 /// Sends a request as the user `nobody`, with further `options` for curl.
@@ -18,16 +18,15 @@ fn send_as_other_user(server: &Server, path: &str, options: &[&str]) -> Response
 
 #[test]
 #[ignore = "needs root, curl"]
-fn d79_strict_agent_refuses_other_users() {
+fn d79_agent_refuses_other_users() {
     let consortium = Consortium::found();
     let agent = Server::start(Interface::Agent, &consortium.founder, "me");
     let draft = r#"{"data": "Counts of people."}"#;
     let put = |path| send_as_other_user(&agent, path, &["--request", "PUT", "--data", draft]);
     let get = |path| send_as_other_user(&agent, path, &[]);
-    assert_eq!(put("/contracts/earlier-study").status, 200);
-    assert!(get("/ui/contracts").text.contains("earlier-study"));
+    let own = serde_json::from_str(draft).unwrap();
+    assert_eq!(agent.client("owner").call("PUT", "/contracts/earlier-study", &own, &[]).status, 200);
 
-    succeed(&consortium.founder, &["profile strict"]);
     let refused = put("/contracts/later-study");
     assert!(refused.status == 401 && refused.text.contains("AgentTokenMissing"), "{refused:?}");
     assert_eq!(get("/ui/contracts").status, 401);
