@@ -170,14 +170,8 @@ impl Plan {
         let rows = findings.parts.iter().map(|part| part.rows).sum();
         let mut changes = agreed.map(|agreed| describe_changes(agreed, &schema)).unwrap_or_default();
         changes.extend((rows == 0).then(|| NO_ROWS.to_owned()));
-        let added = options.described.as_ref().map(|described| {
-            let described: HashSet<String> = described.iter().map(|header| header.to_lowercase()).collect();
-            let own = schema.columns().map(|(name, _)| name.to_lowercase());
-            let all = own.chain(options.excluded.added.iter().cloned());
-            all.filter(|name| !described.contains(name) && !schema.removed.contains_key(name)).collect()
-        });
         Ok(Self {
-            added: added.unwrap_or_default(),
+            added: added_columns(&schema, options),
             report: Report {
                 rows,
                 parts: findings.parts.len(),
@@ -232,6 +226,14 @@ impl Plan {
         let schema = serde_json::json!(self.schema).to_string();
         crypto::sha256_parts(&[FINGERPRINT_CONTEXT, schema.as_bytes()])
     }
+}
+
+/// Returns the columns that the owner has provided beyond the table's description, in this import or before.
+fn added_columns(schema: &Schema, options: &Options) -> BTreeSet<String> {
+    let Some(described) = &options.described else { return BTreeSet::new() };
+    let described: HashSet<String> = described.iter().map(|header| header.to_lowercase()).collect();
+    let all = schema.columns().map(|(name, _)| name.to_lowercase()).chain(options.excluded.added.iter().cloned());
+    all.filter(|name| !described.contains(name) && !schema.removed.contains_key(name)).collect()
 }
 
 fn ask(doubt: Doubt, column: String, chosen: &super::ColumnChoice, listing: &Listing) -> Question {
