@@ -24,7 +24,6 @@ expect 1 $'\n    WHERE wadr IS NULL\n          ^\n' query try sample typo.sql
 printf 'people in patients\nby patients.wadr\n' >typo.txt
 expect 1 'typo.txt:2:1: ' query propose sample typo.txt
 expect 1 '"line": 2' query try sample typo.txt --output json
-expect 2 'with --rho' query try sample typo.txt --epsilon 1
 expect 2 'only to SQL' query try sample typo.txt --bound groups=1
 expect 4 'NotFound' user-document show sample.typo
 
@@ -67,18 +66,19 @@ for file in spread.txt spread.csv; do
     grep 'counts from 0 for Sunday' $file
 done
 
-# draft NAME LANGUAGE GROUPING
+# draft LANGUAGE GROUPING
 draft() {
     printf '{"analysis": {"language": "%s", "text": "people in claims\\nby %s", "smallestGroup": 10,
-        "amounts": {"privacy of people": "0.02"}}}' "$2" "$3" >draft.json
-    ada user-document create "$1" --contract sample --file draft.json
+        "amounts": {"privacy of people": "0.02"}}}' "$1" "$2" >draft.json
 }
-draft new people_3 claims.knid
+draft people_2 claims.kind
+ada user-document create old --contract sample --file draft.json 2>&1 | grep 'no longer supported'
+draft people_3 claims.knid
+ada user-document create new --contract sample --file draft.json
 expect 1 'new:2:1: ' user-document propose new
-draft old people_2 claims.knid
-expect 1 'Nothing was proposed' user-document propose old
-expect 0 'cannot run this query' user-document show old
-draft ties people_2 'last claims.kind'
+expect 0 'cannot run this query' user-document show new
+draft people_3 'last claims.kind'
+ada user-document create ties --contract sample --file draft.json
 expect 0 $'\nnotes: ' user-document show ties
 mkdir without-python
 ln -s "$(command -v cgs)" without-python/cgs

@@ -123,9 +123,7 @@ for wrong in (
     {"until": "2025-01-01"},
     {"title": "two\\nlines"},
     {"tables": {"patients": "AB" * 32}},
-    {"language": "people_2"},
     {"language": "people_3"},
-    {"language": "people_1", "amounts": {"gaussian": "0.02"}},
 ):
     say(lambda: ada.propose_analysis("trial", "wrong", {**analysis, **wrong}))
 say(lambda: room.run_analysis("ages", {**right, "day": "2025-02-30"}))
@@ -216,14 +214,14 @@ say(lambda: ada.save_result(answer, to="answer"))
 say(lambda: (len(open("answer").read()), ada.approve(answer).state, ada.read_answer(answer)))
 
 print("# Languages")
-newer = {"title": "Überblick", "language": "people_2", "text": "people", "tables": {"patients": "ab" * 32}}
+newer = {"title": "Überblick", "language": "people_3", "text": "people", "tables": {"patients": "ab" * 32}}
 newer |= {"amounts": {"gaussian": "0.02"}}
 say(lambda: ada.decide(ada.propose_analysis("trial", "newer", newer), accept=True).state)
 say(lambda: room.user_document("newer")["signedBy"] == [me])
 say(lambda: ada.ask("trial", "newer", id="third").state)
-for languages in ([], ["count"], ["count", "people_2"], ["no name"], "people_2"):
+for languages in ([], ["count"], ["count", "people_3"], ["no name"], "people_3"):
     say(lambda: next(room.questions(wait=0, languages=languages), None))
-third = next(room.questions(wait=0, languages=["people_2"]))
+third = next(room.questions(wait=0, languages=["people_3"]))
 say(lambda: third.begin().left)
 largest = "é" * 262143
 say(lambda: (third.answer(largest), ada.read_answer(ada.result("trial", "third")) == largest))

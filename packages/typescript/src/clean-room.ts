@@ -288,7 +288,7 @@ export class CleanRoom {
    * has been handled. If `wait` is set, the iterator also stops when no query has arrived for that many seconds.
    *
    * If you list the analysis `languages` that the workload understands, it receives only queries in those languages.
-   * Otherwise, it receives all queries except those in `people_2` or `people_3` and the runs of jobs.
+   * Otherwise, it receives all queries except those in `people_3` and the runs of jobs.
    */
   questions(
     options: { readonly wait?: number; readonly languages?: readonly string[] } = {},

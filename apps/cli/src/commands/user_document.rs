@@ -108,8 +108,7 @@ pub(crate) enum UserDocumentCommand {
     /// approved by the contract's parties.
     ///
     /// An analysis is checked first, if Python 3.10 or later is installed. An error in the query stops the
-    /// proposal. In the languages people_1 and people_2, it is only a warning, unless the profile is
-    /// strict.
+    /// proposal.
     ///
     ///   cgs user-document propose sales
     ///   cgs user-document propose sales --approver ada --approver user:8a3849c1

@@ -44,7 +44,7 @@ impl LeaseHolder {
 }
 
 impl CleanRoom {
-    /// Fetches the contract's unanswered questions, except for those in `people_2`, which only
+    /// Fetches the contract's unanswered questions, except for those in `people_3`, which only
     /// [`Self::questions_in`] returns.
     ///
     /// If the service requires fresh evidence, the list is cached for ten seconds, or until this clean room starts,

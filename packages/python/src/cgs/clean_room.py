@@ -332,7 +332,7 @@ class CleanRoom:
         In Python, `interval` sets another number of seconds between polls.
 
         If you list the analysis `languages` that the workload understands, it receives only queries in those
-        languages. Otherwise, it receives all queries except those in `people_2` or `people_3` and the runs of jobs.
+        languages. Otherwise, it receives all queries except those in `people_3` and the runs of jobs.
 
         In Python, a job runner passes 32 random hexadecimal digits as `runner`, and calls `question.claim()` first.
         It then receives no run that another runner holds.

@@ -78,21 +78,14 @@ function checkAsker(analysis: Fields, asker: string | undefined): void {
   }
 }
 
-/** Refuses an analysis in a language of the query engine if it charges a budget with the wrong unit. */
+/** Refuses an analysis in the language of the query engine if it charges a budget with the wrong unit. */
 function checkUnits(contract: Contract, { language, amounts }: Fields, status: number): void {
   const charged = Object.keys((amounts ?? {}) as Fields).filter((name) => contract.budgets.has(name));
   for (const name of charged.sort()) {
-    const unit = contract.budgetUnits.get(name);
-    if (language === "people_1" && unit !== undefined) {
+    if (language === "people_3" && contract.budgetUnits.get(name) !== "rho") {
       const message =
-        `Budget '${name}' is measured in ${unit}, but people_1 charges epsilon. Write the analysis in people_3, or ` +
-        "charge a budget without a unit.";
-      throw new Refusal(status, "BudgetUnitMismatch", message);
-    }
-    if ((language === "people_2" || language === "people_3") && unit !== "rho") {
-      const message =
-        `Budget '${name}' is not measured in rho, which ${language} charges. Write the analysis in people_1, or add a ` +
-        "budget with the unit rho in a new version of the contract.";
+        `Budget '${name}' is not measured in rho, which people_3 charges. Replace the contract with one that ` +
+        "measures it in rho.";
       throw new Refusal(status, "BudgetUnitMismatch", message);
     }
   }

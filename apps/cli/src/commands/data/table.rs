@@ -22,10 +22,10 @@ use toolkit::{
     files,
     new_file::InterruptibleWork,
 };
-use workflows::{analyses::supports_people_3, tables::DEFAULT_BUDGET};
+use workflows::tables::DEFAULT_BUDGET;
 
 use super::join_key;
-use crate::context::{Context, Session};
+use crate::context::Context;
 
 /// Maximum number of bytes from a pipe that are kept in memory, so that the import report can read them a second time.
 const MAX_RECORDED_BYTES: usize = 64 << 20;
@@ -100,12 +100,6 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     for (column, file) in &args.choices {
         use_code_list(&mut found, column, file)?;
     }
-    if let Some(contract) = &args.contract {
-        let is_supported = async |session: &Session| Ok(supports_people_3(session, contract).await?);
-        if !context.online(is_supported).await? {
-            found.restrict_to_people_2();
-        }
-    }
     let table = found.table(&data, &args.budget);
     let table = table.ok_or_else(|| unknown_person_error(&found, &from))?;
     if !args.choices.is_empty() || args.region.is_some() {
@@ -119,9 +113,6 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
             context.warn_each(found.warnings());
             context.note(format!("warning: there is no import report: {why}"));
         }
-    }
-    if let Some(notice) = table.version_notice() {
-        context.note(format!("note: {notice}"));
     }
     context.warn_each(declared.and_then(|declared| declared.check(&table.person.key())));
     let guessed =
