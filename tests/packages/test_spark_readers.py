@@ -100,7 +100,7 @@ def check_job(inputs: dict[str, Path], directory: Path, *options: str) -> None:
     selects = (f"SELECT '{name}' AS input, email, CAST(v AS STRING) AS v FROM {name}_" for name in EXPECTED)
     (directory / "all.sql").write_text("\nUNION ALL ".join(selects))
     samples = [f"--input=ada/{name}_={inputs[name]}" for name in EXPECTED]
-    tools.run([tools.CGS, "job", "try", "all.sql", "--table", *samples, *options], directory)
+    tools.run([tools.CGS, "job", "try", "all.sql", *samples, *options], directory)
     tables = defaultdict(list)
     for row in csv.DictReader((directory / "job-output/outputs/result.csv").read_text().splitlines()):
         tables[row["input"]].append((row["email"], row["v"]))
@@ -112,7 +112,7 @@ def check_job(inputs: dict[str, Path], directory: Path, *options: str) -> None:
 def check_products(directory: Path, *options: str) -> None:
     (directory / "t.csv").write_text("amount,rate,share\n1250000.25,1.0912345678,0.0003\n")
     (directory / "products.sql").write_text("SELECT amount * rate AS a, share * share AS b, rate * share AS c FROM t")
-    tools.run([tools.CGS, "job", "try", "products.sql", "--table", "--input=ada/t=t.csv", *options], directory)
+    tools.run([tools.CGS, "job", "try", "products.sql", "--input=ada/t=t.csv", *options], directory)
     _, row = csv.reader((directory / "job-output/outputs/result.csv").read_text().splitlines())
     assert list(map(Decimal, row)) == [Decimal("1364043.48255864195"), Decimal("9e-8"), Decimal("0.00032737037034")]
 
@@ -168,7 +168,7 @@ def test_unclear_input_is_refused_for_jobs_and_queries(
 ) -> None:
     (tmp_path / "all.sql").write_text("FROM t")
     for words in (
-        ["job", "try", "all.sql", "--table", f"--input=ada/t={inputs[name]}"],
+        ["job", "try", "all.sql", f"--input=ada/t={inputs[name]}"],
         ["table", "describe", inputs[name]],
     ):
         assert cause in tools.run([tools.CGS, *words], tmp_path, code=1)

@@ -256,7 +256,14 @@ async fn read(
                     "nothing was provided, because {why}. Import it as .xlsx or CSV with --table, or else pass --raw"
                 );
             }
-            let has_warnings = column_check::warn(&args.path, context.reporter());
+            let finding = column_check::warn(&args.path, context.reporter());
+            if finding == column_check::Finding::TextAmongNumbers && !args.raw {
+                bail!(
+                    "nothing was provided, because a column has text among its numbers. Correct it, import the data \
+                     with --table, or else pass --raw"
+                );
+            }
+            let has_warnings = finding != column_check::Finding::Nothing;
             let is_for_queries = current.purpose.map_or(current.has_budget, |purpose| purpose == Purpose::Queries);
             if is_for_queries && !args.raw {
                 context.note(
