@@ -17,7 +17,7 @@ use super::{
     delivery::Destination,
     describe::{DescriptionPreview, dry_run_conversion},
     problem::Problem,
-    sign::{NewVersion, check_file, recall_hidden},
+    sign::{NewVersion, check_file, recall_encoding, recall_hidden},
     structure::infer_for_table,
     table_url,
     wider_fields::{FieldValues, WiderFields},
@@ -142,6 +142,7 @@ impl<'a> WiderDraft<'a> {
         // The form shows the permission for trusted hosts as it is now, and must not override a later change.
         let read_at = *file.first_read_at.get_or_init(|| found.1);
         recall_hidden(visit, &file, name).await?;
+        recall_encoding(visit, &file, name, &found.0.table).await.map_err(back)?;
         let proposed = propose_description(&file, &found.0.table).await.map_err(back)?;
         let mut host = HostPermission::read(service, contract).await?;
         let mut host_problem = None;
