@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
-    Action, Answer, Body, ChangeKind, ClientError, ListPage, Member, Proposal, Result, Service, ServiceInfo,
-    application::{paging::PageResponse, path::segment},
+    Action, Answer, Body, ClientError, ListPage, Member, Proposal, Result, Service, ServiceInfo,
+    application::path::segment,
     ballot::Ballot,
 };
 
@@ -199,22 +199,14 @@ impl Service {
     /// Returns the open proposals, sorted by ID.
     pub async fn open_proposals(&self) -> Result<Vec<Proposal>> {
         let path = format!("/gov/members/proposals?{API_VERSION}&state=open");
-        let mut proposals: Vec<Proposal> = self.connection().get(&path).await?.list("/gov/members/proposals")?;
-        // An older service ignores the parameter.
-        proposals.retain(Proposal::is_open);
-        Ok(proposals)
+        self.connection().get(&path).await?.list("/gov/members/proposals")
     }
 
     /// Returns up to `limit` (1 to 1,000) proposals, most recently changed first. `after` is the cursor from the
     /// previous page.
     pub async fn newest_proposals(&self, limit: usize, after: Option<&str>) -> Result<ListPage<Proposal>> {
         let list = format!("/gov/members/proposals?{API_VERSION}");
-        let mut all: Vec<Proposal> = match self.newest_page(&list, (limit, after), "/gov/members/proposals").await? {
-            PageResponse::Page(page) => return Ok(page),
-            PageResponse::Complete(all) => all,
-        };
-        self.sort_by_last_change(ChangeKind::Decisions, &mut all, |proposal| &proposal.id).await?;
-        Ok(ListPage::from_complete_list(all, limit, after))
+        self.newest_page(&list, (limit, after), "/gov/members/proposals").await
     }
 
     /// Returns the proposal with the given ID.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use client::{Action, Body, ClientError, PrivateActions, Service, UserBallot};
+use client::{Action, Body, PrivateActions, Service, UserBallot};
 use http::Method;
 use protocol::JsonFields as _;
 use serde::Deserialize as _;
@@ -42,23 +42,10 @@ const INVITATION_FIELDS: [(&str, &str); 3] = [
     ("identifier", "CannotSpecifyIdentifier"),
 ];
 
-/// Proposes an action while keeping its personal data out of the ledger, and returns the proposal. An older service
-/// accepts such data only inside the signed request, so this falls back to an ordinary proposal.
+/// Proposes an action while keeping its personal data out of the ledger, and returns the proposal.
 async fn propose_privately(call: &Call, action: &str, args: Value) -> Result<Value, Failure> {
-    let actions = [Action::new(action, args)];
-    let private = PrivateActions::new(&actions)?;
-    let propose = |service: Arc<Service>| async move {
-        match service.propose_privately(&private).await {
-            Err(ClientError::PersonalDataNotSupported) => {
-                tracing::warn!(
-                    "the service runs an older cgs version, so names in user proposals are stored permanently in the \
-                     ledger"
-                );
-                service.propose(&actions).await
-            }
-            proposal => proposal,
-        }
-    };
+    let private = PrivateActions::new(&[Action::new(action, args)])?;
+    let propose = |service: Arc<Service>| async move { service.propose_privately(&private).await };
     Ok(json!(call.upstream.signed(propose).await?))
 }
 

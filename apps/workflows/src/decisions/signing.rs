@@ -3,7 +3,7 @@
 use client::{
     Action, Ballot, ClientError, Proposal, Service, UserBallot, UserDocument, UserProposal, sealed_commitment,
 };
-use protocol::{JsonFields as _, codes};
+use protocol::JsonFields as _;
 
 use super::{ProposalDecision, document::takes_reason};
 use crate::{
@@ -116,19 +116,7 @@ impl DocumentBallot {
         match (&self.job, self.ballot) {
             (Some(job), ballot) => job.vote(service, &job.digest, ballot, reason).await,
             (None, UserBallot::Accepted) => service.decide_user_document(&self.document, self.ballot).await,
-            (None, UserBallot::Rejected) => match service.reject_job(&self.document, reason).await {
-                // Version 0.3 ignores the reason for a query, and so finds that the signature covers something else.
-                Err(why) if reason.is_some() && why.code() == Some(codes::BALLOT_INVALID) => {
-                    Err(ClientError::Refused {
-                        status: 400,
-                        code: codes::UPGRADE_INCOMPLETE.into(),
-                        message:
-                            "This service is too old to record a reason for rejecting a query. Reject it without one."
-                                .into(),
-                    })
-                }
-                rejected => rejected,
-            },
+            (None, UserBallot::Rejected) => service.reject_job(&self.document, reason).await,
         }
     }
 }

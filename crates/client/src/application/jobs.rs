@@ -27,33 +27,22 @@ struct JobDraft {
     rejection: Option<JobRejection>,
 }
 
-/// The fields of `/app/version` that older nodes omit.
+/// What `/app/version` says about the service.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ServiceFeatures {
-    format_level: Option<u64>,
-    accepts_simulated: Option<bool>,
+    format_level: u64,
+    accepts_simulated: bool,
 }
 
 impl Service {
     pub(crate) async fn has_format_level(&self, level: u64) -> Result<bool> {
         let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
-        Ok(features.format_level >= Some(level))
+        Ok(features.format_level >= level)
     }
 
-    /// Returns whether all nodes keep the approved results of a replaced contract.
-    pub async fn retains_results(&self) -> Result<bool> {
-        self.has_format_level(protocol::results::LEDGER_LEVEL).await
-    }
-
-    /// Returns whether all nodes close a result for good when an owner removes data that it was computed from.
-    pub async fn closes_removed_results(&self) -> Result<bool> {
-        self.has_format_level(protocol::results::REMOVAL_LEVEL).await
-    }
-
-    /// Returns whether the service says that it accepts evidence from simulated processors, or `None` if it is too old
-    /// to say.
-    pub async fn accepts_simulated_evidence(&self) -> Result<Option<bool>> {
+    /// Returns whether the service says that it accepts evidence from simulated processors.
+    pub async fn accepts_simulated_evidence(&self) -> Result<bool> {
         let features: ServiceFeatures = self.fetch("/app/version", "/app/version").await?;
         Ok(features.accepts_simulated)
     }

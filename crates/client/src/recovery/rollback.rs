@@ -35,9 +35,6 @@ pub enum RollbackReport {
     Held,
     /// The service is not withholding the member's data, because the member has no vote.
     NotHeld,
-    /// No data is withheld, because the node runs an older version that treats the member's vote or signature as a
-    /// confirmation.
-    Unsupported,
 }
 
 impl Profiles {
@@ -129,11 +126,12 @@ impl Service {
         let report = if is_held && is_reported {
             RollbackReport::Nothing
         } else if member.decides() {
-            self.request_hold().await?
+            self.sign_state(AckStatement::RollbackAccepted).await?;
+            RollbackReport::Held
         } else {
             RollbackReport::NotHeld
         };
-        if !is_recovering && matches!(report, RollbackReport::NotHeld | RollbackReport::Unsupported) {
+        if !is_recovering && report == RollbackReport::NotHeld {
             file.remove()?;
             return Ok(report);
         }
@@ -171,20 +169,6 @@ impl Service {
         self.keep_pin().await?;
         let pin = self.pins()?.pop().filter(|pin| pin.tx_id() >= seen);
         pin.ok_or_else(|| ClientError::NotYet { what: "the latest receipt".into() })
-    }
-
-    async fn request_hold(&self) -> Result<RollbackReport> {
-        match self.sign_state(AckStatement::RollbackAccepted).await {
-            Ok(()) => Ok(RollbackReport::Held),
-            Err(ClientError::Refused { code, .. }) if code == "InvalidInput" => {
-                tracing::warn!(
-                    "the node runs an older cgs version, so it will keep releasing the member's data even though a \
-                     rollback was accepted"
-                );
-                Ok(RollbackReport::Unsupported)
-            }
-            Err(why) => Err(why),
-        }
     }
 
     /// Requests a state digest and signs a statement about it.

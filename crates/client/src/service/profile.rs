@@ -115,6 +115,7 @@ impl Service {
 
     async fn apply_pin_policy(&self, policy: PinPolicy) -> Result<()> {
         let Some(stored) = &self.stored else { return Ok(()) };
+        self.check_version_once().await?;
         if policy == PinPolicy::Forget {
             // Discard the pinned receipt only after the service has responded, so that it still protects the next call
             // if the service is unreachable.
@@ -245,6 +246,7 @@ async fn follow_recovery(
         preferred: None,
     };
     let service = Service::from_profile(profiles, name, &moved, &known)?.with_recoveries(found.recoveries);
+    service.check_version_once().await?;
     if policy == PinPolicy::Enforce {
         service.check_stored_pin().await?;
     } else {

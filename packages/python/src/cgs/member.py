@@ -11,7 +11,7 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 
-from .amounts import warn_about_integers
+from .amounts import refuse_integers
 from .budgets import Budget, Spending, budget_of, spending_of
 from .errors import Refused
 from .frames import to_frame
@@ -206,7 +206,7 @@ class Member:
         `approvers` is a list of member IDs, which must include the owners of every budget that the analysis charges. By
         default, those owners are the only approvers.
         """
-        warn_about_integers(analysis.get("amounts"))
+        refuse_integers(analysis.get("amounts"))
         body: dict[str, Any] = {"contractId": contract, "data": {"analysis": analysis}, "version": ""}
         if approvers:
             body["approvers"] = [{"approverId": member, "approverIdType": "member"} for member in approvers]
