@@ -8,7 +8,7 @@ wait_for() {
 }
 
 # Ada starts a service that issues ID tokens.
-cgs node init service --strict --founder ada --address 127.0.0.1:18080
+cgs node init service --founder ada --address 127.0.0.1:18080
 cgs member keygen ada --dir service
 (cd service && exec cgs node --config node.json) > node.log 2>&1 &
 wait_for https://127.0.0.1:18080/node/ready/gov

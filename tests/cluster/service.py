@@ -131,7 +131,9 @@ class Service:
     def create(self) -> None:
         """Starts the first node, has the members open the service, and accept a contract with a clean room."""
         node = self.prepare(0)
-        self.run("node", "init", node.directory, "--address", node.address).succeeded()
+        # The faults restart the service at any time, and the workload must continue without the members.
+        options = ["--azure-containers", "--accept", "virtual-platform"]
+        self.run("node", "init", node.directory, "--address", node.address, *options).succeeded()
         keys = self.directory / "keys"
         for member in self.members:
             self.run("member", "keygen", member, "--dir", keys, "--encryption-key").succeeded()
@@ -146,8 +148,6 @@ class Service:
                 }
                 for member in self.members
             ]
-            # The faults restart the service at any time, and the workload must continue without the members.
-            settings["command"]["start"]["resume"] = "auto"
             self.settings(settings)
 
         node.program = self.program
@@ -245,7 +245,7 @@ class Service:
         taken = {node.machine for node in self.nodes if node.is_running}
         machine = next(number for number in range(self.network.clients) if number not in taken)
         node = self.prepare(machine)
-        self.run("node", "init", node.directory, "--address", node.address).succeeded()
+        self.run("node", "init", node.directory, "--address", node.address, "--accept", "virtual-platform").succeeded()
         shutil.copy(self.certificate, node.directory / "service_cert.pem")
         known = self.leader()
 

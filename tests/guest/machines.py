@@ -77,7 +77,7 @@ class Guest:
 
 
 class Service:
-    """A strict service with one member, ada."""
+    """A service with one member, ada."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -117,7 +117,7 @@ class Service:
 
     def write_node_disk(self, attestation: dict[str, Any]) -> Path:
         """Builds the data disk of a new service with the given `attestation` settings."""
-        init = "node init node --strict --founder ada --address 0.0.0.0:8080 --published-address"
+        init = "node init node --founder ada --address 0.0.0.0:8080 --published-address"
         self.cgs(init, f"{HOST_ADDRESS}:8080")
         self.cgs("member keygen ada --dir keys")
         for name in ("ada_cert.pem", "ada_enc_pubk.pem"):

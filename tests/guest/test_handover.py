@@ -1,4 +1,4 @@
-"""A strict service hands over from one node image to another."""
+"""A service hands over from one node image to another."""
 
 import json
 import shutil

@@ -1,4 +1,4 @@
-"""The training example runs in the job runner's image, against a strict service in the node image."""
+"""The training example runs in the job runner's image, against a service in the node image."""
 
 import hashlib
 import json
@@ -37,7 +37,7 @@ def set_up_contract(service: Service) -> None:
     create = f"contract create {CONTRACT} --file contract.json --first-reviewer ada --allow-private-outputs"
     service.cgs(f"--profile ada {create}", *roles)
     agree(service, f"contract propose {CONTRACT}")
-    service.cgs("deployment guest --strict --policy policy.json", manifest("jobs"), *service.binding(CONTRACT))
+    service.cgs("deployment guest --policy policy.json", manifest("jobs"), *service.binding(CONTRACT))
     for owner in ("ada", "birch"):
         service.run(f"--profile {owner} deployment check {CONTRACT} --image", manifest("jobs"))
     agree(service, f"policy propose {CONTRACT} --file policy.json")

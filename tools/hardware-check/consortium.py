@@ -59,7 +59,7 @@ class Consortium:
         return keys / f"{name}_cert.pem", keys / f"{name}_privk.pem"
 
     def found(self) -> None:
-        """Founds and opens a strict service. If no machine meets the baseline, accepts that risk and continues."""
+        """Founds and opens a service. If no machine meets the baseline, accepts that risk and continues."""
         if not self._platform.program_options():
             self._found_unattested()
             return

@@ -240,7 +240,8 @@ def restart_without_outsider(deployment: Deployment) -> None:
     for name in names:
         ada.run(f"cgs member keygen {name} --dir witnessed --encryption-key")
         (directory / f"{name}_id.json").write_text(json.dumps({"identifier": name}))
-    ada.run("cgs node init witnessed --address 10.0.0.9:8080 --metrics-address 10.0.0.9:8081 --founder ada")
+    addresses = "--address 10.0.0.9:8080 --metrics-address 10.0.0.9:8081"
+    ada.run(f"cgs node init witnessed {addresses} --founder ada --accept virtual-platform")
     settings = json.loads((directory / "node.json").read_text())
     files = {"certificate_file": "cert.pem", "encryption_public_key_file": "enc_pubk.pem", "data_json_file": "id.json"}
     founders = [{setting: f"{name}_{end}" for setting, end in files.items()} for name in names]

@@ -195,12 +195,8 @@ fn start_consortium(library: PathBuf, name: &str) -> Result<Years> {
     let address = format!("127.0.0.1:{}", Settings::on_free_port()?.port);
     let mut years = Years { directory, library, url: format!("https://{address}"), day: 0, node: None };
     years.set_clock(0)?;
-    years.run_ok(&format!("node init service --founder ada --address {address}"))?;
-    let file = years.directory.join("service/node.json");
-    let mut configuration: Value = serde_json::from_slice(&std::fs::read(&file)?)?;
-    // The restarts only serve to move the clock.
-    configuration["command"]["start"]["resume"] = "auto".into();
-    std::fs::write(file, configuration.to_string())?;
+    // The restarts only serve to move the clock, so they need no confirmation.
+    years.run_ok(&format!("node init service --azure-containers --founder ada --address {address}"))?;
     years.run_ok("member keygen ada --dir service --encryption-key")?;
     years.restart_on_day(0)?;
     years.join("ada", &[])?;

@@ -164,7 +164,7 @@ fn demo_summary_fits_on_one_screen() {
     output.expect_exit(0);
     let story = [
         "without a trusted execution environment",
-        "starts a strict service",
+        "starts a service",
         "Contract accepted",
         "Keys released",
         "15 of 20 sepsis cases",

@@ -247,8 +247,8 @@ fn recovery_of_sealed_keys_without_device_needs_new_directory() {
     let why = expect_startup_failure(&node.directory);
     assert!(why.contains("/dev/sev-guest does not exist"), "{why}");
 
-    me.run_line("node init strict --founder ada --require-tee").expect_exit(0);
-    let why = expect_startup_failure(&scratch.path().join("strict"));
+    me.run_line("node init remote --founder ada --published-address cgs.example:8080").expect_exit(0);
+    let why = expect_startup_failure(&scratch.path().join("remote"));
     assert!(why.contains("attestation.require_tee"), "{why}");
 }
 

@@ -29,7 +29,12 @@ pub(super) fn findings(report: &CustodyReport, names: &Names) -> Vec<Finding> {
         report.custody.keys.keys().iter().map(|key| describe_key(key, needs_proof)).collect();
     findings.extend(report.risks.iter().filter_map(describe_risk));
     if report.custody.is_strict {
-        findings.push(Finding::new(Level::Good, CUSTODY, "the service is strict"));
+        let text = "the service restricts the removal of members, and replaces its stale keys";
+        findings.push(Finding::new(Level::Good, CUSTODY, text));
+    } else {
+        let text = "the service does not bind its key, restrict the removal of members or replace its stale keys. To \
+                    add these protections, see \"Upgrade a service\" in the manual";
+        findings.push(Finding::new(Level::Note, CUSTODY, text));
     }
     if report.custody.recovery_key == RecoveryKeyStatus::Confirmed {
         let text = "you hold the recovery key that is registered for you";

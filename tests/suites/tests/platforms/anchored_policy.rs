@@ -57,7 +57,7 @@ fn d157_voter_recomputes_the_anchor_of_a_generated_policy() -> Result<()> {
         // `cgs deployment guest` and the guest's init program derive the host data from the file on the disk.
         let script = succeed(&format!(
             "deployment guest {directory}/room.guest.json --service-cert {directory}/kvm/disk/service_cert.pem \
-             --contract kvm --strict --disk {directory}/kvm/disk.img"
+             --contract kvm --disk {directory}/kvm/disk.img"
         ))?;
         assert_eq!(script.trim_end(), fs::read_to_string(host.directory.join("kvm/start.sh"))?.trim_end());
 

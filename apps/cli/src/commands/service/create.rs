@@ -1,4 +1,4 @@
-//! `cgs service create`: takes a founder from nothing to an open, strict service.
+//! `cgs service create`: takes a founder from nothing to an open service.
 
 use std::path::PathBuf;
 
@@ -38,7 +38,7 @@ use crate::{
     },
 };
 
-/// Create a strict service, with you as its first member
+/// Create a service, with you as its first member
 ///
 /// This command creates your keys, configures a node and starts it in the background. It then saves a
 /// profile, verifies and opens the service, and creates your spare key. The private keys stay in
@@ -102,7 +102,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
     if !is_configured {
         me.generate_keys(args.passphrase)?;
         let [certificate, recovery_key] = me.public_keys()?;
-        node.write_founding(&founder, ServiceKind::Strict, Some([&certificate, &recovery_key]))?;
+        node.write_founding(&founder, ServiceKind::Standard, Some([&certificate, &recovery_key]))?;
         args.settings.apply(&args.dir, None)?;
         if node.require_tee {
             first_node::require_baseline(&args.dir, !accepts_flaws)?;
@@ -162,7 +162,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
 }
 
 /// Verifies the service. Attestation does not cover the configuration, so this also checks that the host has neither
-/// added founders nor made the service less strict.
+/// added founders nor turned off a protection.
 async fn verify_own(
     me: &Newcomer,
     has_profile: bool,
@@ -181,7 +181,7 @@ async fn verify_own(
         return Ok(());
     }
     Err(CliError::NotAsExpected(
-        "the node does not run a strict service with you as its only founder. Start a new node from an unchanged \
+        "the node runs a service that lacks a protection or has another founder. Start a new node from an unchanged \
          configuration. To use an existing service, see `cgs login --help`"
             .into(),
     ))

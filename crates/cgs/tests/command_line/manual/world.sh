@@ -58,7 +58,7 @@ keys_of() {
 # found NAME: the operator's machine runs a service that this member has founded.
 found() {
     as helio server
-    cgs node init . --strict --founder "$1" --address 10.0.0.5:8080
+    cgs node init . --founder "$1" --address 10.0.0.5:8080 --accept virtual-platform
     keys_of "$1"
     start_node
     cp service_cert.pem "$world/at/desk/"
@@ -136,7 +136,7 @@ service() {
 # A running service with Ada as its only member.
 quickstart_service() {
     as ada
-    cgs node init my-service --strict --founder ada
+    cgs node init my-service --founder ada
     (cd my-service && keys_of ada)
     (cd my-service && exec cgs node --config node.json) >> "$world/node.log" 2>&1 &
     until_ready 127.0.0.1:8080

@@ -14,23 +14,6 @@ fn status(person: &TestUser) -> Value {
 }
 
 #[test]
-fn node_init_sets_strictness_only_on_request_and_explains_the_bound_key() {
-    let scratch = tempfile::tempdir().unwrap();
-    let person = TestUser::new(scratch.path(), "profiles");
-    let init = |name: &str, option: &str| {
-        let said = person.run_line(&format!("node init {name} {option}")).expect_exit(0);
-        let text = fs::read_to_string(scratch.path().join(name).join("node.json")).unwrap();
-        (serde_json::from_str::<Value>(&text).unwrap()["command"]["start"].clone(), said)
-    };
-    let (start, said) = init("strict", "--strict");
-    assert!(start["strict"] == true && start["members_only_governance"] == true);
-    assert!(said.contains("service key will be bound"), "{said}");
-    let (start, said) = init("plain", "");
-    assert!(start.get("strict").is_none() && said.contains("--strict"), "{said}");
-    person.run_line("node init more --strict --join 127.0.0.1:1").expect_exit(2);
-}
-
-#[test]
 #[ignore = "slow"]
 fn member_joins_only_after_a_passed_verification_and_then_deposits() {
     let consortium = Consortium::found();

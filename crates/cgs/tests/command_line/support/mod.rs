@@ -271,7 +271,9 @@ impl Node {
         let port = free_port();
         let directory = scratch.join("node");
         let person = TestUser::new(scratch, "nobody");
-        person.run_line(&format!("node init node --address 127.0.0.1:{port}")).expect_exit(0);
+        person.run_line(&format!("node init node --azure-containers --address 127.0.0.1:{port}")).expect_exit(0);
+        // Tests read the service anonymously, but its restarts need the usual confirmation.
+        edit_json(&directory.join("node.json"), |node| node["command"]["start"]["resume"] = "witnessed".into());
         write_keys("member0", &directory);
         any_admin_port(&directory.join("node.json"));
         Self::in_directory(directory, &format!("127.0.0.1:{port}"))
