@@ -53,7 +53,7 @@ pub(crate) const TOPICS: [Topic; 3] = [
             "contract diff", "contract text", "contract verify-text", "contract spending", "contract evidence",
             "consent show", "consent successor", "consent move", "consent leave",
             "proposal", "document", "user-document", "plan", "apply", "export", "constitution",
-            "option", "login", "profile show", "profile strict", "profile remove", "member keygen", "member show",
+            "option", "login", "profile show", "profile remove", "member keygen", "member show",
             "member add", "member activate", "member set-data", "member renew", "member spare-key",
             "member contest-removal", "user", "jwt-issuer", "ca-bundle", "event", "key-release", "receipt",
             "statement", "ledger", "attestation",

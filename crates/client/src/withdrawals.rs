@@ -211,7 +211,7 @@ impl Service {
                 }
             }
         }
-        self.rollback_file().filter(|_| needs_hold).map_or(Ok(()), |file| file.record(true))
+        self.rollback_file().filter(|_| needs_hold).map_or(Ok(()), |file| file.record())
     }
 
     /// Sends pending withdrawals before an acknowledgement. A failure blocks it only if it would confirm a recovery,

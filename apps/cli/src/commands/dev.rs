@@ -375,7 +375,7 @@ impl DevEnvironment {
         let mut joined = Vec::new();
         for Founder { name, files } in founders {
             let service = local_service::log_in(name, files, (&url, &certificate), &profiles).await?;
-            service.acknowledge(&service.update_state_digest().await?).await?;
+            local_service::activate(&service).await?;
             joined.push(Party { name: name.to_owned(), id: files.id.clone(), service });
         }
         let agreed = DevConsortium { parties: joined, profiles };

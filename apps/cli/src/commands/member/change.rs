@@ -33,8 +33,8 @@ use crate::{
 /// removed without its own vote, its secrets are deleted and every contract to which it is a party
 /// stops permanently.
 ///
-/// If you leave, the remaining members may become able to decrypt everything that you have stored. A
-/// strict profile then votes only with --accept sole-decryptor. To stop releases and keep your share,
+/// If you leave, the remaining members may become able to decrypt everything that you have stored.
+/// Your vote then needs --accept sole-decryptor. To stop releases and keep your share,
 /// use `cgs consent withdraw` instead.
 ///
 /// After the removal, the member's votes on open proposals no longer count. The service also generates

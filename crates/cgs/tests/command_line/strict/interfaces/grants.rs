@@ -166,7 +166,6 @@ fn profile_records_a_bare_key_however_it_was_stored() {
     };
     for line in [
         "data keygen web.key",
-        "data keygen strict.key",
         "data keygen put.key",
         "secret put first put --file put.key --base64",
     ] {
@@ -186,12 +185,7 @@ fn profile_records_a_bare_key_however_it_was_stored() {
             )
             .status
     };
-    assert_eq!((store("web", ""), is_held("web.key")), (303, true));
-
-    // A strict profile must confirm that the key allows any file.
-    for line in ["service verify --accept virtual-platform", "profile strict"] {
-        site.owner.run_line(line).expect_exit(0);
-    }
-    assert_eq!((store("strict", ""), is_held("strict.key")), (422, false));
-    assert_eq!((store("strict", "yes"), is_held("strict.key")), (303, true));
+    // The owner must confirm that the key allows any file.
+    assert_eq!((store("web", ""), is_held("web.key")), (422, false));
+    assert_eq!((store("web", "yes"), is_held("web.key")), (303, true));
 }
