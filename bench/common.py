@@ -69,13 +69,18 @@ class Parties:
             sys.exit(f"cgs {' '.join(words)} failed:\n{done.stdout}{done.stderr}")
         return done.stdout.strip()
 
+    def approve(self, party: str, *selection: str) -> None:
+        """Reviews an item, and approves it by its digest."""
+        [item] = json.loads(self.cgs(party, "review", *selection, "--output", "json"))
+        self.cgs(party, "review", *selection, "--approve", "--digest", item["digest"])
+
     def run(self, name: str, *options: str) -> str:
         """Requests a run, and returns its ID."""
         return self.cgs("birch", "job", "run", self.contract, name, *options)
 
     def read(self, run: str, file: str) -> str:
         """Returns a file from the output of a run, which must have succeeded."""
-        shown = self.cgs("ada", "result", "review", self.contract, run, "--to", run)
+        shown = self.cgs("ada", "review", self.contract, run, "--to", run)
         if json.loads(Path(run, "run.json").read_text())["outcome"] != "succeeded":
             sys.exit(shown + "".join(log.read_text() for log in Path(run).glob("stderr.txt")))
         return Path(run, file).read_text()

@@ -67,7 +67,7 @@ def approve(parties: Parties, name: str, source: str, options: list[str]) -> Non
     """Proposes a job, and approves it as both parties."""
     parties.cgs("birch", "job", "propose", "trial", source, "--name", name, "--environment=ml", "--runs=100", *options)
     for party in PARTIES:
-        parties.cgs(party, "job", "approve", "trial", name, "--unread")
+        parties.approve(party, "trial", name)
 
 
 def wait_for_stage(parties: Parties, run: str, stage: str) -> None:

@@ -100,18 +100,20 @@ def approve_job(parties: Parties) -> None:
     for step in (
         f"ada contract create tpch --file empty.json {terms}",
         "ada contract propose tpch --vote",
-        "birch contract show tpch",
-        "birch contract vote tpch --accept",
+        "birch approves tpch",
         "ada room keygen operator.key",
         "ada policy propose tpch --trusted-host operator.key.pub --operator ada --vote",
-        "birch proposal show",
-        "birch proposal vote --accept",
+        "birch approves tpch",
         *(f"{owner} data provide tpch {table} --allow-trusted-host --to encrypted" for table, owner in OWNERS.items()),
         f"birch job propose tpch queries.py --engine spark --workers {WORKERS} {inputs}",
-        "birch job approve tpch queries",
-        "ada job approve tpch queries --unread",
+        "birch approves tpch queries",
+        "ada approves tpch queries",
     ):
-        parties.cgs(*step.split())
+        party, verb, *rest = step.split()
+        if verb == "approves":
+            parties.approve(party, *rest)
+        else:
+            parties.cgs(party, verb, *rest)
 
 
 def run_job(parties: Parties) -> Run:

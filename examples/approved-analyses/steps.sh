@@ -1,11 +1,11 @@
 set -e
+. ./approve.sh
 
 # The data owners review the analysis and approve it once.
 cgs --profile ada user-document create readmissions --contract trial --file readmissions.json
 cgs --profile ada user-document propose readmissions
 for party in ada birch; do
-    cgs --profile $party user-document show readmissions
-    cgs --profile $party user-document vote readmissions --accept
+    approve $party trial readmissions
 done
 
 # Birch asks a question. The clean room reads it from the service, which proves that it came from Birch.
@@ -14,8 +14,7 @@ cgs --profile birch secret put trial question --value "$question"
 answer=$(python3 analyse.py)
 
 # Ada reviews and approves the counts, and then Birch opens them.
-cgs --profile ada result review trial "$answer" "$answer.enc" --to reviewed.json
-cgs --profile ada result approve trial "$answer"
+approve ada trial "$answer" --file "$answer.enc" --to reviewed.json
 cgs --profile birch result open trial "$answer" "$answer.enc" --to counts.json
 cat counts.json && echo
 

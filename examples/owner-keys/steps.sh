@@ -35,18 +35,23 @@ for member in birch cedar; do
 done
 
 # Ada and Birch agree on a contract, and on Cedar as the operator of its clean room.
+approve() (
+    profile=$1
+    shift
+    shown=$(cgs --profile "$profile" review "$@" --output json) &&
+        digest=$(python3 -c 'import json, sys; [item] = json.loads(sys.argv[1]); print(item["digest"])' "$shown") &&
+        cgs --profile "$profile" review "$@" --approve --digest "$digest"
+)
 echo '{"purpose": "readmission rate by insurance plan"}' > trial.json
 cgs --profile ada contract create trial --file trial.json --party ada --party birch \
     --reviewer ada --reviewer birch --recipient ada --recipient birch --first-reviewer birch
 cgs --profile ada contract propose trial --vote
-cgs --profile birch contract show trial
-cgs --profile birch contract vote trial --accept
+approve birch trial
 
 cgs room keygen operator.key
 
 cgs --profile ada policy propose trial --trusted-host operator.key.pub --operator Cedar --vote
-cgs --profile birch proposal show
-cgs --profile birch proposal vote --accept
+approve birch trial
 
 # Ada starts her vault and her storage.
 mkdir vault
@@ -100,9 +105,8 @@ cgs --profile cedar room run trial --trusted-host-key operator.key --data-dir de
 
 # Ada hosts the node, so she reviews the result last. Birch then opens it.
 for owner in birch ada; do
-    cgs --profile $owner result review trial rates.csv rates.csv.enc --to $owner-review.csv
+    approve $owner trial rates.csv --file rates.csv.enc --to $owner-review.csv
     cat $owner-review.csv
-    cgs --profile $owner result approve trial rates.csv
 done
 cgs --profile birch result open trial rates.csv rates.csv.enc --to rates.csv
 

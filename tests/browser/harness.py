@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from approvals import approval
 import json
 import os
 import shutil
@@ -109,6 +110,11 @@ class Consortium:
     def cgs(self, profile: str, *words: str | Path, stdin: str = "") -> str:
         """Runs a command as a party."""
         return cgs(*words, profiles=self.profiles, profile=profile, stdin=stdin)
+
+    def approve(self, profile: str, *selection: str, reason: str | None = None) -> None:
+        """Has a party review an item, and approve it by its digest."""
+        shown = self.cgs(profile, "review", *selection)
+        self.cgs(profile, *approval(shown), *(["--reason", reason] if reason else []))
 
 
 @contextmanager

@@ -33,20 +33,20 @@ def write(consortium: Consortium) -> None:
 
     # The name of a member is on each page where he has done something.
     helio("member", "set-data", "Birch Models", "--data", file("name.json", {"identifier": TEXT}), "--vote")
-    consortium.cgs("birch", "proposal", "vote", "--accept")
-    consortium.cgs("ada-hospital", "proposal", "vote", "--accept")
+    consortium.approve("birch")
+    consortium.approve("ada-hospital")
 
     text = file("text.json", f"1. {TEXT}\n\n2. {TEXT}\n")
     data = file("data.json", {TEXT: {"text": [TEXT, 1, None]}})
     helio("contract", "create", "rejected", "--allow-unreviewed", "--file", data)
     helio("contract", "propose", "rejected")
-    consortium.cgs("birch", "contract", "vote", "rejected", "--reject", "--reason", TEXT, "--unread")
+    consortium.cgs("birch", "review", "rejected", "--reject", "--reason", TEXT)
     for name, content in [(NAME, text), ("as-json", data)]:
         helio("contract", "create", name, "--allow-unreviewed", "--file", content)
         helio("document", "create", f"d-{name}"[:128], "--contract", name, "--file", content)
         helio("document", "propose", f"d-{name}"[:128])
         helio("contract", "propose", name)
-        consortium.cgs("birch", "contract", "vote", name, "--accept", "--reason", TEXT, "--unread")
+        consortium.approve("birch", json.loads(consortium.cgs("birch", "contract", "show", name, "--output", "json"))["proposalId"], reason=TEXT)
     helio("contract", "create", "a-draft", "--allow-unreviewed", "--file", text)
     consortium.cgs("birch", "document", "create", "a-draft", "--contract", "a-draft", "--file", data)
     helio("user-document", "create", "a-set", "--contract", CONTRACT, "--file", data, "--approver", "Ada Hospital")

@@ -80,11 +80,11 @@ def prepare(consortium: Consortium) -> None:
     consortium.cgs("helio", "contract", "create", "sepsis", "--file", "-", "--text", *terms, stdin=TEXT)
     consortium.cgs("helio", "contract", "propose", "sepsis", "--vote")
     for other in ("birch", "ada-hospital"):
-        consortium.cgs(other, "contract", "vote", "sepsis", "--accept", "--unread")
+        consortium.approve(other, "sepsis")
     amend = ["contract", "amend", "sepsis", "--limit", "secret Ada Hospital/vitals: 30"]
     proposal = json.loads(consortium.cgs("helio", "--output", "json", *amend))["proposal"]["proposalId"]
-    consortium.cgs("helio", "proposal", "vote", proposal, "--accept", "--reason", REASON, "--unread")
-    consortium.cgs("birch", "proposal", "vote", proposal, "--accept", "--unread")
+    consortium.approve("helio", proposal, reason=REASON)
+    consortium.approve("birch", proposal)
 
 
 def take_decision(album: Album, browser: Browser, consortium: Consortium) -> None:
@@ -104,7 +104,7 @@ def bottom(element: Locator) -> int:
 def take_answer(album: Album, page: Page, simulation: Sample) -> None:
     """Has the README's query approved, run and reviewed, and takes a picture of the answer with its footnotes."""
     simulation.propose("wards", readme_query(), *README_OPTIONS, "--title", "Spending by ward")
-    simulation.cgs("ada", "user-document", "vote", "sample.wards", "--accept", "--unread")
+    simulation.approve("ada", "sample", "sample.wards")
     page.goto(simulation.link.replace("spending", "wards"))
     page.get_by_role("button", name="Sign: run this query").click()
     page.get_by_text("Next: ada reviews an answer.").wait_for(timeout=ANSWER_SECONDS * 1000)

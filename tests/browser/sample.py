@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from approvals import approval
 import os
 import re
 from collections.abc import Iterator
@@ -38,6 +39,11 @@ class Sample:
     def cgs(self, profile: str, *words: str | Path, stdin: str = "") -> str:
         """Runs a command as a party."""
         return cgs(*words, profiles=self.profiles, profile=profile, stdin=stdin)
+
+    def approve(self, profile: str, *selection: str, reason: str | None = None) -> None:
+        """Has a party review an item, and approve it by its digest."""
+        shown = self.cgs(profile, "review", *selection)
+        self.cgs(profile, *approval(shown), *(["--reason", reason] if reason else []))
 
     def propose(self, name: str, sql: str, *options: str) -> None:
         """Has Birch propose and approve a query."""

@@ -159,7 +159,7 @@ def test_d160_the_overview_announces_changes_without_marking_them_as_seen(people
         enable = ("option", "enable", option, "--contract", "sepsis-early-warning", "--vote", "--output", "json")
         proposal = json.loads(people.consortium.cgs("helio", *enable))["proposal"]["proposalId"]
         for other in ("birch", "ada-hospital"):
-            people.consortium.cgs(other, "proposal", "vote", proposal, "--accept", "--unread")
+            people.consortium.approve(other, proposal)
         page.goto(CONTRACT)
         expect(page.get_by_text("The agreement has changed recently.")).to_be_visible()
     page.get_by_role("link", name="See the changes").click()

@@ -28,7 +28,7 @@ def arrive(browser: Browser, consortium: Consortium, profile: str) -> Page:
 def accept(consortium: Consortium, proposal: Page) -> None:
     """Lets the other two members agree with the proposal on a page."""
     for profile in ("birch", "helio"):
-        consortium.cgs(profile, "proposal", "vote", proposal.url.rpartition("/")[2], "--accept")
+        consortium.approve(profile, proposal.url.rpartition("/")[2])
 
 
 def test_a_new_member_is_admitted_and_joins(browser: Browser, consortium: Consortium) -> None:

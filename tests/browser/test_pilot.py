@@ -172,7 +172,7 @@ def provide_data(pilot: Pilot) -> Path:
 
 
 def run_workload(pilot: Pilot, encrypted: Path) -> None:
-    assert "your turn in pilot: start the clean room" in pilot.provider("inbox")
+    assert "your turn in pilot: start the clean room" in pilot.provider("status")
     directory = pilot.directory
     words: list[str | Path] = ["--profile-dir", directory / "helio", "room", "run", "pilot"]
     words += ["--trusted-host-key", directory / "operator.key", "--data-dir", encrypted.parent]

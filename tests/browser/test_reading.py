@@ -382,7 +382,7 @@ def test_an_accepted_contract_has_a_next_version(browser: Browser, consortium: C
     end = ("--until", "2029-01-01", "--vote")
     made = consortium.cgs("helio", "contract", "amend", "sepsis-early-warning", *end, "--output", "json")
     for party in ("ada-hospital", "birch"):
-        consortium.cgs(party, "proposal", "vote", re.findall(r"[0-9a-f]{64}", made)[0], "--accept", "--unread")
+        consortium.approve(party, re.findall(r"[0-9a-f]{64}", made)[0])
     ada = arrive(browser, consortium, "ada-hospital")
     ada.goto("/ui/contracts/sepsis-early-warning/agreement")
     ada.get_by_role("link", name="Draft a new version").click()
@@ -450,7 +450,7 @@ def test_a_contract_names_its_annexes(browser: Browser, consortium: Consortium) 
     consortium.cgs("helio", "document", "create", "prices", "--contract", name, "--file", "-", "--text", stdin=TEXT)
     made = consortium.cgs("helio", "document", "propose", "prices", "--vote", "--output", "json")
     for party in ("ada-hospital", "birch"):
-        consortium.cgs(party, "proposal", "vote", re.findall(r"[0-9a-f]{64}", made)[0], "--accept", "--unread")
+        consortium.approve(party, re.findall(r"[0-9a-f]{64}", made)[0])
     ada = arrive(browser, consortium, "ada-hospital")
     ada.goto(f"/ui/contracts/{name}/agreement")
     annex = ada.get_by_role("listitem").filter(has=ada.get_by_role("link", name="prices"))

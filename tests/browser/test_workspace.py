@@ -44,7 +44,7 @@ def propose(simulation: Sample, name: str, title: str) -> None:
 
 
 def approve(simulation: Sample, party: str, name: str) -> None:
-    simulation.cgs(party, "user-document", "vote", f"sample.{name}", "--accept", "--unread")
+    simulation.approve(party, "sample", f"sample.{name}")
 
 
 @pytest.fixture(scope="module")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from approvals import approval
 import base64
 import json
 import shutil
@@ -189,7 +190,7 @@ class Service:
         self.cgs("ada", "contract", "create", CONTRACT, "--file", "-", *terms, stdin='{"purpose": "trial"}')
         self.cgs("ada", "contract", "propose", CONTRACT, "--vote")
         for member in self.members[1:]:
-            self.cgs(member, "contract", "vote", CONTRACT, "--accept", "--unread")
+            self.cgs(member, *approval(self.cgs(member, "review", CONTRACT)))
         claims = {"x-ms-sevsnpvm-hostdata": [self.host_data]}
         self.cgs("ada", "policy", "propose", CONTRACT, "--file", "-", "--vote", stdin=json.dumps(claims))
         self.decide()
@@ -201,7 +202,9 @@ class Service:
         """Has the members accept all open proposals, until they are decided. The first one has usually voted."""
         for member in (*self.members[1:], self.members[0]):
             for proposal in self.open_proposals():
-                self.cgs(member, "proposal", "vote", proposal, "--accept", "--unread")
+                shown = self.cgs(member, "review", proposal)
+                if "to approve: " in shown:
+                    self.cgs(member, *approval(shown))
         left = [self.cgs("ada", "proposal", "show", proposal) for proposal in self.open_proposals()]
         assert not left, f"open after all votes: {left}"
 

@@ -1,5 +1,6 @@
 """The training example runs in the job runner's image, against a service in the node image."""
 
+from approvals import approval
 import hashlib
 import json
 import shutil
@@ -26,8 +27,7 @@ def add_birch(service: Service) -> None:
 
 def agree(service: Service, proposal: str) -> None:
     service.cgs(f"--profile ada {proposal} --vote")
-    service.cgs(f"--profile birch proposal show {CONTRACT}")
-    service.cgs(f"--profile birch proposal vote {CONTRACT} --accept")
+    service.cgs("--profile birch", *approval(service.cgs(f"--profile birch review {CONTRACT}")))
 
 
 def set_up_contract(service: Service) -> None:
@@ -67,6 +67,7 @@ def runner(service: Service) -> Iterator[Guest]:
 def trained(service: Service, runner: Guest) -> Service:
     """The service, which is stopped after the example's own script has run in its directory."""
     shutil.copytree(EXAMPLES / "training/project", service.directory / "project")
+    shutil.copy(EXAMPLES.parent / "approve.sh", service.directory)
     steps = service.execute(["sh", EXAMPLES / "training/steps.sh"], 2 * SECONDS)
     assert steps.returncode == 0, f"{steps.stdout}{steps.stderr}{runner.console()}"
     assert service.json("service verify")["protection"] == "program-attested"

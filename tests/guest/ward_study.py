@@ -1,5 +1,6 @@
 """A contract whose clean room counts patients by ward."""
 
+from approvals import approval
 import json
 from pathlib import Path
 
@@ -38,8 +39,7 @@ def set_up_study(service: Service) -> Service:
     (directory / "wards.json").write_text(json.dumps({"analysis": ANALYSIS}))
     service.cgs("user-document create study.wards --contract study --file wards.json")
     service.cgs("user-document propose study.wards")
-    service.cgs("user-document show study.wards")
-    service.cgs("user-document vote study.wards --accept")
+    service.cgs(" ".join(approval(service.cgs("review study wards"))))
     return service
 
 

@@ -1,5 +1,6 @@
 """Runs programs and waits for their effects."""
 
+from approvals import approval
 import json
 import subprocess
 import time
@@ -22,6 +23,11 @@ def run(*command: str | Path, stdin: str = "") -> str:
 def shell(script: str, stdin: str = "") -> str:
     """Returns the output of a script in which every command must succeed."""
     return run("bash", "-e", "-o", "pipefail", "-c", script, stdin=stdin)
+
+
+def approve(selection: str) -> None:
+    """Reviews an item, and approves it by its digest."""
+    run("cgs", *approval(shell(f"cgs review {selection}")))
 
 
 def query(command: str) -> Any:  # noqa: ANN401

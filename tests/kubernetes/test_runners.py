@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from programs import query, shell, wait_for
+from programs import approve, query, shell, wait_for
 from runs import counted_runs, events
 
 KUBECTL = "kubectl --namespace cgs-jobs"
@@ -27,8 +27,8 @@ def job(pool: None) -> None:  # noqa: ARG001
         cgs data provide study numbers.txt --allow-trusted-host
         mv numbers.*.age inputs
         cgs job propose study total.py --input ada/numbers --parameter seconds=0..60 --runs 100 {LIMITS}
-        cgs job approve study total
     """)
+    approve("study total")
 
 
 def runners() -> list[str]:
@@ -55,7 +55,7 @@ def runner_of(run: str) -> str:
 
 
 def assert_answered(run: str, *, executions: int = 1) -> None:
-    wait_for("the result", lambda: shell(f"cgs result review study {run} --to {run}"))
+    wait_for("the result", lambda: shell(f"cgs review study {run} --to {run}"))
     assert Path(run, "stdout.txt").read_text() == "5050\n"
     assert len(events("jobs-run", run)) == executions
 
@@ -66,7 +66,8 @@ def test_two_runners_share_the_runs() -> None:
     for run in runs:
         assert_answered(run)
     assert set(map(runner_of, runs)) == set(runners())
-    shell(f"cgs result approve study {runs[0]}; cgs result open study {runs[0]} --to opened")
+    approve(f"study {runs[0]}")
+    shell(f"cgs result open study {runs[0]} --to opened")
     assert Path("opened/stdout.txt").read_text() == "5050\n"
 
 
@@ -140,8 +141,8 @@ def test_input_that_exceeds_the_memory_waits_for_a_larger_runner() -> None:
         mv large.*.age inputs
         cgs job propose study total.py --name large --input ada/numbers --input ada/large \\
             --parameter seconds=0..1 {LIMITS}
-        cgs job approve study large
     """)
+    approve("study large")
     run = shell("cgs job run study large --set seconds=0").strip()
     [waiting] = wait_for("the reason", lambda: events("jobs-waiting", run))
     assert (waiting["code"], counted_runs("large")) == ("SpaceMissing", 0)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import readme
-from programs import query, shell, wait_for
+from programs import approve, query, shell, wait_for
 from runs import counted_runs, events
 
 KUBECTL = "kubectl --namespace cgs-spark"
@@ -55,16 +55,17 @@ def test_run_survives_the_deletion_of_a_worker_and_counts_once() -> None:
         seq 501 1000 > amounts/high.csv
         cgs data provide study amounts --allow-trusted-host --to inputs
         cgs job propose study shuffled.py --input ada/amounts --engine spark --workers 2 --runs 2
-        cgs job approve study shuffled
     """)
+    approve("study shuffled")
     run = shell("cgs job run study shuffled").strip()
     worker = wait_for("a task", pods_with_a_task)[0]
     shell(f"{KUBECTL} delete pod {worker} --now")
     wait_for("the second execution", lambda: len(events("jobs-run", run)) > 1)
-    wait_for("the result", lambda: shell(f"cgs result review study {run} --to {run}"))
+    wait_for("the result", lambda: shell(f"cgs review study {run} --to {run}"))
 
     assert json.loads(Path(run, "run.json").read_text())["outcome"] == "succeeded", Path(run, "stderr.txt").read_text()
-    shell(f"cgs result approve study {run}; cgs result open study {run} --to shuffled")
+    approve(f"study {run}")
+    shell(f"cgs result open study {run} --to shuffled")
     assert Path("shuffled/stdout.txt").read_text() == "500500\n"
     assert [result["id"] for result in query("cgs result list study") if result["id"].startswith("shuffled")] == [run]
     assert (len(events("jobs-run", run)), counted_runs("shuffled")) == (2, 1)

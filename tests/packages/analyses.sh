@@ -1,6 +1,7 @@
 #!/bin/bash
 # Checks and proposes analyses under the contract `sample`. `answers.sh` runs this after `first_query.sh`.
 set -eu
+. "$(dirname "$0")/../../examples/approve.sh"
 ada() { cgs --profile ada "$@"; }
 
 # expect CODE TEXT ARGUMENT...: runs cgs, and compares its exit code and a part of its output.
@@ -32,7 +33,7 @@ expect 0 'proposed sample.funnel to ' query propose sample funnel.txt
 expect 0 '"isNew": false' query propose sample funnel.txt --output json
 expect 5 'does not cover one answer' query propose sample funnel.txt --rho 2
 for party in ada birch; do
-    cgs --profile $party user-document vote sample.funnel --accept --unread
+    approve $party sample funnel
 done
 ada query run sample funnel --wait
 
@@ -41,7 +42,7 @@ expect 1 $'or use AVG.\n\ntwo.sql:2:7: ' query try sample two.sql
 echo 'SELECT ward, COUNT(*) AS n, n / SUM(COUNT(*)) OVER () AS share FROM patients GROUP BY 1 ORDER BY n DESC LIMIT 1' >top.sql
 expect 0 'show groups by "N" descending, first 1' query propose sample top.sql
 for party in ada birch; do
-    cgs --profile $party user-document vote sample.top --accept --unread
+    approve $party sample top
 done
 for part in 'Share [1, 2]' '(of the groups shown)' 'lists 1 of the groups' '"Share" = "N" divided by total "N"'; do
     expect 0 "$part" query run sample top --wait
@@ -51,12 +52,11 @@ done
 echo 'SELECT STDDEV(age) AS spread FROM patients WHERE person IN (SELECT person FROM checkups WHERE dayofweek(day) < 6)' >spread.sql
 ada query propose sample spread.sql --bound mean_age=0..100
 for party in ada birch; do
-    cgs --profile $party user-document vote sample.spread --accept --unread
+    approve $party sample spread
 done
 expect 0 'Centred square age' query run sample spread --wait
 spread=$(ada query list sample | grep -o 'spread-[0-9a-f]\{12\}' | head -n 1)
-expect 13 'must be approved first' result review sample "$spread" --export spread.csv --plain
-ada result approve sample "$spread"
+approve ada sample "$spread"
 cgs --profile birch result open sample spread >spread.txt
 cgs --profile birch result open sample spread --export spread.csv --plain
 grep '^  | SELECT STDDEV(age) AS spread' spread.txt

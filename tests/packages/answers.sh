@@ -2,6 +2,7 @@
 # Runs inside `cgs dev --answers`: first the queries under the contract `sample`, and then checks of tables and
 # queries under the empty contract `trial`.
 set -eu
+. "$(dirname "$0")/../../examples/approve.sh"
 ada() { cgs --profile ada "$@"; }
 birch() { cgs --profile birch "$@"; }
 
@@ -62,8 +63,7 @@ JSON
 ada user-document create trial.cost --contract trial --file cost.json
 ada user-document propose trial.cost
 for party in ada birch; do
-    $party user-document show trial.cost
-    $party user-document vote trial.cost --accept
+    approve $party trial cost
 done
 
 birch query run trial cost born=1940-01-01
@@ -74,8 +74,7 @@ print(*(question["id"] for question in json.load(sys.stdin) if question["analysi
 birch query run trial cost born=1940-01-01 | grep "$question was already submitted"
 birch query run trial cost born=1940-01-01 --wait --output json >answer.json &
 ada query run trial cost born=1940-01-01 --wait
-ada result review trial "$question"
-ada result approve trial "$question"
+approve ada trial "$question"
 wait $!
 birch result open trial "$question" --export answer.xlsx
 python3 -m zipfile --list answer.xlsx | grep xl/workbook.xml

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Runs inside `cgs dev --jobs`: takes `train.py` from imported tables to a verified statement.
 set -eu
+. "$(dirname "$0")/../../examples/approve.sh"
 
 cgs --profile ada data provide trial patients.csv --table --share-columns --replace --to "$CGS_DATA_DIR"
 cgs --profile birch data provide trial claims.csv --table --share-columns --replace --to "$CGS_DATA_DIR"
@@ -12,16 +13,13 @@ cgs --profile birch job propose trial train.py --parameter min_age=40..70 --runs
 
 cgs --profile ada job show trial train
 
-cgs --profile ada job approve trial train
-cgs --profile birch job approve trial train
+approve ada trial train
+approve birch trial train
 
 run=$(cgs --profile birch job run trial train --set min_age=50 --wait)
 
-cgs --profile ada result review trial "$run"
-
-cgs --profile ada result approve trial "$run"
-cgs --profile birch result review trial "$run"
-cgs --profile birch result approve trial "$run"
+approve ada trial "$run"
+approve birch trial "$run"
 
 cgs --profile birch result open trial "$run" --to result
 
@@ -38,8 +36,8 @@ echo 'SELECT count(*) FROM claims JOIN patients ON claims.person = patients.ward
 echo 'SELECT sum(CAST(plan AS INTEGER)) FROM claims' > sum.sql
 ! birch job try sum.sql --contract trial --input birch/claims=sample-claims.csv 2> tried.txt || exit 1
 birch job propose trial sum.sql --runs 2
-birch job approve trial sum
-cgs --profile ada result review trial "$(birch job run trial sum --wait)" > failed.txt
+approve birch trial sum
+cgs --profile ada review trial "$(birch job run trial sum --wait)" > failed.txt
 birch job propose trial sum.sql --error-details
 tail -n 1 sample-claims.csv >> claims.csv
 birch data provide trial claims.csv

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Takes one SQL query from its check to an opened answer, under the contract `sample`. `answers.sh` runs this first.
 set -eu -o pipefail
+. "$(dirname "$0")/../../examples/approve.sh"
 
 cat > costs.sql <<'END'
 SELECT p.ward, SUM(c.amount) AS claimed
@@ -16,14 +17,14 @@ cgs --profile birch query propose sample costs.sql --parameter youngest=18..70 -
 
 for party in ada birch; do
     cgs --profile $party user-document show sample.costs
-    cgs --profile $party user-document vote sample.costs --accept
+    approve $party sample costs
 done
 
 cgs --profile birch query run sample costs youngest=40
 
 cgs --profile ada query run sample costs youngest=40 --wait
 
-cgs --profile ada result approve sample costs-147e15fe4f2e
+approve ada sample costs-147e15fe4f2e
 
 cgs --profile birch result open sample costs-147e15fe4f2e
 

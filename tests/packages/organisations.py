@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from approvals import approval
 import json
 import os
 import pty
@@ -68,6 +69,10 @@ class Organisation:
         said, errors = process.communicate(timeout=tools.LIMIT)
         assert process.returncode == 0, f"{command}:\n{errors.decode()}"
         return json.loads(said)
+
+    def approve(self, selection: str) -> str:
+        """Reviews an item without a terminal, and approves it by its digest."""
+        return self.run(shlex.join(["cgs", *approval(self.run(f"cgs review {selection}"))]))
 
     def type(self, command: str, decide: Callable[[str], str] = lambda _: "approve", code: int = 0) -> str:
         """Runs a command on a terminal. Says yes unless `delivers` applies, and lets `decide` answer what was shown."""

@@ -105,7 +105,7 @@ class Pool(Consortium):
         """Proposes and approves a Spark job, which by default needs the whole pool."""
         (self.directory / file).write_text(script)
         self.ada(f"job propose study {file} --engine spark {options}")
-        self.ada(f"job approve study {Path(file).stem}")
+        self.accept_item("ada", f"study {Path(file).stem}")
 
     def request(self, job: str) -> str:
         """Requests a run, and returns its ID."""
@@ -123,9 +123,10 @@ class Pool(Consortium):
         return wait_for(lambda: [runner for runner in self.runners if text in runner.log()])
 
     def review(self, run: str) -> dict[str, Any]:
-        """Waits for a run's result, and returns it as the reviewer sees it."""
+        """Waits for a run's result, and approves it, and returns its output."""
         self.logging(f"answered run {run}")
-        return dict(self.query(f"result review study {run}"))
+        self.accept_item("ada", f"study {run} --to reviewed-{run}")
+        return dict(self.query(f"result open study {run}"))
 
     def audit(self) -> None:
         """Has both audits replay the ledger. Each fails if it finds an inconsistency."""
@@ -143,8 +144,7 @@ def runner_pool(directory: Path, variant: Variant) -> Iterator[Pool]:
         pool.birch("room keygen operator.key")
         pool.ada(f"contract create study --file study.md {TERMS} --limit 'secret counted: {RELEASE_LIMIT}'")
         pool.ada("contract propose study --trusted-host operator.key.pub --operator birch --vote")
-        pool.birch("proposal show")
-        pool.birch("proposal vote --accept")
+        pool.accept_item("birch", "study")
         trial.hide_governance(directory)
         url = pool.query("profile list")[0]["url"]
         for runner in pool.runners:

@@ -44,9 +44,8 @@ def approve_jobs(everybody: Partners, contract: str, *names: str) -> None:
     everybody["ada"].type(f"cgs review {contract}")
 
 
-def vote_by_script(member: Organisation, contract: str) -> None:
-    [command] = re.findall(r"^to approve: (.*)$", member.run(f"cgs review {contract}"), re.MULTILINE)
-    member.run(command)
+def waiting(member: Organisation, contract: str) -> list[str]:
+    return [item["item"] for item in member.json(f"cgs review {contract}")]
 
 
 def jobs(member: Organisation, contract: str) -> dict[str, str]:
@@ -117,7 +116,7 @@ def test_d189_declined_withdrawn_and_unseen_jobs_are_not_carried_over(everybody:
     approve_jobs(everybody, "some", "unseen")
 
     # Birch's script signs only the vote, and a script of Ada's does not act on her choices.
-    vote_by_script(birch, "some-2")
+    birch.approve("some-2")
     ada.run("cgs review some-2")
     assert jobs(ada, "some-2") == {}
     said = ada.type("cgs review some-2", lambda _: "")
@@ -155,7 +154,7 @@ def test_d189_web_ui_signs_the_choices_of_an_early_vote_with_one_button(everybod
     browser.submit(page, "vote", vote="yes", **{declined: "no", kept: "yes"})
     assert "is accepted. With your vote" not in browser.read("/ui")
 
-    vote_by_script(everybody["birch"], "web-2")
+    everybody["birch"].approve("web-2")
     assert "decline the job declined" in browser.read("/ui")
     assert jobs(ada, "web-2") == {}
     browser.submit("/ui", "vote", vote="yes")
@@ -167,7 +166,7 @@ def amend_after_an_early_vote(everybody: Partners, contract: str) -> None:
     """Replaces a contract, so that Ada has chosen to carry everything over, but has not signed it yet."""
     everybody[HOST].run(f"cgs contract amend {contract} --until 2099-01-01 --vote")
     everybody["ada"].type(f"cgs review {contract}-2")
-    vote_by_script(everybody["birch"], f"{contract}-2")
+    everybody["birch"].approve(f"{contract}-2")
 
 
 @pytest.mark.parametrize("verdict", ["reject", "approve"])
@@ -203,35 +202,13 @@ def test_d222_rejection_ends_the_lineage_of_a_table_and_a_query(everybody: Partn
         ada.run(f"cgs review line-2 {item} --reject")
     # Any party can erase the rejection from the draft.
     birch.run("cgs user-document delete line-2.declined")
-    assert ada.json("cgs table carry-over line-2 --dry-run")["analyses"] == ["line-2.kept"]
+    assert waiting(ada, "line-2") == ["kept"]
 
     (everybody[HOST].home / "third.md").write_text("Only counts leave the clean room.\n")
     everybody[HOST].run("cgs contract amend line-2 --file third.md --vote")
     for member in (birch, ada):
-        vote_by_script(member, "line-3")
-    plan = ada.json("cgs table carry-over line-3 --dry-run")
-    assert (plan["tables"], plan["analyses"]) == ([], ["line-3.kept"])
-    assert [left["document"] for left in plan["leftBehind"]] == ["line.patients", "line.declined"]
-
-
-@pytest.mark.parametrize("purpose", ["jobs", "queries"])
-def test_d222_copy_that_was_left_as_a_draft_is_resumed(everybody: Partners, purpose: str) -> None:
-    ada, birch = everybody["ada"], everybody["birch"]
-    contract = f"cut-{purpose}"
-    agree(everybody, contract, purpose)
-    if purpose == "jobs":
-        approve_jobs(everybody, contract, "rows")
-    name, approvers = (
-        ("rows.job-1", "--approver ada --approver birch") if purpose == "jobs" else ("patients", "--approver ada")
-    )
-    amend_after_an_early_vote(everybody, contract)
-    # This is the state after the first of the three writes.
-    (ada.home / "copy.json").write_text(json.dumps(ada.json(f"cgs user-document show {contract}.{name}")["data"]))
-    copy = f"{contract}-2.{name}"
-    ada.run(f"cgs user-document create {copy} --contract {contract}-2 --file copy.json {approvers}")
-    assert "carried over to" in ada.type(f"cgs review {contract}-2", lambda _: "")
-    birch.type(f"cgs review {contract}-2")
-    assert ada.json(f"cgs user-document show {copy}")["state"] == "Accepted"
+        member.approve("line-3")
+    assert waiting(ada, "line-3") == ["kept"]
 
 
 def agree_on_queries(everybody: Partners, contract: str) -> None:
@@ -256,28 +233,26 @@ def test_d222_pausing_the_original_does_not_erase_a_decline(everybody: Partners)
     agree_on_queries(everybody, "pause")
     assert "2. the query declined" in ada.type("cgs review pause-2", lambda _: "approve except 2")
     birch.run("cgs consent withdraw pause --document pause.declined")
-    vote_by_script(birch, "pause-2")
+    birch.approve("pause-2")
     assert "declined in" not in ada.type("cgs review pause-2", lambda _: "")
     birch.run("cgs consent give pause --document pause.declined")
     # The decline is either signed now, or still hides the query.
     assert offered_at_next_amendment(everybody, "pause") == ["kept"]
 
 
-def test_d222_table_carry_over_leaves_a_declined_query_behind(everybody: Partners) -> None:
+def test_d222_script_leaves_a_declined_query_behind(everybody: Partners) -> None:
     ada, birch = everybody["ada"], everybody["birch"]
     agree_on_queries(everybody, "early")
     ada.type("cgs review early-2", lambda _: "approve except 2")
-    vote_by_script(birch, "early-2")
-    carried = ada.json("cgs table carry-over early-2")
-    assert carried["analyses"] == ["early-2.kept"]
-    assert [left["document"] for left in carried["leftBehind"]] == ["early.declined"]
+    birch.approve("early-2")
+    assert "kept" in waiting(ada, "early-2") and "declined" not in waiting(ada, "early-2")
 
 
 def test_d222_renaming_the_copy_does_not_bypass_a_rejection(everybody: Partners) -> None:
     ada, birch = everybody["ada"], everybody["birch"]
     agree_on_queries(everybody, "named")
     ada.type("cgs review named-2", lambda _: "approve except 2")
-    vote_by_script(birch, "named-2")
+    birch.approve("named-2")
     assert "declined in" in ada.type("cgs review named-2", lambda _: "")
     birch.run("cgs user-document delete named-2.declined")
     birch.type("cgs data provide named-2 claims.csv --name declined --person patient")
@@ -299,7 +274,7 @@ def test_d208_omitted_column_stays_out_after_another_party_has_used_the_name(eve
         (host.home / "text.md").write_text(f"Only totals leave {contract}.\n")
         host.run("cgs contract amend reused --file text.md --vote")
         for voter in (ada, birch):
-            vote_by_script(voter, contract)
+            voter.approve(contract)
         owner.run(f"cgs data provide {contract} {file} --name visits --person patient {options}")
     [table] = (data for data in ada.json("cgs data list reused-3") if data["kind"] == "queryTable")
     assert [column["name"] for column in table["columns"]] == ["patient", "ward"]

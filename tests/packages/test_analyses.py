@@ -264,24 +264,23 @@ def test_only_what_all_owners_have_approved_runs(
 FREE = """
 echo '{"analysis": {"language": "sql", "text": "SELECT person, person FROM people"}}' > free.json
 cgs --profile birch user-document create free --contract trial --file free.json --approver birch || true
-approve free
+agree free
 ask '{"analysis": "free", "parameters": {}}' || true
 """
 # The analysis of the reference page.
 SHOWN = """
-approve shown
+agree shown
 answer=$(ask '{"analysis": "shown", "parameters": {"ward": "heart", "since": "2025-07-01", "youngest": 40}}')
-cgs --profile ada result review trial "$answer" "$answer.enc" --to reviewed-months.json
+cgs --profile ada review trial "$answer" --file "$answer.enc" --to reviewed-months.json
 cat reviewed-months.json && echo
 cgs --profile ada contract spending trial
 """
 STEPS = """
-approve() {
+agree() {
     cgs --profile birch user-document create "$1" --contract trial --file "$1.json"
     cgs --profile birch user-document propose "$1"
     for party in ada birch; do
-        cgs --profile $party user-document show "$1"
-        cgs --profile $party user-document vote "$1" --accept
+        approve $party trial "$1"
     done
 }
 ask() {

@@ -32,7 +32,7 @@ ada() { cgs --profile ada "$@"; }
 for document in trial.patients wards; do
     ada user-document create $document --contract trial --file $document.json --approver ada
     ada user-document propose $document
-    ada user-document vote $document --accept
+    ada review trial $document | sed -n "s/^to approve: //p" | sh -e
 done
 """
 ASK_UNTIL_BEGUN = """

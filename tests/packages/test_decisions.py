@@ -133,7 +133,7 @@ def test_terminal_and_web_ui_show_the_same_facts(tmp_path: Path) -> None:
                 assert "have not been shown" in ada.run(unread, code=1)
             [item] = ada.json("cgs review")
             assert item["kind"] == decision.kind
-            [listed] = [entry for entry in ada.json("cgs inbox") if item["item"] in entry["id"]]
+            [listed] = [entry for entry in ada.json("cgs status")["inbox"] if item["item"] in entry["id"]]
             page = {"proposal": "proposals", "result": f"contracts/{item['contract']}/results"}
             shown = {
                 "terminal": ada.run("cgs review"),

@@ -119,7 +119,7 @@ def test_killed_worker_gives_one_result_and_one_counted_run(pool: Pool) -> None:
     worker.kill()
     assert obstacle(pool, run)["code"] == "WorkerLost"
     wait_for(lambda: not any(script.exists() for script in scripts))
-    assert "has no output" in pool.ada(f"result review study {run}", REFUSED)
+    assert "has no output" in pool.ada(f"result show study {run}", REFUSED)
 
     worker.start()
     for runner in pool.runners:
@@ -149,7 +149,7 @@ def test_missing_swapped_or_stale_part_gives_no_output_although_the_script_skips
             with suppress(ProcessLookupError):
                 os.kill(script, signal.SIGCONT)
         assert obstacle(pool, run)["code"] == "InputUnreadable"
-        assert "has no output" in pool.ada(f"result review study {run}", REFUSED)
+        assert "has no output" in pool.ada(f"result show study {run}", REFUSED)
         pool.ada(f"job cancel study {run}")
         original.replace(part)
 
@@ -166,7 +166,7 @@ def test_withdrawal_stops_all_members_even_if_the_leader_does_not_react(pool: Po
     wait_for(lambda: not any(script.exists() for script in scripts))
     pool.logging(f"not working on run {run}: UserDocumentRuntimeOptionDisabled")
     assert "Consent to the job was withdrawn by ada" in pool.ada("job list study")
-    assert "has no output" in pool.ada(f"result review study {run}", REFUSED)
+    assert "has no output" in pool.ada(f"result show study {run}", REFUSED)
     pool.ada(f"job cancel study {run}")
 
 

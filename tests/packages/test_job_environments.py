@@ -34,7 +34,7 @@ def test_default_runner_starts_with_duckdb_and_adds_the_standard_libraries_for_p
         )
         assert "Environment: standard" in ada.cgs("job propose study zones.py --input ada/costs")
         for name in ("total", "zones"):
-            ada.cgs(f"job approve study {name}")
+            ada.approve(f"study {name}")
 
         def runs() -> list[dict[str, Any]]:
             return list(json.loads(ada.cgs("job list study --output json"))["runs"])
@@ -42,7 +42,7 @@ def test_default_runner_starts_with_duckdb_and_adds_the_standard_libraries_for_p
         def review(name: str) -> str:
             ada.cgs(f"job run study {name} --wait")
             [run] = (run for run in runs() if run["name"] == name)
-            return ada.cgs(f"result review study {run['id']}")
+            return ada.cgs(f"review study {run['id']}")
 
         shutil.copytree(tmp_path / "data", tmp_path / "host")
         words: list[str | Path] = [tools.CGS, "--profile", "ada", "room", "run", "study", "--jobs", "--port", "0"]

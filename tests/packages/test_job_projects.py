@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from approvals import approval
 import hashlib
 import json
 import os
@@ -46,6 +47,10 @@ class Author:
     directory: Path
     settings: dict[str, str]
 
+    def approve(self, selection: str) -> None:
+        """Reviews an item and approves it by its digest."""
+        self.cgs(" ".join(approval(self.cgs(f"review {selection}"))))
+
     def cgs(self, words: str, code: int = 0, **settings: str) -> str:
         """Returns what the command says."""
         command: list[str | Path] = [tools.CGS, "--profile", "ada", *shlex.split(words)]
@@ -81,10 +86,10 @@ def test_try_and_run_give_the_same_files(ada: Author) -> None:
     assert [file["path"] for file in json.loads(shown)["files"]] == ["report.py", "steps/total.py", "unit"]
     assert "unprotected_runner" in [warning["kind"] for warning in json.loads(shown)["warnings"]]
     assert "Secret" not in shown
-    ada.cgs("job approve trial report")
+    ada.approve("trial report")
     ada.cgs("job run trial report --wait")
     [run] = json.loads(ada.cgs("job list trial --output json"))["runs"]
-    ada.cgs(f"result review trial {run['id']} --to real")
+    ada.cgs(f"review trial {run['id']} --to real")
     tried, real = (
         {file.name: file.read_text() for file in (ada.directory / name / "outputs").iterdir()}
         for name in ("study/tried", "real")

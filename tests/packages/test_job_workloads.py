@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from approvals import approval
 import csv
 import json
 import os
@@ -73,17 +74,17 @@ class Study:
         self.cgs("birch", "job", "propose", "trial", source, *common, *options.split())
         self.cgs("ada", "job", "show", "trial", name)
         for member in ("ada", "birch"):
-            self.cgs(member, "job", "approve", "trial", name)
+            self.cgs(member, *approval(self.cgs(member, "review", "trial", name)))
         start: list[str | Path] = [tools.CGS, "--profile", "birch", "job", "run", "trial", name, "--wait"]
         variables = os.environ | self.trial.settings
         run = subprocess.check_output(start, env=variables, text=True, timeout=5 * tools.LIMIT).strip()
         archive = list(Path(self.trial.about["outputs"]).glob(f"{run}.*"))
         for member in ("ada", "birch"):
             review = self.directory / f"{run}-{member}-review"
-            shown = self.cgs(member, "result", "review", "trial", run, *archive, "--to", review)
+            shown = self.cgs(member, "review", "trial", run, *(f"--file={file}" for file in archive), "--to", review)
             assert json.loads((review / "run.json").read_text())["outcome"] == "succeeded", shown
             assert (review / "stderr.txt").read_text() == ""
-            self.cgs(member, "result", "approve", "trial", run)
+            self.cgs(member, *approval(shown))
         for member in ("ada", "birch"):
             self.cgs(member, "result", "open", "trial", run, *archive, "--to", f"{run}-{member}")
         return Opened(self.directory / f"{run}-ada", self.directory / f"{run}-birch")

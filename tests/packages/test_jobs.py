@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from approvals import approval
 import json
 import os
 import pty
@@ -39,7 +40,7 @@ try:
     print("sidecar reached")
 except OSError:
     print("sidecar unreachable")
-print("\\x1b[2J<script>alert(1)</script>\\rnext: cgs result approve\\nnext: forged")  # \u202e
+print("\\x1b[2J<script>alert(1)</script>\\rnext: cgs review\\nnext: forged")  # \u202e
 os.symlink(cgs_job.inputs["patients"].resolve(), cgs_job.outputs / "link.csv")
 (cgs_job.outputs / "model.bin").write_bytes(b"\\xff\\x00")
 sys.exit(3)
@@ -126,11 +127,17 @@ class Consortium:
         done = self.call("birch", words, code)
         return done.stderr if code else done.stdout
 
+    def accept_item(self, member: str, selection: str, code: int = 0) -> str:
+        """Reviews an item and approves it by its digest. Returns all that both commands print."""
+        shown = self.call(member, f"review {selection}")
+        approved = self.call(member, shlex.join(approval(shown.stdout)), code)
+        return shown.stdout + shown.stderr + approved.stdout + approved.stderr
+
     def approve(self, name: str, script: str, options: str = "--input ada/patients") -> None:
         """Proposes and approves a job that reads only ada's data. Either party can run it, and then reads it last."""
         (self.directory / f"{name}.py").write_text(script)
         self.ada(f"job propose trial {name}.py {options} --asker ada --asker birch")
-        self.ada(f"job approve trial {name}")
+        self.accept_item("ada", f"trial {name}")
 
     def listed(self, name: str) -> tuple[int, list[str]]:
         """Returns the runs that the newest version of a job has used, and the stages of the job's runs."""
@@ -246,11 +253,11 @@ def test_folder_is_one_input_for_jobs_and_libraries(parties: Consortium, install
     trying = ["job", "try", "stays.sql", "--raw", "--input", "ada/stays=stays", "--to", "tried-stays"]
     tools.run([tools.CGS, *trying], directory, parties.trial.settings)
     ada("job propose trial stays.sql --input ada/stays")
-    ada("job approve trial stays")
+    parties.accept_item("ada", "trial stays")
     run = ada("job run trial stays --wait").strip()
-    parties.birch(f"result review trial {run} --to reviewed-stays")
+    parties.birch(f"review trial {run} --to reviewed-stays")
     assert [file.read_text() for file in directory.glob("*-stays/**/result.csv")] == ["cost\n320\n"] * 2
-    parties.birch(f"result reject trial {run} --reason unneeded")
+    parties.birch(f"review trial {run} --reject --reason unneeded")
     ada("data remove trial stays --yes")
 
 
@@ -289,6 +296,12 @@ def test_spark_is_proposed_without_java_and_says_why_it_cannot_run(
     assert not list(tmp_path.glob("cgs/*python-*"))
 
 
+def approve_unread(parties: Consortium, member: str, run: str) -> str:
+    """Returns the refusal of an approval whose digest comes from the result's announcement."""
+    digest = json.loads(parties.call(member, f"result show trial {run} --output json").stdout)["commitment"]
+    return parties.call(member, f"review trial {run} --approve --digest {digest}", FAILED).stderr
+
+
 def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties: Consortium) -> None:
     ada = parties.ada
     birch = parties.birch
@@ -296,28 +309,26 @@ def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties
     script.write_text(COUNT)
     propose = f"job propose trial count.py {BOTH_INPUTS} --parameter factor=1..10"
     assert "next: ada and birch must read and approve the job" in ada(propose)
-    assert "next: birch must" in ada("job approve trial count")
+    assert "birch must" in parties.accept_item("ada", "trial count")
     assert "approval from birch" in ada("job run trial count --set factor=2", CONFLICT)
 
-    assert "review trial count.job-1" in birch("inbox")
-    assert birch("complete -- job approve trial cou") == "count\n"
-    assert "you have not read" in birch("job approve trial count", FAILED)
+    assert "review trial count.job-1" in birch("status")
+    assert birch("complete -- job show trial cou") == "count\n"
     assert '3 | print("counted")' in birch("job show trial count")
-    assert "outside the privacy guarantee" in birch("job approve trial count")
+    first = approval(birch("review trial count"))[-1]
+    assert "outside the privacy guarantee" in parties.accept_item("birch", "trial count")
     assert "job run trial count --set factor=VALUE --review" in ada("status trial")
 
     script.write_text(COUNT.replace("[1:]", "[0:]"))
     ada(propose)
-    ada("user-document vote trial.count.job-2 --accept")
+    parties.accept_item("ada", "trial count.job-2")
     assert "approval from birch" in ada("job run trial count --version 2 --set factor=2", CONFLICT)
-    assert "you have not read" in birch("job approve trial count", FAILED)
+    assert "does not have this digest" in birch(f"review trial count --approve --digest {first}", CONFLICT)
     changes = birch("job show trial count").partition("Changes since version 1, which you signed")[2]
     assert "\n  +rows = [path.read_text().splitlines()[0:]" in changes
-    birch("job show trial count --version 1")
-    assert "you last read version 1" in birch("job approve trial count", CONFLICT)
-    birch("job approve trial count --reason why", ARGUMENTS)
-    birch("job approve trial count --reject --reason 'counts the header\nnext: forged'")
-    for command in ("job show trial count --version 2", "job list trial", "inbox"):
+    birch("review trial count --reason why", ARGUMENTS)
+    birch("review trial count --reject --reason 'counts the header\nnext: forged'")
+    for command in ("job show trial count --version 2", "job list trial", "status"):
         shown = ada(command)
         assert "by birch" in shown and "counts the header" in shown and "\nnext: forged" not in shown, shown
     assert "rejected by birch" in ada("job run trial count --version 2 --set factor=2", CONFLICT)
@@ -328,15 +339,15 @@ def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties
     run = ada("job run trial count --set factor=2 --wait").strip()
     assert "RunLimitReached" in ada("job run trial count --set factor=3", REFUSED)
 
-    assert "ResultNotApproved" in ada(f"result review trial {run}", REFUSED)
+    assert "ResultNotApproved" in parties.call("ada", f"review trial {run}").stderr
     assert f"review: run {run} of the job count in trial" in birch("status")
-    assert "have not reviewed" in birch(f"result approve trial {run}", FAILED)
-    assert "outputs/count.txt (2 bytes):\n  | 10\n" in birch(f"result review trial {run}")
-    assert "next: ada must review" in birch(f"result approve trial {run}")
+    assert "have not been shown" in approve_unread(parties, "birch", run)
+    approved = parties.accept_item("birch", f"trial {run}")
+    assert "outputs/count.txt (2 bytes):\n  | 10\n" in approved and "waits for ada" in approved
     assert "still pending" in ada(f"result open trial {run} --to count", FAILED)
-    reviewed = json.loads(ada(f"result review trial {run} --output json"))
-    assert (reviewed["outcome"], reviewed["stdout"], reviewed["files"][0]["text"]) == ("succeeded", "counted\n", "10")
-    ada(f"result approve trial {run}")
+    parties.accept_item("ada", f"trial {run}")
+    opened = json.loads(ada(f"result open trial {run} --output json"))
+    assert (opened["outcome"], opened["stdout"], opened["files"][0]["text"]) == ("succeeded", "counted\n", "10")
     ada(f"result open trial {run} --to count")
     assert (parties.directory / "count/outputs/count.txt").read_text() == "10"
     assert "run of the job count, version 1" in ada("result list trial")
@@ -345,9 +356,10 @@ def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties
 def test_job_is_listed_and_confirmed_on_a_terminal(parties: Consortium) -> None:
     (parties.directory / "raw.sql").write_text("select count(*) from read_csv('inputs/claims.txt')")
     parties.ada("job propose trial raw.sql --input birch/claims")
-    assert parties.confirm("birch", "job approve trial raw", "") == FAILED
+    assert parties.confirm("birch", "review trial raw", "") == 0
     assert "awaiting approval by birch" in parties.birch("job list trial")
-    assert parties.confirm("birch", "job approve trial raw", "y") == 0
+    assert parties.confirm("birch", "review trial raw", "approve") == 0
+    assert "awaiting approval by birch" not in parties.birch("job list trial")
 
 
 def test_replaced_input_releases_nothing(parties: Consortium) -> None:
@@ -364,7 +376,7 @@ def test_replaced_input_releases_nothing(parties: Consortium) -> None:
     ada(f"data encrypt visits.csv --key visits.key --to {stored}")
     swapped = json.loads(parties.call("ada", "job run trial visits --wait --output json", NOT_AS_EXPECTED).stdout)
     assert swapped["failure"] == "InputReplaced"
-    assert "has no output" in ada(f"result review trial {swapped['id']}", REFUSED)
+    assert "has no output" in ada(f"result show trial {swapped['id']}", REFUSED)
 
     ada("data grant trial visits --key visits.key")
     assert "InputReplaced" in ada("job run trial visits", REFUSED)
@@ -381,15 +393,15 @@ def test_removed_input_closes_its_output_and_ends_the_approval(parties: Consorti
     ada(provide)
     (parties.directory / "beds.sql").write_text("SELECT ward FROM read_csv('inputs/beds.csv', header = true)")
     ada("job propose trial beds.sql --input ada/beds --runs 2 --later-versions ada/beds --asker birch")
-    ada("job approve trial beds")
+    parties.accept_item("ada", "trial beds")
     run = parties.birch("job run trial beds --wait").strip()
     assert run in ada("status")
     unconfirmed = ada("data remove trial beds", 1)
     assert f"the result {run} in trial, which awaits review" in unconfirmed
     assert "the approval of trial.beds.job-1" in unconfirmed
-    assert "has paused beds" in ada(f"result review trial {run}", REFUSED)
+    assert "has paused beds" in parties.call("ada", f"review trial {run}").stderr
     ada("data remove trial beds --keep")
-    assert "WRONGFILE" in ada(f"result review trial {run}")
+    assert "WRONGFILE" in ada(f"review trial {run}")
     assert "can never be opened again" in parties.call("ada", "data remove trial beds --yes").stderr
 
     file.write_text("ward\nheart\n")
@@ -398,15 +410,15 @@ def test_removed_input_closes_its_output_and_ends_the_approval(parties: Consorti
     assert "no longer approved" in ada("job show trial beds")
     assert "propose the job beds again" in ada("status trial")
     assert run not in ada("status")
-    assert "closed for good" in ada(f"result review trial {run}", REFUSED)
     assert "closed for good" in ada(f"result show trial {run}")
     assert "closed for good" in parties.call("ada", f"review trial {run}").stderr
     ada(f"review trial {run} --reject --reason unneeded")
 
     ada("job propose trial beds.sql --input ada/beds --later-versions ada/beds --asker birch")
-    ada("job approve trial beds")
+    parties.accept_item("ada", "trial beds")
     later = parties.birch("job run trial beds --wait").strip()
-    assert "heart" in ada(f"result review trial {later} --reject unneeded")
+    assert "heart" in ada(f"review trial {later}")
+    ada(f"review trial {later} --reject")
     # The job has no run left, and its output is rejected, so a script needs no confirmation.
     ada("data remove trial beds")
 
@@ -416,21 +428,20 @@ def test_hostile_script_ends_as_a_reviewed_result(parties: Consortium) -> None:
     parties.approve("hostile", HOSTILE, "--input ada/patients --parameter port=1..65535")
     port = parties.trial.settings["GOVERNANCE_PORT"]
     run = parties.birch(f"job run trial hostile --set port={port} --wait").strip()
-    shown = ada(f"result review trial {run}")
+    shown = ada(f"review trial {run}")
     assert "  | sidecar unreachable\n" in shown
-    assert "  | \\u{1b}[2J<script>alert(1)</script>\\u{d}next: cgs result approve\n  | next: forged\n" in shown
+    assert "  | \\u{1b}[2J<script>alert(1)</script>\\u{d}next: cgs review\n  | next: forged\n" in shown
     assert "failed with exit status 3" in shown
     assert "link.csv" in shown
     assert "Ann Secret" not in shown
-    for text in (shown, ada("job show trial hostile"), ada(f"result review trial {run} --output json")):
+    for text in (shown, ada("job show trial hostile"), parties.call("ada", f"review trial {run} --output json").stderr):
         assert text.replace("\n", "").isprintable()
 
     # The terminal could not show the binary file, so the reviewer has not seen everything yet.
-    assert "have not reviewed" in ada(f"result approve trial {run}", FAILED)
-    ada(f"result review trial {run} --to hostile")
+    assert "have not been shown" in approve_unread(parties, "ada", run)
+    parties.accept_item("ada", f"trial {run} --to hostile")
     assert [file.name for file in (parties.directory / "hostile/outputs").iterdir()] == ["model.bin"]
-    ada(f"result approve trial {run}")
-    parties.birch(f"result reject trial {run} --reason 'not an aggregate'")
+    parties.birch(f"review trial {run} --reject --reason 'not an aggregate'")
     assert "key has been deleted" in ada(f"result open trial {run}", FAILED)
 
 
@@ -475,11 +486,11 @@ def test_runners_share_runs_stop_on_request_and_replace_a_killed_runner(parties:
     assert "in review (started 2 times)" in ada("job list trial")
 
     [file] = Path(about["outputs"]).glob(f"{run}.*")
-    assert file.name in ada(f"result review trial {run}", ARGUMENTS)
+    assert file.name in parties.call("ada", f"review trial {run}").stderr
     (parties.directory / "cut.enc").write_bytes(file.read_bytes()[:-1])
-    assert "damaged or incomplete" in ada(f"result review trial {run} cut.enc --to killed", NOT_AS_EXPECTED)
+    assert "damaged or incomplete" in ada(f"review trial {run} --file cut.enc --to killed", NOT_AS_EXPECTED)
     assert not list(parties.directory.glob("*killed*/"))
-    ada(f"result review trial {run} {file} --to killed")
+    ada(f"review trial {run} --file {file} --to killed")
     assert (parties.directory / "killed/outputs/count.txt").read_text() == "3"
 
 
@@ -513,9 +524,9 @@ def assert_withdrawal_and_cancellation_free_the_runner(parties: Consortium, room
     withdrawn = ada("job run trial withdrawn").strip()
     stop("ada", "consent withdraw trial --document trial.withdrawn.job-1")
     assert "blocked: UserDocumentRuntimeOptionDisabled" in ada("job list trial")
-    for command in ("job list trial", "status trial", "inbox"):
+    for command in ("job list trial", "status trial", "status"):
         assert "Consent to the job was withdrawn by ada" in ada(command)
-    assert "has no output" in ada(f"result review trial {withdrawn}", REFUSED)
+    assert "has no output" in ada(f"result show trial {withdrawn}", REFUSED)
     assert "CancellationNotAllowed" in birch(f"job cancel trial {withdrawn}", REFUSED)
     ada(f"job cancel trial {withdrawn}")
 
@@ -531,7 +542,7 @@ def assert_withdrawal_and_cancellation_free_the_runner(parties: Consortium, room
     later = ada("job run trial later --wait").strip()
     assert "QuestionAnswered" in ada(f"job cancel trial {later}", CONFLICT)
     ada("consent withdraw trial --document trial.later.job-1")
-    assert "UserDocumentRuntimeOptionDisabled" in birch(f"result review trial {later}", REFUSED)
+    assert "UserDocumentRuntimeOptionDisabled" in parties.call("birch", f"review trial {later}").stderr
 
 
 def assert_runners_obstacle_is_shown(parties: Consortium) -> None:

@@ -167,7 +167,6 @@ def assert_command_line_gives_notes(directory: Path, settings: dict[str, str]) -
     assert "version 4 of the job overlap still awaits approval, so this request is for version 3" in notes
     run = cgs("job run trial overlap --version 2 --wait")
     assert "next: ada must review the output before birch can read it" in run.stderr
-    assert "add --to DIR to unpack it" in cgs(f"result approve trial {run.stdout}", "ada").stderr
 
 
 def test_job_goes_from_trial_to_statement_as_the_manual_shows(installed: tools.Installed, tmp_path: Path) -> None:

@@ -25,9 +25,7 @@ INCIDENTAL = re.compile(
 )
 QUESTION = "deliver through the service's machine?"
 DELIVERED = "delivered through the service's machine"
-SUPERSEDED = re.compile(
-    r"cgs (inbox|ask|question|analysis|\S+ vote|job approve|result (review|approve|reject)|contract extend)\b"
-)
+
 
 
 @dataclass
@@ -170,4 +168,3 @@ def test_pilot_from_nothing_to_a_fourth_party(tmp_path: Path) -> None:
         assert "“study” was replaced by “study-2”" in ending and "“study-2” is suspended. “birch”" in ending
         assert "ContractDisabled" in everybody["ada"].run(f"cgs result open study {run}", code=4)
         assert "stopped the clean rooms" in reader.follow("As Helio, stop", "## If something")
-        assert not SUPERSEDED.search("".join(reader.said))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from approvals import approval
 import json
 import os
 import signal
@@ -50,18 +51,24 @@ class Study(Consortium):
         """Has ada make a proposal, and all parties accept it."""
         self.ada(f"{proposing} --vote")
         for member in OWNERS[1:]:
-            self.call(member, "proposal show")
-            self.call(member, "proposal vote --accept")
+            [id] = (item["id"] for item in self.inbox(member) if item["kind"] == "proposal")
+            self.accept_item(member, id)
+
+    def inbox(self, member: str) -> list[dict[str, str]]:
+        """Returns the items that wait for a member."""
+        return list(json.loads(self.call(member, "status --output json").stdout)["inbox"])
 
     def sign(self, name: str, options: str, author: str = "birch") -> None:
         """Proposes the project as a job, and has every owner approve it."""
         self.call(author, propose(name, options))
         for owner in OWNERS:
-            self.call(owner, f"job approve study {name} --unread")
+            self.accept_item(owner, f"study {name}")
 
     def assert_hidden(self, member: str, words: str, name: str) -> str:
-        """Unpacks an output into the directory `name`, checks that it has no model, and returns what was printed."""
+        """Unpacks an output into the directory `name`, checks that it has no model, and approves a review."""
         shown = self.call(member, f"{words} --to {name}").stdout
+        if words.startswith("review"):
+            self.call(member, " ".join(approval(shown)))
         files = {file.name: file.read_text() for file in (self.directory / name).rglob("*.*")}
         assert sorted(files) == ["metrics.txt", "run.json", "stderr.txt", "stdout.txt"]
         assert "secret row" not in shown + "".join(files.values())
@@ -120,11 +127,8 @@ def test_recipient_cannot_sign_a_job_with_another_key(study: Study) -> None:
     swapped = propose("swapped", f"birch:1KiB:{study.ada('job key study').strip()}")
     assert "OutputKeyMismatch" in study.birch(swapped, CONFLICT)
     study.ada(swapped)
-    study.birch("job show study swapped")
-    study.birch("user-document show study.swapped.job-1")
-    for words in ("job approve study swapped", "user-document vote study.swapped.job-1 --accept"):
-        assert "OutputKeyMismatch" in study.birch(words, CONFLICT)
-    study.birch("job approve study swapped --reject")
+    assert "OutputKeyMismatch" in study.accept_item("birch", "study swapped", CONFLICT)
+    study.birch("review study swapped --reject")
 
 
 def test_only_the_recipient_gets_the_model_after_all_others_approve(study: Study) -> None:
@@ -136,16 +140,16 @@ def test_only_the_recipient_gets_the_model_after_all_others_approve(study: Study
     assert "job propose study" in birch("status study")
     birch("consent give study --document study.train.job-1")
     run = birch("job run study train --wait").strip()
-    review = f"result review study {run}"
+    review = f"review study {run}"
     for reviewer, when in (("cedar", "once you and 1 more reviewer approve"), ("ada", "as soon as you approve")):
         access = "birch can read the shared files, the log and their own private outputs"
         assert f"{access} {when}, even if they then reject" in study.call(reviewer, review).stderr
-        assert "ResultNotApproved" in birch(review, REFUSED)
-        shown = study.assert_hidden(reviewer, f"{review} --approve", reviewer)
+        assert "ResultNotApproved" in study.call("birch", review).stderr
+        shown = study.assert_hidden(reviewer, review, reviewer)
         assert "You cannot read the private output model.txt" in shown
     birch(f"{review} --to undecided")
     assert (study.directory / "undecided/outputs/model.txt").read_text() == MODEL
-    birch(f"{review} --approve")
+    study.accept_item("birch", f"study {run} --to decided")
     birch(f"result open study {run} --to received")
     assert (study.directory / "received/outputs/model.txt").read_text() == MODEL
     study.assert_hidden("ada", f"result open study {run}", "released")
@@ -166,15 +170,16 @@ def test_recipient_with_the_stored_archive_needs_the_approvals_and_its_previous_
     key = birch("job key study").strip()
     study.sign("stored", f"birch:2MiB:{key} --store host --runs 2", author="ada")
     runs = [birch("job run study stored --wait").strip() for _ in range(2)]
-    rejected, approved = (f"study {run} {next(study.directory.glob(f'outputs/{run}.*'))}" for run in runs)
+    archives = {run: next(study.directory.glob(f"outputs/{run}.*")) for run in runs}
+    rejected, approved = (f"study {run} {archives[run]}" for run in runs)
+    first, second = (f"study {run} --file {archives[run]}" for run in runs)
 
     for words in ("status study", f"result show study {runs[0]}"):
         assert f"review study {runs[0]}" in study.ada(words)
     assert f"review study {runs[0]} --file {runs[0]}." in study.call("ada", f"review study {runs[0]}").stderr
-    study.assert_hidden("cedar", f"result review {rejected} --approve", "first")
-    birch(f"result approve study {runs[0]} --unread")
-    assert "ResultNotApproved" in birch(f"result review {rejected} --to nothing", REFUSED)
-    study.ada(f"result reject study {runs[0]} --reason overfitted")
+    study.assert_hidden("cedar", f"review {first}", "first")
+    assert "ResultNotApproved" in study.call("birch", f"review {first} --to nothing").stderr
+    study.ada(f"review study {runs[0]} --reject --reason overfitted")
     for member in OWNERS:
         shown = study.call(member, f"result show study {runs[0]}")
         assert ("overfitted" in shown.stdout) == (member != "birch")
@@ -182,8 +187,8 @@ def test_recipient_with_the_stored_archive_needs_the_approvals_and_its_previous_
     assert "key has been deleted" in birch(f"result open {rejected} --to nothing", FAILED)
     assert not (study.directory / "nothing").exists()
 
-    for owner in OWNERS:
-        study.call(owner, f"result approve study {runs[1]} --unread")
+    for owner in ("ada", "cedar", "birch"):
+        study.accept_item(owner, f"{second} --to second-{owner}")
     birch("member renew")
     assert birch("job key study").strip() != key
     birch(f"result open {approved} --to renewed")
@@ -194,7 +199,7 @@ def test_oversized_model_is_left_out(study: Study) -> None:
     study.sign("large", "birch:1KiB --parameter mode=large,small")
     run = study.birch("job run study large --set mode=large --wait").strip()
     for member in ("ada", "cedar", "birch"):
-        shown = study.assert_hidden(member, f"result review study {run} --approve", f"large-{member}")
+        shown = study.assert_hidden(member, f"review study {run}", f"large-{member}")
         assert "exceeds its 1 KiB" in shown
 
 
@@ -208,6 +213,6 @@ def test_recipient_that_becomes_a_first_reviewer_during_the_run_gets_nothing(stu
         os.kill(script, signal.SIGCONT)
     # The runner handles one run at a time, so it has finished with the first run once it has answered another.
     study.ada("job propose study project/fitting.py --input ada/ada")
-    study.ada("job approve study fitting")
+    study.accept_item("ada", "study fitting")
     study.ada("job run study fitting --wait")
-    assert "has no output" in study.birch(f"result review study {run}", REFUSED)
+    assert "has no output" in study.birch(f"result show study {run}", REFUSED)

@@ -146,7 +146,7 @@ def test_d207_running_clean_room_stops_when_its_policy_changes_without_the_host(
             everybody[name].type("cgs review study-2")
         (ada.home / "policy.json").write_text(json.dumps(ada.json("cgs policy show study")["policy"]))
         made = ada.json("cgs policy propose study-2 --file policy.json --kind trusted-host")
-        host.run(f"cgs proposal vote {made['proposal']['proposalId']} --accept --unread")
+        host.approve(made["proposal"]["proposalId"])
         ada.type("cgs review study-2")
         host.run("cgs room start")
         wait_until(host, lambda hosted: is_ready(hosted, "study-2"))

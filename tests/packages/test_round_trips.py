@@ -116,8 +116,7 @@ def release_results(helio: Organisation, ada: Organisation, hundreds: int) -> No
         helio.run(f"cgs room run notes -- sh -c '{submit}'")
         for result in helio.json("cgs result list notes"):
             if result["state"] == "Pending":
-                helio.run(f"cgs result review notes {result['id']}")
-                helio.run(f"cgs result approve notes {result['id']}")
+                helio.approve(f"notes {result['id']}")
 
 
 def count_results(member: Organisation) -> int:

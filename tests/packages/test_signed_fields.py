@@ -86,7 +86,7 @@ class Cases:
         name = f"case{next(self.numbers)}"
         if not self.propose(kind, name, signed):
             return None
-        waiting = [item for item in ada.json("cgs inbox") if item["kind"] in ("proposal", "userDocument")]
+        waiting = [item for item in ada.json("cgs status")["inbox"] if item["kind"] in ("proposal", "userDocument")]
         if not waiting:
             return None
         [item] = waiting

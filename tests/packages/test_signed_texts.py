@@ -116,7 +116,6 @@ def test_each_voter_supplies_its_own_pdf(everybody: Partners, browser: Browser, 
         shown = birch.run(f"cgs review {contract} {copy}")
         assert digest in shown and status in shown and "to approve" not in shown
         birch.run(f"cgs review {contract} {copy} --approve --digest {item['digest']}", code=1)
-    assert "copy of" in birch.run(f"cgs contract vote {contract} --accept --unread", code=1)
     if is_sealed:
         refused = birch.run(f"cgs review {contract} {item['item']} --reject --reason price", code=1)
         assert "could reveal the sealed text" in refused and 'name="reason"' not in browser.source(page)
@@ -148,7 +147,7 @@ def test_approvers_read_checked_sql_and_give_a_reason(everybody: Partners, brows
     document = birch.json("cgs user-document show stats.wards")
     assert "SELECT" not in json.dumps(document["data"])
     ada.run("cgs review stats wards --reject --reason 'too fine'")
-    for command in ("status", "inbox", "user-document show stats.wards"):
+    for command in ("status", "user-document show stats.wards"):
         assert "too fine" in birch.run(f"cgs {command}"), command
     assert "ada rejected this analysis: too fine" in browser.read("/ui/user-documents/stats.wards")
 
@@ -186,7 +185,8 @@ def test_member_signs_no_job_that_it_cannot_verify(everybody: Partners, browser:
     birch.run("cgs user-document propose study.copy.job-1")
     shown = ada.run("cgs review study copy")
     assert "cannot verify the job" in shown and "to approve" not in shown
-    assert "cannot verify the job" in ada.run("cgs user-document vote study.copy.job-1 --accept", code=1)
+    digest = ada.json("cgs review study copy")[0]["digest"]
+    assert "cannot verify the job" in ada.run(f"cgs review study copy --approve --digest {digest}", code=1)
     with pytest.raises(OSError, match="4"):
         browser.submit("/ui/user-documents/study.copy.job-1", "vote", vote="yes")
     assert birch.json("cgs user-document show study.copy.job-1")["state"] == "Proposed"

@@ -45,13 +45,12 @@ def test_join_equals_duckdb_and_is_reviewed_and_has_a_statement(tmp_path: Path) 
         inputs = "--input ada/patients --input birch/claims --parameter age=18..90"
         parties.ada(f"job propose trial wards.sql --engine spark --workers 2 --memory-mib 1024 {inputs}")
         assert "Spark" in parties.birch("job show trial wards")
-        for member in (parties.ada, parties.birch):
-            member("job approve trial wards")
+        for member in ("ada", "birch"):
+            parties.accept_item(member, "trial wards")
         run = parties.ada("job run trial wards --set age=50 --wait --timeout 900").strip()
-        for member in (parties.birch, parties.ada):
-            reviewed = json.loads(member(f"result review trial {run} --output json"))
-            assert reviewed["outcome"] == "succeeded", json.dumps(reviewed)
-            member(f"result approve trial {run}")
+        for member in ("birch", "ada"):
+            reviewed = parties.accept_item(member, f"trial {run} --to {member}")
+            assert json.loads((tmp_path / member / "run.json").read_text())["outcome"] == "succeeded", reviewed
         parties.ada(f"result open trial {run} --to result")
         assert (tmp_path / "result/outputs/result.csv").read_text() == (tmp_path / "expected.csv").read_text()
 

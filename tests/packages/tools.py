@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from approvals import approval
 import fcntl
 import hashlib
 import json
@@ -247,8 +248,8 @@ class Trial:
         enable: list[str | Path] = ["option", "enable", "members-only-governance", "--vote"]
         voted = run([CGS, "--profile", first, *enable], directory, self.settings)
         for name in others:
-            run([CGS, "--profile", name, "proposal", "show"], directory, self.settings)
-            voted = run([CGS, "--profile", name, "proposal", "vote", "--accept"], directory, self.settings)
+            shown = run([CGS, "--profile", name, "review"], directory, self.settings)
+            voted = run([CGS, "--profile", name, *approval(shown)], directory, self.settings)
         assert "is Accepted" in voted, voted
 
 

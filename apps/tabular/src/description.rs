@@ -1,6 +1,5 @@
 //! Table descriptions, which are the documents that data owners sign: their schema and limits.
 
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,

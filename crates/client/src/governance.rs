@@ -9,8 +9,7 @@ use serde_json::{Value, json};
 
 use crate::{
     Action, Answer, Body, ClientError, ListPage, Member, Proposal, Result, Service, ServiceInfo,
-    application::path::segment,
-    ballot::Ballot,
+    application::path::segment, ballot::Ballot,
 };
 
 /// Query parameter that selects the governance API version.

@@ -1,15 +1,14 @@
 set -e
+. ./approve.sh
 
 # Every score tells Birch something about Ada's test set, so the job allows a single run.
 cgs --profile birch job propose trial score.py --input ada/holdout --code-input birch/model --runs 1
-cgs --profile ada job show trial score
-cgs --profile ada job approve trial score
-cgs --profile birch job approve trial score
+approve ada trial score
+approve birch trial score
 
 run=$(cgs --profile birch job run trial score --wait)
 for owner in ada birch; do
-    cgs --profile $owner result review trial "$run" --to $owner-review
-    cgs --profile $owner result approve trial "$run"
+    approve $owner trial "$run" --to $owner-review
 done
 cgs --profile birch result open trial "$run" --to result
 cat result/outputs/score.json

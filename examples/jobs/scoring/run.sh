@@ -13,6 +13,6 @@ else
 fi
 cd "$work"
 python3 "$here/messages.py"
-cp -R "$here/project" "$here/steps.sh" .
+cp -R "$here/project" "$here/steps.sh" "$here/../../approve.sh" .
 cgs dev --jobs --environment ml --allow-private-outputs \
     --data ada/model=model --data birch/messages=messages.csv -- sh steps.sh

@@ -1,4 +1,5 @@
 set -e
+. ./approve.sh
 
 # A real author would try the project with a public model of the same kind.
 cgs job try project --main classify.py --environment ml --input ada/model=model --input birch/messages=messages.csv \
@@ -7,14 +8,12 @@ cgs job try project --main classify.py --environment ml --input ada/model=model 
 # Birch cannot read Ada's model, so the job declares it as a code input.
 cgs --profile birch job propose trial project --main classify.py --name scoring --environment ml \
     --code-input ada/model --input birch/messages --private-output scores.csv=birch:16KiB
-cgs --profile ada job show trial scoring
-cgs --profile ada job approve trial scoring
-cgs --profile birch job approve trial scoring
+approve ada trial scoring
+approve birch trial scoring
 
 run=$(cgs --profile birch job run trial scoring --wait)
 for owner in ada birch; do
-    cgs --profile $owner result review trial "$run" --to $owner-review
-    cgs --profile $owner result approve trial "$run"
+    approve $owner trial "$run" --to $owner-review
 done
 cgs --profile birch result open trial "$run" --to result
 cat result/outputs/topics.csv

@@ -1,14 +1,14 @@
 set -e
+. ./approve.sh
 
 # Approves the job $1, runs it with the remaining options, and opens its output in the directory $1.
 approve_and_run() {
     cgs --profile ada job show trial "$1"
-    cgs --profile ada job approve trial "$1"
-    cgs --profile birch job approve trial "$1"
+    approve ada trial "$1"
+    approve birch trial "$1"
     run=$(cgs --profile birch job run trial "$@" --wait)
     for owner in ada birch; do
-        cgs --profile $owner result review trial "$run" --to "$owner-review-$1"
-        cgs --profile $owner result approve trial "$run"
+        approve $owner trial "$run" --to "$owner-review-$1"
     done
     cgs --profile birch result open trial "$run" --to "$1"
 }

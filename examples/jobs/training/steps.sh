@@ -1,20 +1,19 @@
 set -e
+. ./approve.sh
 
 # Birch, the insurer, proposes the project and asks for the model.
 cgs --profile birch job propose trial project --main train.py --name training --environment ml \
     --input ada/patients --input birch/claims --private-output model.json=birch:200KiB
 
 # Ada, the hospital, will never see the model, so she checks what the code writes to it.
-cgs --profile ada job show trial training
-cgs --profile ada job approve trial training
-cgs --profile birch job approve trial training
+approve ada trial training
+approve birch trial training
 
 run=$(cgs --profile birch job run trial training --wait)
 
 # Both review the metrics and the chart. Birch can read nothing until Ada has approved.
 for owner in ada birch; do
-    cgs --profile $owner result review trial "$run" --to $owner-review
-    cgs --profile $owner result approve trial "$run"
+    approve $owner trial "$run" --to $owner-review
 done
 
 cgs --profile ada result open trial "$run" --to ada-result

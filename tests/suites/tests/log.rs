@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
+use test_support::review::approval;
 
 use serde_json::{Value, json};
 use suites::{Consortium, Node, ProgramOutput, Result, World, action, audit_report, cgs, open_service};
@@ -70,6 +71,11 @@ struct LogFixture {
 }
 
 impl LogFixture {
+    fn approve(&self, profile: &str, contract: &str, options: &[&str]) -> Result<ProgramOutput> {
+        let shown = self.run(profile, &["review", contract])?;
+        self.try_command(profile, &[&approval(&shown), options].concat())
+    }
+
     async fn launch(name: &str) -> Result<Self> {
         let (directory, node, consortium) = open_service(name).await?;
         for (profile, member) in PROFILES.iter().zip(&consortium.members) {
@@ -103,10 +109,9 @@ impl LogFixture {
 async fn vote_reason_is_visible_to_other_members() -> Result<()> {
     let stage = LogFixture::launch("history-reason").await?;
     stage.draft("trial", &[])?;
-    stage.run("birch", &["proposal", "show"])?;
-    let refused = stage.try_command("birch", &["proposal", "vote", "--accept", "--reason", "two\nlines"])?;
+    let refused = stage.approve("birch", "trial", &["--reason", "two\nlines"])?;
     assert!(refused.code == 2 && refused.stderr.contains("line breaks"), "{refused:?}");
-    stage.run("birch", &["proposal", "vote", "--accept", "--reason", REASON])?;
+    stage.approve("birch", "trial", &["--reason", REASON])?.expect_success("birch's vote")?;
 
     let shown = stage.run("cedar", &["proposal", "show", "trial"])?;
     assert!(shown.contains(REASON), "{shown}");
@@ -115,9 +120,8 @@ async fn vote_reason_is_visible_to_other_members() -> Result<()> {
     let reasons: Vec<&Value> = votes.iter().filter_map(|vote| vote.get("reason")).collect();
     assert_eq!(reasons, [REASON]);
 
-    stage.run("cedar", &["contract", "vote", "trial", "--accept", "--reason", "fine with us"])?;
-    stage.run("ada", &["contract", "show", "trial"])?;
-    stage.run("ada", &["contract", "vote", "trial", "--accept"])?;
+    stage.approve("cedar", "trial", &["--reason", "fine with us"])?.expect_success("cedar's vote")?;
+    stage.approve("ada", "trial", &[])?.expect_success("ada's vote")?;
     assert!(stage.run("birch", &["proposal", "show", "trial"])?.contains("Accepted"), "the last one about it");
     let log = stage.json("ada", &["log", "--contract", "trial", "--since", "1h"])?;
     let log = log.as_array().ok_or("no list")?;
@@ -141,31 +145,30 @@ async fn vote_reason_is_rejected_for_sealed_contract() -> Result<()> {
     let stage = LogFixture::launch("history-sealed").await?;
     let parties = [0, 1].map(|at| stage.consortium.members[at].id.as_str());
     stage.draft("secret-trial", &["--party", parties[0], "--party", parties[1], "--sealed"])?;
-    stage.run("birch", &["contract", "show", "secret-trial"])?;
-    let vote = ["contract", "vote", "secret-trial", "--accept"];
-    let refused = stage.try_command("birch", &[&vote[..], &["--reason", REASON]].concat())?;
+    let refused = stage.approve("birch", "secret-trial", &["--reason", REASON])?;
     assert!(refused.code == 1 && refused.stderr.contains("Vote without a reason"), "{refused:?}");
-    stage.run("birch", &vote)?;
+    stage.approve("birch", "secret-trial", &[])?.expect_success("birch's vote")?;
     Ok(())
 }
 
 #[tokio::test]
 async fn proposal_can_be_selected_without_its_id() -> Result<()> {
     let stage = LogFixture::launch("history-names").await?;
-    let none = stage.try_command("birch", &["proposal", "vote", "--accept"])?;
-    assert!(none.code == 1 && none.stderr.contains("no proposals are waiting for your vote"), "{none:?}");
+    let none = stage.try_command("birch", &["proposal", "show"])?;
+    assert!(none.code == 1 && none.stderr.contains("there are no open proposals"), "{none:?}");
     stage.draft("one", &[])?;
     stage.draft("two", &[])?;
     stage.run("birch", &["proposal", "show", "one"])?;
     stage.run("birch", &["proposal", "show", "two"])?;
-    let several = stage.try_command("birch", &["proposal", "vote", "--accept"])?;
+    let several = stage.try_command("birch", &["proposal", "show"])?;
     assert_eq!(several.code, 2, "{several:?}");
-    let offered: Vec<&str> = several.stderr.lines().filter(|line| line.contains("proposal vote --accept")).collect();
+    let offered: Vec<&str> = several.stderr.lines().filter(|line| line.contains("proposal show")).collect();
     assert!(offered.len() == 2 && several.stderr.contains("set_contract one"), "{several:?}");
     // The command that the error message suggests works exactly as printed.
     let words: Vec<&str> = offered[0].split_whitespace().skip(1).collect();
     cgs(&stage.directory.join("profiles"), &words[2..])?.expect_success("the offered command")?;
-    stage.run("birch", &["proposal", "vote", "--accept"])?;
+    stage.approve("birch", "one", &[])?.expect_success("birch's vote")?;
+    assert!(stage.run("birch", &["proposal", "show"])?.contains("the text of two"));
 
     assert!(stage.run("ada", &["proposal", "show", "two"])?.contains("the text of two"));
     let unknown = stage.try_command("ada", &["proposal", "show", "three"])?;

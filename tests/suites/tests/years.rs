@@ -11,6 +11,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
+use test_support::review::approval;
 
 use rustix::process::Signal;
 use serde_json::Value;
@@ -54,6 +55,11 @@ impl Years {
 
     fn run_json(&self, line: &str) -> Result<Value> {
         Ok(serde_json::from_str(&self.run_ok(&format!("{line} --output json"))?)?)
+    }
+
+    fn approve(&self, profile: &str, selection: &str) -> Result<String> {
+        let shown = self.run_ok(&format!("--profile {profile} review {selection}"))?;
+        self.run_ok(&format!("--profile {profile} {}", approval(&shown).join(" ")))
     }
 
     /// Sets the clock of all running processes to `day` days ahead.
@@ -105,7 +111,7 @@ impl Years {
         })?;
         self.run_ok("--profile ada node trust --vote")?;
         for other in ["birch", "cedar"] {
-            self.run_ok(&format!("--profile {other} proposal vote --accept"))?;
+            self.approve(other, "")?;
         }
         let url = format!("https://{address}");
         wait_until("the node joins", || self.is_ready(&url))?;
@@ -120,7 +126,7 @@ impl Years {
             let keys = format!("--cert {name}_cert.pem --encryption-key {name}_enc_pubk.pem");
             self.run_ok(&format!("--profile {founder} member add {name} {keys} --vote"))?;
             for other in rest {
-                self.run_ok(&format!("--profile {other} proposal vote --accept"))?;
+                self.approve(other, "")?;
             }
         }
         let identity = format!("--member-cert {at}{name}_cert.pem --member-key {at}{name}_privk.pem");
@@ -160,8 +166,7 @@ impl Years {
         self.run_ok(&format!("--profile ada contract create {contract} --file contract.json --allow-unreviewed"))?;
         self.run_ok(&format!("--profile ada contract propose {contract} --vote"))?;
         for name in ["birch", "cedar"] {
-            self.run_ok(&format!("--profile {name} contract show {contract}"))?;
-            self.run_ok(&format!("--profile {name} contract vote {contract} --accept"))?;
+            self.approve(name, contract)?;
         }
         assert_eq!(self.run_json(&format!("--profile ada contract show {contract}"))?["state"], "Accepted");
         Ok(())
@@ -301,8 +306,7 @@ fn d47_removal_wait_survives_failover_and_ignores_date_changes() -> Result<()> {
     })?;
     let proposal = years.run_json("--profile ada member remove cedar --vote")?["proposal"]["proposalId"].clone();
     let proposal = proposal.as_str().ok_or("the proposal has no id")?;
-    years.run_ok("--profile birch proposal show")?;
-    let decided = years.run_ok("--profile birch proposal vote --accept")?;
+    let decided = years.approve("birch", proposal)?;
     assert!(decided.contains("all other members have voted to remove cedar"), "{decided}");
 
     // Kill the first node, which is the primary, halfway through the waiting period.

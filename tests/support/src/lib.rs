@@ -16,6 +16,7 @@ pub mod http;
 pub mod node;
 pub mod oidc;
 pub mod ports;
+pub mod review;
 pub mod risks;
 pub mod service;
 pub mod smtp;

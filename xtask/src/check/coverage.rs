@@ -97,7 +97,6 @@ const COMMAND_TESTS: &[(&str, &[&str])] = &[
     ("dev", &["packages::sdk"]),
     ("document", &["command_line::editing::", "command_line::texts::"]),
     ("event", &["command_line::application::"]),
-    ("inbox", &["command_line::orientation::"]),
     ("invitation", &["command_line::governance::"]),
     ("job", &["packages::job_commands"]),
     ("join", &["command_line::pilot::"]),

@@ -51,7 +51,7 @@ fn contract_party_can_be_transferred_to_new_member() {
     assert_eq!(asked["waitingFor"], json!(["ada"]), "the new member agrees as well");
     let proposal = asked["proposal"]["proposalId"].as_str().unwrap();
     ada.run_line(&format!("proposal show {proposal}")).expect_exit(0);
-    assert!(ada.run_line(&format!("proposal vote {proposal} --accept")).expect_exit(0).contains("is Accepted"));
+    assert!(ada.approve(proposal).expect_exit(0).contains("is Accepted"));
     let terms = ada.run_json("contract show trial")["termsStatus"]["terms"].clone();
     assert_eq!(terms["parties"], json!([ada.run_json("member show ada")["memberId"]]));
 }
@@ -200,7 +200,7 @@ fn accept_document(person: &TestUser, id: &str, data: &Value) {
     person.write("document.json", data);
     person.run_json(&format!("user-document create {id} --contract trial --file document.json --approver member0"));
     person.run_json(&format!("user-document propose {id}"));
-    person.run_json(&format!("user-document vote {id} --accept"));
+    person.approve(&format!("trial {id}")).expect_exit(0);
 }
 
 #[test]

@@ -47,9 +47,8 @@ impl Study {
     #[track_caller]
     fn agree(&self, line: &str) {
         self.founder.run_json(&format!("{line} --vote"));
-        self.birch.run_line("proposal show").expect_exit(0);
-        let voted = self.birch.run_json("proposal vote --accept");
-        assert_eq!(voted["proposal"]["proposalState"], "Accepted", "{voted:#}");
+        let voted = self.birch.approve("").expect_exit(0);
+        assert!(voted.contains("is Accepted"), "{voted}");
     }
 
     /// Returns the status of a request for Birch's secret, and checks that Birch's list of deposits agrees.
@@ -78,8 +77,7 @@ fn propose(member: &TestUser, line: &str) -> (String, String) {
 /// Reads a proposal and votes for it. Returns what both commands print.
 #[track_caller]
 fn accept(member: &TestUser, id: &str, exit: i32) -> String {
-    let shown = member.run_line(&format!("proposal show {id}")).expect_exit(0);
-    format!("{shown}{}", member.run_line(&format!("proposal vote {id} --accept")).expect_exit(exit))
+    member.approve(id).expect_exit(exit)
 }
 
 fn policy(contract: &str, host_data: &str) -> String {

@@ -154,7 +154,7 @@ fn plan_works_with_a_token_and_signs_nothing(text: &ConsortiumFixture, node: &No
     let admit = "user identity add --issuer https://login.example --subject ci --vote";
     let made = text.founder.run_json(admit);
     let id = made["proposal"]["proposalId"].as_str().unwrap();
-    text.ada.run_line(&format!("proposal vote {id} --accept --unread")).expect_exit(0);
+    text.ada.approve(id).expect_exit(0);
     let token = issuer.token(&json!({"iss": "https://login.example", "aud": "api://cgs", "sub": "ci"}));
     fs::write(text.founder.directory.join("token.jwt"), token).unwrap();
     let ci = TestUser::new(&text.founder.directory, "ci");
@@ -283,7 +283,7 @@ fn disabled_option_stays_disabled(text: &ConsortiumFixture, all: &str) {
     text.founder.run_line("apply .").expect_exit(0);
     let (_, proposals) = text.step("pilot");
     let pilot = proposals[0].as_str().unwrap();
-    text.ada.cgs(&["proposal", "vote", pilot, "--reject", "--reason", "four weeks are too long"]).expect_exit(0);
+    text.ada.cgs(&["review", pilot, "--reject", "--reason", "four weeks are too long"]).expect_exit(0);
     let before = text.proposal_count();
     let said = text.founder.run_line("apply . --vote").expect_exit(0);
     for part in ["disabled by ada", "rejected by ada", "four weeks are too long", "--again pilot"] {
@@ -341,7 +341,8 @@ fn every_way_to_sign_warns_of_an_open_policy(text: &ConsortiumFixture) {
     warns(&text.ada, "apply . --vote");
     let (_, proposals) = text.step("trial");
     let id = proposals[0].as_str().unwrap();
-    warns(&text.founder, &format!("proposal vote {id} --accept --unread"));
+    warns(&text.founder, &format!("review {id}"));
+    text.founder.approve(id).expect_exit(0);
 }
 
 fn a_scheduled_replacement_outdates_the_plan(text: &ConsortiumFixture, policy: &Value) {
@@ -350,7 +351,7 @@ fn a_scheduled_replacement_outdates_the_plan(text: &ConsortiumFixture, policy: &
     let replace = format!("policy replace trial --host-data {} --from 2099-01-01 --vote", "cc".repeat(32));
     let made = text.ada.run_json(&replace);
     let id = made["proposal"]["proposalId"].as_str().unwrap();
-    text.founder.run_line(&format!("proposal vote {id} --accept --unread")).expect_exit(0);
+    text.founder.approve(id).expect_exit(0);
     text.founder.run_line(&format!("apply . --expect {reviewed} --vote")).expect_exit(5);
     let said = text.founder.run_line("plan .").expect_exit(0);
     assert!(said.contains("cancels the policy replacement"), "{said}");
@@ -365,6 +366,6 @@ fn only_a_voted_threshold_is_exported(text: &ConsortiumFixture) {
     assert!(!is_exported());
     let made = text.ada.run_json("service set recovery-threshold 1 --vote");
     let id = made["proposal"]["proposalId"].as_str().unwrap();
-    text.founder.run_line(&format!("proposal vote {id} --accept --unread")).expect_exit(0);
+    text.founder.approve(id).expect_exit(0);
     assert!(is_exported());
 }

@@ -21,9 +21,8 @@ use crate::support::{
 #[track_caller]
 fn agree(proposer: &TestUser, line: &str, voter: &TestUser) {
     proposer.run_json(&format!("{line} --vote"));
-    voter.run_line("proposal show").expect_exit(0);
-    let voted = voter.run_json("proposal vote --accept");
-    assert_eq!(voted["proposal"]["proposalState"], "Accepted", "{voted:#}");
+    let voted = voter.approve("").expect_exit(0);
+    assert!(voted.contains("is Accepted"), "{voted}");
 }
 
 /// Starts a service on which `member0` has accepted the contract `trial` and its policy.
@@ -52,7 +51,7 @@ fn withdrawal_outlasts_departure_of_warned_member() {
     let warned = birch.run_line("member remove birch --vote").expect_exit(13);
     assert!(warned.contains("once you give up your vote") && warned.contains("consent withdraw CONTRACT"), "{warned}");
     birch.run_line("member remove birch --vote --accept sole-decryptor").expect_exit(0);
-    founder.run_line("proposal vote --accept").expect_exit(0);
+    founder.approve("").expect_exit(0);
     assert_eq!(founder.run_json("member list").as_array().unwrap().len(), 1);
     assert!(!room.may_run("trial"));
     let shown = founder.run_line("consent show trial").expect_exit(0);
@@ -84,20 +83,15 @@ fn member_signs_no_exposing_ballot_without_acceptance() {
     let id = lowering["proposal"]["proposalId"].as_str().unwrap();
     let shown = birch.run_line("proposal show").expect_exit(0);
     assert!(shown.contains("lets member0 alone decrypt"), "{shown}");
-    fs::write(birch.directory.join("yes.js"), "export const vote = () => true").unwrap();
-    for line in ["--accept", &format!("--accept {id}"), "--ballot yes.js"] {
-        birch.run_line(&format!("proposal vote {line}")).expect_exit(13);
-    }
-    birch.run_line("proposal vote --ballot yes.js --accept").expect_exit(2);
-    birch.run_line("proposal vote --reject --accept").expect_exit(2);
+    birch.approve(id).expect_exit(13);
     let through_library = birch.online("birch", async |service| Ok(service.vote(id, &client::Ballot::Accept).await));
     assert!(matches!(through_library, Err(client::ClientError::Blocked { .. })));
-    let rejected = birch.run_json("proposal vote --reject");
-    assert_eq!(rejected["proposal"]["ballotCount"], 2, "{rejected:#}");
+    birch.run_json(&format!("review {id} --reject"));
+    assert_eq!(birch.run_json(&format!("proposal show {id}"))["proposal"]["ballotCount"], 2);
 
     let removal = founder.run_json("member remove birch --vote");
     let id = removal["proposal"]["proposalId"].as_str().unwrap();
-    let left = birch.run_line(&format!("proposal vote {id} --accept sole-decryptor"));
+    let left = birch.approve_with(id, "--accept sole-decryptor");
     assert!(left.expect_exit(0).contains("is Accepted"));
 }
 
@@ -178,9 +172,7 @@ fn voter_sees_the_code_of_the_proposed_keys() {
     fs::write(founder.directory.join("cedar.pem"), request.concat()).unwrap();
     let text = "cgs: 1\nmembers:\n  cedar: {cert: cedar.pem}\n";
     fs::write(founder.directory.join("consortium.yaml"), text).unwrap();
-    for command in
-        ["member add cedar --cert cedar_cert.pem", "plan .", "inbox", "proposal show", "proposal vote --accept"]
-    {
+    for command in ["member add cedar --cert cedar_cert.pem", "plan .", "proposal show", "review"] {
         let said = founder.run_line(command).expect_exit(0);
         assert!(said.contains(&code), "{command}: {said}");
     }

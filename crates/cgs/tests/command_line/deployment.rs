@@ -76,9 +76,8 @@ fn generated_deployment_is_accepted_and_changes_are_reported() {
     let shown = founder.run_line(&format!("proposal show {id}")).expect_exit(0);
     assert!(shown.contains("\nwrong:\n") && shown.contains("the command has \"other\""), "{shown}");
     findings(&founder, "deployment check trial", 13);
-    let vote = founder.run_line(&format!("proposal vote {id} --accept"));
-    assert!(vote.err.contains("the command has \"other\"") && !vote.err.contains("\nopen:"), "{vote:?}");
-    assert!(vote.expect_exit(0).contains("is Accepted"), "a warning refuses nothing");
+    let vote = founder.approve(id).expect_exit(0);
+    assert!(vote.contains("the command has \"other\"") && vote.contains("is Accepted"), "{vote}");
 }
 
 /// Writes a minimal Azure clean room release that contains only the attestation agent, and the images file for a `cgs`

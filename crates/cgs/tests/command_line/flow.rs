@@ -117,36 +117,25 @@ fn contract_is_amended_without_lost_updates_and_accepted() {
     let shown = founder.run_line("--profile me contract show trial").expect_exit(0);
     assert!(shown.contains(&format!("next: cgs --profile me review {id}")), "{shown}");
     assert!(ada.run_line(&format!("proposal show {id}")).expect_exit(0).contains("has not voted"));
-    ada.run_line("contract vote trial --accept --proposal 00000000").expect_exit(5);
-    let voted = ada.run_line(&format!("contract vote trial --accept --proposal {id} --output json")).json(0);
-    assert_eq!(voted["proposal"]["proposalState"], "Accepted");
+    ada.approve("trial").expect_exit(0);
     let listed = founder.run_line("contract list --output json").json(0);
     assert_eq!((&listed[0]["id"], &listed[0]["state"]), (&json!("trial"), &json!("Accepted")));
     founder.run_line("contract propose trial").expect_exit(1);
     founder.run_line(&format!("proposal withdraw {id}")).expect_exit(4);
 
-    // A vote on a contract must not approve other actions in the same proposal.
+    // The review of a contract shows the other actions in the same proposal.
     founder.run_line("contract create second --file first.json").expect_exit(0);
     let action = |id: &str| json!({"name": "set_contract", "args": {"contractId": id, "contract": {"data": {"a": 1}}}});
     founder.write("two.json", &json!({"actions": [action("second"), action("never-shown")]}));
-    let two = founder.run_line("proposal create two.json --output json").json(0);
-    let two = &two["proposal"]["proposalId"].as_str().unwrap()[..8];
-    let refused = ada.run_line("contract vote second --accept").expect_exit(1);
-    assert!(refused.contains("also contains other actions") && refused.contains("cgs review"), "{refused}");
-    assert!(ada.run_line(&format!("proposal vote {two} --accept")).expect_exit(1).contains("you have not read"));
-    ada.run_line(&format!("proposal show {two}")).expect_exit(0);
-    ada.run_line(&format!("proposal vote {two} --accept")).expect_exit(0);
+    founder.run_json("proposal create two.json");
+    assert!(ada.approve("second").expect_exit(0).contains("never-shown"));
 
-    // Voting requires having read the text. The comparison must tolerate the service writing `1` for `1.0`.
+    // Proposing requires having read the text. The comparison must tolerate the service writing `1` for `1.0`.
     founder.write("third.json", &json!({"epsilon": 1.0}));
     founder.run_line("contract create third --file third.json").expect_exit(0);
-    let proposed = founder.run_line("contract propose third --vote --output json").json(0);
-    let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
-    for vote in ["contract vote third --accept", &format!("proposal vote {id} --accept")] {
-        assert!(ada.run_line(vote).expect_exit(1).contains("you have not read third yet"), "{vote}");
-    }
-    ada.run_line(&format!("proposal show {id}")).expect_exit(0);
-    ada.run_line("contract vote third --accept").expect_exit(0);
+    assert!(ada.run_line("contract propose third").expect_exit(1).contains("you have not read third yet"));
+    founder.run_json("contract propose third --vote");
+    ada.approve("third").expect_exit(0);
 }
 
 #[test]

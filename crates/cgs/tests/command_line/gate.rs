@@ -131,7 +131,7 @@ fn new_service_asks_for_the_recovery_key_only_if_it_is_strict() {
         write_keys("birch", &founder.directory);
         std::fs::remove_file(founder.directory.join("birch_enc_privk.pem")).unwrap();
         founder.decide("member add birch --cert birch_cert.pem");
-        let inbox = founder.welcome("birch").run_line("inbox").expect_exit(0);
+        let inbox = founder.welcome("birch").run_line("status --verbose").expect_exit(0);
         assert_eq!(inbox.contains("confirm: your recovery key"), is_strict, "{inbox}");
     }
 }

@@ -49,20 +49,16 @@ fn proposal_preview_shows_changes() {
         assert!(text.contains(part), "{part}: {text}");
     }
     assert!(text.contains("takes effect as soon as member0 and you have signed"), "{text}");
-    founder.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
+    founder.approve(&id).expect_exit(0);
     let waiting = ada.run_json(&format!("proposal show {id}"))["effect"]["waitingFor"].clone();
     assert_eq!(waiting.as_array().unwrap().len(), 1, "{waiting}");
-    ada.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
+    ada.approve(&id).expect_exit(0);
 
     let data = founder.run_json("member show ada")["memberData"].clone();
     assert_eq!(data, write["after"]["member_data"], "what was shown is what happened");
     let resolved = ada.run_json(&format!("proposal show {id}"));
     assert_eq!((&resolved["effect"], &resolved["proposal"]["proposalState"]), (&Value::Null, &json!("Accepted")));
-    let late = ada.run_line(&format!("proposal vote {id} --accept")).expect_exit(4);
-    assert!(
-        late.contains("ProposalNotOpen") && late.contains(&format!("votes. Run `cgs proposal show {id}")),
-        "{late}"
-    );
+    assert!(ada.run_line(&format!("review {id} --reject")).expect_exit(1).contains("waits for your decision"));
     assert!(ada.run_line(&format!("proposal withdraw {id}")).expect_exit(4).contains("AuthorizationFailed"));
 }
 
@@ -83,7 +79,7 @@ fn failing_proposal_preview_is_members_only() {
     stranger.run_line(&format!("login x --url {} --service-cert node/service_cert.pem", node.url)).expect_exit(0);
     let shown = stranger.run_json(&format!("proposal show {id}"));
     assert!(shown["effect"].is_null() && shown["effectUnknown"].as_str().unwrap().contains("only members"));
-    assert!(stranger.run_line(&format!("proposal vote {id} --accept")).expect_exit(1).contains("cgs login"));
+    assert_ne!(stranger.run_line(&format!("review {id} --reject")).code, 0);
     founder.run_line(&format!("proposal withdraw {id}")).expect_exit(0);
 }
 
@@ -104,7 +100,7 @@ fn deployment_proposal_requires_accepted_contract() {
     let open = founder.run_json("deployment info propose trial --file where.json");
     let id = open["proposal"]["proposalId"].as_str().unwrap().to_owned();
     assert_eq!(founder.run_json("deployment info show trial")["proposalIds"], json!([id]));
-    founder.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
+    founder.approve(&id).expect_exit(0);
     assert!(founder.run_line("deployment info show trial").expect_exit(0).contains("https://room"));
     for (line, code, says) in [
         ("deployment spec propose nope --file template.json", 4, "cgs contract list"),
@@ -117,27 +113,6 @@ fn deployment_proposal_requires_accepted_contract() {
     assert!(founder.run_line("deployment info propose trial --file bad.json").expect_exit(1).contains("is not JSON"));
     let piped = founder.paste("cgs deployment info propose trial --file - <bad.json").expect_exit(1);
     assert!(piped.contains("standard input is not JSON"), "{piped}");
-}
-
-/// A vote cannot be changed, so the CLI must not send a ballot that would not be counted.
-#[test]
-#[ignore = "slow"]
-fn failing_ballot_script_is_not_signed() {
-    let (_scratch, node, founder) = open_service();
-    founder.write("data.json", &json!({"identifier": "member0"}));
-    let proposed = founder.run_json("member set-data member0 --data data.json");
-    let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
-    for (ballot, code, says) in [
-        ("yes", 1, "nothing was signed"),
-        ("export function vote(proposal) { return propsal.length > 0 }", 1, "propsal is not defined"),
-        ("export function votes() { return true }", 4, "exports vote()"),
-        ("export function vote(proposal) { return JSON.parse(proposal).actions.length == 1 }", 0, "is Accepted"),
-    ] {
-        fs::write(founder.directory.join("ballot.js"), ballot).unwrap();
-        let said = founder.run_line(&format!("proposal vote {id} --ballot ballot.js")).expect_exit(code);
-        assert!(said.contains(says), "{ballot}: {said}");
-    }
-    drop(node);
 }
 
 #[test]

@@ -170,7 +170,7 @@ fn d43_member_activates_with_spare_key_and_replaces_it_when_lost() {
     assert!(refused.contains("you already have a spare key") && refused.contains("--lost"), "{refused}");
     let replaced = founder.run_line("member spare-key --lost").expect_exit(0);
     assert!(replaced.contains("will replace the lost one on "), "{replaced}");
-    let inbox = founder.run_json("inbox");
+    let inbox = founder.inbox();
     assert_eq!((&inbox[0]["kind"], inbox[0]["next"][0].as_str()), (&"spareKey".into(), Some("cgs member show")));
     assert!(founder.run_line("member show").expect_exit(0).contains("reported lost, and due to be replaced on "));
 
@@ -178,7 +178,7 @@ fn d43_member_activates_with_spare_key_and_replaces_it_when_lost() {
     // key cancels its replacement.
     founder.run_line(&login("me", &node).replace("login me", "login me --replace")).expect_exit(0);
     founder.run_line("member renew --spare-key member0_spare_privk.pem").expect_exit(0);
-    assert_eq!(founder.run_json("inbox"), serde_json::json!([]));
+    assert_eq!(founder.inbox(), serde_json::json!([]));
     assert!(!founder.run_line("member show").expect_exit(0).contains("reported lost"));
 }
 

@@ -23,7 +23,7 @@ fn assert_prints(person: &TestUser, line: &str, part: &str) {
 fn follow_checklist_and_vote(person: &TestUser) {
     let status = person.run_json("status trial");
     person.paste(status["next"]["command"].as_str().unwrap()).expect_exit(0);
-    person.run_json("proposal vote --accept");
+    person.approve("").expect_exit(0);
 }
 
 #[test]
@@ -37,8 +37,8 @@ fn checklist_leads_from_invitation_to_withdrawal() {
     for block in ["BEGIN CERTIFICATE", "BEGIN PUBLIC KEY"] {
         assert_eq!(shown.matches(block).count(), 1, "{shown}");
     }
-    founder.run_json("proposal vote --accept");
-    assert_prints(&founder, "inbox", "ada has not joined yet");
+    founder.approve("").expect_exit(0);
+    assert_prints(&founder, "status", "ada has not joined yet");
     fs::write(founder.directory.join("trial.md"), "# Trial\n\nPurpose: count rows.\n").unwrap();
     let terms = "--party member0 --party ada --reviewer ada --reviewer member0 --recipient member0";
     founder.run_json(&format!("contract create trial --file trial.md {terms}"));
@@ -47,11 +47,11 @@ fn checklist_leads_from_invitation_to_withdrawal() {
 
     let ada = founder.welcome("ada");
     assert_next(&ada, "proposeText", "any party");
-    assert_prints(&ada, "inbox", "your turn in trial: read the draft");
+    assert_prints(&ada, "status", "your turn in trial: read the draft");
     founder.run_json("contract propose trial --vote");
     assert_next(&founder, "vote", "ada");
     follow_checklist_and_vote(&ada);
-    assert_prints(&ada, "inbox", "propose an attestation policy");
+    assert_prints(&ada, "status", "propose an attestation policy");
     founder.run_json("room keygen host.key");
     founder.run_json("policy propose trial --trusted-host host.key.pub --operator member0 --vote");
     assert_next(&founder, "vote", "ada");
@@ -60,7 +60,7 @@ fn checklist_leads_from_invitation_to_withdrawal() {
     assert_next(&ada, "provideData", "ada and member0");
     ada.run_json("secret put trial key --value synthetic");
     assert_next(&founder, "allowTrustedHost", "ada");
-    assert_prints(&ada, "inbox", "--allow-trusted-host");
+    assert_prints(&ada, "status", "--allow-trusted-host");
     for owner in [&ada, &founder] {
         owner.run_json("secret put trial key --value synthetic --allow-trusted-host");
     }
@@ -69,11 +69,10 @@ fn checklist_leads_from_invitation_to_withdrawal() {
     let room = "room run trial --trusted-host-key host.key";
     founder.run_line(&format!("{room} -- {CGS} result submit trial.md --summary rows --to result.enc")).expect_exit(0);
 
-    assert_prints(&founder, "inbox", "wait for the other reviewers");
+    assert_prints(&founder, "status", "wait for the other reviewers");
     for (reviewer, name) in [(&ada, "ada"), (&founder, "member0")] {
         assert_next(&founder, "review", name);
-        reviewer.run_json(&format!("result review trial trial.md result.enc --to {name}.txt"));
-        reviewer.run_json("result approve trial trial.md");
+        reviewer.approve(&format!("trial trial.md --file result.enc --to {name}.txt")).expect_exit(0);
     }
     assert_prints(&ada, "status trial", "nobody needs to act");
 
@@ -82,13 +81,13 @@ fn checklist_leads_from_invitation_to_withdrawal() {
     assert_prints(&founder, "contract list", "suspended by ada");
     assert_prints(&founder, "contract show trial", "ada withdrew consent");
     assert_eq!(founder.run_json("contract list")[0]["state"], "Accepted");
-    assert!(!ada.run_line("inbox").expect_exit(0).contains("your turn"));
+    assert!(!ada.run_line("status --verbose").expect_exit(0).contains("your turn"));
     ada.run_json("consent give trial");
     assert_eq!(founder.run_json("contract list")[0].get("suspendedBy"), None);
 }
 
 #[test]
-fn inbox_reminds_of_recent_contracts_only_and_not_in_json() {
+fn status_reminds_of_recent_contracts_only_and_not_as_items() {
     let (_scratch, _node, founder) = open_service();
     founder.online("me", async |service| {
         for number in 0..12 {
@@ -96,10 +95,10 @@ fn inbox_reminds_of_recent_contracts_only_and_not_in_json() {
         }
         Ok(())
     });
-    let inbox = founder.run_line("inbox").expect_exit(0);
+    let inbox = founder.run_line("status --verbose").expect_exit(0);
     assert_eq!(inbox.matches("your turn").count(), 10, "{inbox}");
     assert!(inbox.contains("draft-11") && !inbox.contains("draft-0"), "{inbox}");
-    assert_eq!(founder.run_json("inbox"), json!([]));
+    assert_eq!(founder.inbox(), json!([]));
 }
 
 #[test]

@@ -35,7 +35,6 @@ fn move_to_another_port(node: &mut Node) {
 fn inbox_leads_from_open_proposal_to_vote() {
     let (_scratch, node, founder) = open_service();
     let ada = founder.with_member("ada");
-    assert!(ada.run_line("inbox").expect_exit(0).contains("your inbox is empty"));
     for (line, words) in [("status", "nothing recent"), ("status --verbose", "empty")] {
         let status = ada.run_line(line).expect_exit(0);
         assert!(status.lines().any(|row| row.starts_with("inbox:") && row.ends_with(words)), "{status}");
@@ -55,14 +54,12 @@ fn inbox_leads_from_open_proposal_to_vote() {
     }
     let status = ada.run_json("status");
     assert_eq!((&status["me"]["name"], &status["service"]["activeMembers"]), (&json!("ada"), &json!(2)));
-    let inbox = ada.run_json("inbox");
-    assert_eq!(status["inbox"], inbox);
-    let item = &inbox[0];
+    let item = &status["inbox"][0];
     assert_eq!((&item["kind"], &item["id"]), (&json!("proposal"), &proposed["proposal"]["proposalId"]));
-    for next in item["next"].as_array().unwrap() {
-        ada.paste(next.as_str().unwrap()).expect_exit(0);
-    }
-    assert_eq!(ada.run_json("inbox"), json!([]));
+    let next = item["next"].as_array().unwrap().iter();
+    let shown: String = next.map(|next| ada.paste(next.as_str().unwrap()).expect_exit(0)).collect();
+    ada.cgs(&test_support::review::approval(&shown)).expect_exit(0);
+    assert_eq!(ada.inbox(), json!([]));
     assert!(founder.run_line("contract list").expect_exit(0).contains("Accepted"));
 }
 
@@ -95,7 +92,7 @@ fn lists_show_latest_change_first_with_author() {
     founder.run_line("contract propose a-first --vote").expect_exit(0);
     let proposals = founder.run_json("proposal list");
     assert!(proposals.as_array().unwrap().iter().all(|row| row["createdAt"].is_string()), "{proposals:#}");
-    assert!(ada.run_json("inbox")[0]["since"].is_string());
+    assert!(ada.inbox()[0]["since"].is_string());
     assert_eq!(founder.run_json("member list")[0]["memberData"]["identifier"], "ada");
 }
 
@@ -110,7 +107,7 @@ fn invited_member_sees_remaining_steps() {
     ada.run_line("login ada --invitation ada.json --member-cert ada_cert.pem --member-key ada_privk.pem")
         .expect_exit(0);
     assert!(ada.run_line("status").expect_exit(0).contains("ada, Accepted"));
-    let item = &ada.run_json("inbox")[0];
+    let item = &ada.inbox()[0];
     assert_eq!(
         (&item["kind"], &item["next"]),
         (&json!("membership"), &json!(["cgs service verify", "cgs member activate"]))
@@ -193,23 +190,6 @@ fn empty_profile_variables_count_as_unset() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn vote_prints_actions_only_with_verbose() {
-    let (_scratch, _node, founder) = open_service();
-    let ada = founder.with_member("ada");
-    founder.write("trial.json", &json!({"purpose": "sepsis research"}));
-    founder.run_json("contract create trial --file trial.json");
-    founder.run_json("contract propose trial");
-    let short = founder.run_line("contract vote trial --accept");
-    assert!(short.err.starts_with("voting on the request to ") && short.out.contains("is Open"), "{short:?}");
-    assert!(!short.err.contains("sepsis research") && !short.err.contains("set_contract"), "{short:?}");
-    ada.run_line("contract show trial").expect_exit(0);
-    let full = ada.run_line("contract vote trial --accept --verbose");
-    assert!(full.err.contains("The contract trial") && full.err.contains("sepsis research"), "{full:?}");
-    assert!(full.out.contains("is Accepted"), "{full:?}");
-}
-
-#[test]
 fn vote_lists_actions_omitted_from_summary() {
     let (_scratch, _node, founder) = open_service();
     let actions = json!([
@@ -219,10 +199,9 @@ fn vote_lists_actions_omitted_from_summary() {
     ]);
     founder.write("three.json", &json!({ "actions": actions }));
     founder.run_json("proposal create three.json");
-    let voted = founder.run_line("proposal vote --accept");
-    let listed: Vec<&str> = voted.err.lines().skip(2).take_while(|line| line.starts_with("  - ")).collect();
-    assert!(listed.len() == 3 && listed[2].contains("recover"), "{voted:?}");
-    voted.expect_exit(0);
+    let voted = founder.approve("").expect_exit(0);
+    let listed: Vec<&str> = voted.lines().filter(|line| line.starts_with("  - ")).collect();
+    assert!(listed.len() == 3 && listed[2].contains("recover"), "{voted}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic is the failure report of a test")]
 
-mod earlier_forms;
 mod joining;
 mod organisation;
+mod own_workload;
 mod safe_defaults;

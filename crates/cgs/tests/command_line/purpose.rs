@@ -43,7 +43,7 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     assert_prints(&founder, &format!("contract diff study --from {first}"), "-jobs\n+queries");
     founder.run_json("contract propose study");
     assert_prints(&founder, "proposal show study", "queries, so tables are published");
-    founder.run_json("contract vote study --accept");
+    founder.approve("study").expect_exit(0);
     assert_eq!(show("study")["purpose"], "queries");
 
     founder.run_json("export agreement");

@@ -388,7 +388,7 @@ fn d57_members_confirm_consents_separately_after_rollback() {
     assert_eq!(ada.run_json("member confirm"), json!({"hasSigned": true, "permissions": []}));
     for member in [&me, &bob] {
         assert_eq!(me.run_json("consent show trial")["reason"]["code"], "RecoveryNotConfirmed");
-        let inbox = member.run_json("inbox");
+        let inbox = member.inbox();
         let item = inbox.as_array().unwrap().iter().find(|item| item["kind"] == "rollback");
         let review = member.paste(item.unwrap()["next"][0].as_str().unwrap()).expect_exit(0);
         assert!(review.contains("consent withdraw trial"), "{review}");

@@ -102,7 +102,7 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
     me.decide_with(&ada, "trial");
     me.run_line(&format!("policy propose trial --host-data {HOST_DATA} --vote")).expect_exit(0);
     ada.run_line("proposal show").expect_exit(0);
-    ada.run_line("proposal vote --accept").expect_exit(0);
+    ada.approve("").expect_exit(0);
     let stored = me.run_json("secret put trial key --value very-secret");
     let secret = format!("/app/contracts/trial/secrets/{}", stored["secretId"].as_str().unwrap());
     assert_eq!(CleanRoom::connect(&node).request_status(&secret), 200);
@@ -128,7 +128,7 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
     let review = me.run_line("review").expect_exit(0);
     assert!(review.contains("to confirm the restart: ") && !review.contains("nothing waits"), "{review}");
     assert_eq!(me.run_json("review"), json!([]));
-    let inbox = me.run_json("inbox");
+    let inbox = me.inbox();
     assert_eq!((&inbox[0]["kind"], &inbox[0]["id"]), (&json!("resume"), &json!("1")));
 
     let confirmed = me.paste(inbox[0]["next"][0].as_str().unwrap()).expect_exit(0);
@@ -136,7 +136,7 @@ fn d31_restart_blocks_key_release_until_all_members_confirm() {
     assert!(confirmed.contains("no more confirmations are needed"), "{confirmed}");
     assert_eq!(CleanRoom::connect(&node).request_status(&secret), 200);
     me.run_line("secret put trial other --value x").expect_exit(0);
-    assert_eq!(me.run_json("inbox"), json!([]));
+    assert_eq!(me.inbox(), json!([]));
     let again = me.run_json("member confirm-restart");
     assert_eq!((&again["hasSigned"], &again["awaited"]), (&json!(false), &json!([])), "{again:#}");
     drop(agent);
@@ -192,7 +192,7 @@ pub(crate) fn add_third_member(name: &str, me: &TestUser, ada: &TestUser) -> Tes
 fn agree(others: &[&TestUser]) {
     for other in others {
         other.run_line("proposal show").expect_exit(0);
-        other.run_line("proposal vote --accept").expect_exit(0);
+        other.approve("").expect_exit(0);
     }
 }
 
@@ -278,7 +278,7 @@ fn d57_rollback_at_restart_blocks_release_until_consents_confirmed() {
     me.write("trial.json", &json!({"purpose": "trial"}));
     me.run_line("contract create trial --file trial.json").expect_exit(0);
     me.run_line("contract propose trial").expect_exit(0);
-    me.run_line("contract vote trial --accept").expect_exit(0);
+    me.approve("trial").expect_exit(0);
     me.run_line(&format!("policy propose trial --host-data {HOST_DATA} --vote")).expect_exit(0);
     let stored = me.run_json("secret put trial key --value very-secret");
     let secret = format!("/app/contracts/trial/secrets/{}", stored["secretId"].as_str().unwrap());

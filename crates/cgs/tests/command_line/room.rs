@@ -105,7 +105,7 @@ fn withheld_data_is_for_its_owner_to_fix() {
     assert_contains(&said, &["who can fix it: birch, by reading `cgs policy show trial`"]);
 
     birch.run_line("member remove birch --vote --accept sole-decryptor").expect_exit(0);
-    founder.run_line("proposal vote --accept").expect_exit(0);
+    founder.approve("").expect_exit(0);
     let said = report(&founder, &room_line());
     assert_contains(&said, &["Otherwise the parties, with a replacement contract"]);
 }

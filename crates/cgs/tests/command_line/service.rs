@@ -31,7 +31,7 @@ fn constitutions_are_compared_and_replaced() {
     let id = proposed["proposal"]["proposalId"].as_str().unwrap().to_owned();
     let shown = founder.run_line(&format!("proposal show {id}")).expect_exit(0);
     assert!(shown.contains("+++ the proposed constitution") && shown.contains("\n+// Agreed in May.\n"), "{shown}");
-    let said = founder.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
+    let said = founder.approve(&id).expect_exit(0);
     assert!(said.contains("Accepted"), "{said}");
     let now = founder.run_json("constitution show");
     assert_eq!((&now["digest"], &now["shipped"]), (&proposed["digest"], &json!(false)));
@@ -77,7 +77,7 @@ fn d38_certificates_are_renewed_by_vote() {
     let stand_in = Certificate::from_pem(foreseen["after"].as_str().unwrap()).unwrap();
     assert!(stand_in.verify_issued_by(&service).is_err(), "a certificate that was not voted on must not exist");
     assert!(founder.run_line(&format!("proposal show {id}")).expect_exit(0).contains("is a placeholder"));
-    founder.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
+    founder.approve(&id).expect_exit(0);
     let made = &founder.run_json("node list")[0]["certificate"];
     let made = Certificate::from_pem(made.as_str().unwrap()).unwrap();
     made.verify_issued_by(&service).unwrap();
@@ -101,7 +101,7 @@ fn renewed_certificate_identifies_same_service() {
     let id = proposed["proposal"]["proposalId"].as_str().unwrap();
     let effect = &founder.run_json(&format!("proposal show {id}"))["effect"];
     assert!(effect["failure"].is_null() && effect["writes"][0]["table"] == "public:ccf.gov.service.info", "{effect:#}");
-    founder.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
+    founder.approve(&id).expect_exit(0);
     let renewed =
         format!("login me --url {} --service-cert", founder.run_json("service info")["url"].as_str().unwrap());
     let pin = || std::fs::read(founder.profiles.join("me/pin.json")).unwrap();
@@ -152,7 +152,7 @@ fn ledger_secret_and_shares_are_renewed_by_vote() {
     assert!(shown.contains("a new ledger secret and new recovery shares"), "{shown}");
     let shown = founder.run_json(&format!("proposal show {id}"));
     assert!(!shown["effect"].to_string().contains("share\""), "no share is shown: {shown:#}");
-    let said = founder.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
+    let said = founder.approve(&id).expect_exit(0);
     assert!(said.contains("Accepted"), "{said}");
     founder.decide("service refresh-shares");
 }

@@ -77,7 +77,7 @@ fn strict_service_replaces_the_founders_keys_and_rotates_the_pod_authority_by_vo
     assert!(connects(&node, &first_authority));
     let shown = birch.run_line(&format!("proposal show {id}")).expect_exit(0);
     assert!(shown.contains("replaces the CA that pods trust"), "{shown}");
-    birch.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
+    birch.approve(id).expect_exit(0);
     let second_authority = birch.run_line("service pod-authority").out;
     assert_eq!(stale_kinds(&founder), []);
     wait_until(|| connects(&node, &second_authority));
@@ -97,7 +97,7 @@ fn ordinary_service_reports_stale_keys_until_members_replace_them() {
         let proposed = founder.run_json(line);
         let id = proposed["proposal"]["proposalId"].as_str().unwrap();
         birch.run_line(&format!("proposal show {id}")).expect_exit(0);
-        birch.run_line(&format!("proposal vote {id} --accept")).expect_exit(0);
+        birch.approve(id).expect_exit(0);
     }
     assert_eq!(stale_kinds(&founder), []);
 }

@@ -92,13 +92,13 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     let analysis = json!({"language": "people_3", "text": "people in patients", "amounts": {"privacy": 500}});
     me.write("wards.json", &json!({ "analysis": analysis }));
     let approve = |document: &str, contract: &str, file: &str| {
-        for line in [
-            format!("create {document} --contract {contract} --file {file}"),
-            format!("propose {document}"),
-            format!("vote {document} --accept --unread"),
-        ] {
-            me.run_line(&format!("user-document {line}")).expect_exit(0);
-        }
+        me.run_line(&format!("user-document create {document} --contract {contract} --file {file}")).expect_exit(0);
+        me.run_line(&format!("user-document propose {document}")).expect_exit(0);
+        let waiting = me.run_json(&format!("review {contract} {document}"));
+        let digest = waiting.as_array().unwrap().iter().find(|item| item["kind"] != "carryOver").unwrap()["digest"]
+            .as_str()
+            .unwrap();
+        me.run_json(&format!("review {contract} {document} --approve --digest {digest}"));
     };
     approve("wards", "study", "wards.json");
     approve("patients", "study", "wards.json");
@@ -108,13 +108,17 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     assert!(read["patients"].to_document().to_string().contains("lungs"));
 
     create("study-2", "--replaces study");
-    let planned = me.run_json("table carry-over study-2 --dry-run");
-    assert_eq!(planned["tables"], json!(["patients"]));
+    let waiting = |contract: &str| {
+        let items = me.run_json(&format!("review {contract}"));
+        json!(items.as_array().unwrap().iter().map(|item| &item["item"]).collect::<Vec<_>>())
+    };
+    assert_eq!(waiting("study-2"), json!(["patients", "patients-analysis", "wards"]));
     // An analysis with a table's name neither selects that table nor takes its ID.
-    let carried = me.run_json("table carry-over study-2 patients-analysis");
-    assert_eq!(carried["analyses"], json!(["study-2.patients-analysis"]));
+    me.approve("study-2 patients-analysis").expect_exit(0);
     assert_eq!(me.run_json("table list study-2"), json!([]));
-    assert_eq!(me.run_json("table carry-over study-2")["analyses"], json!(["study-2.wards"]));
+    for item in ["patients", "wards"] {
+        me.approve(&format!("study-2 {item}")).expect_exit(0);
+    }
     assert_eq!(digests(&me, "study-2"), versions);
     let copy = me.online("me", async |service| service.user_document("study-2.wards").await);
     assert_eq!(copy.data["analysis"]["tables"], json!({"patients": versions[0]}));
@@ -126,9 +130,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
 
     create("study-3", "--replaces study-2");
     approve("study-3.patients", "study-3", "text.json");
-    let planned = me.run_json("table carry-over study-3 --dry-run");
-    assert_eq!(planned["leftBehind"][0]["document"], "study-2.patients");
-    assert_eq!(planned["analyses"], json!(["study-3.patients-analysis", "study-3.wards"]));
+    assert_eq!(waiting("study-3"), json!(["patients-analysis", "wards"]));
     check_inherited_key(&me);
 }
 

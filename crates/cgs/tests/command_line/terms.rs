@@ -24,11 +24,12 @@ fn undeployable_contract_is_reported_as_draft() {
         "contract show trial",
         "contract propose trial",
         "proposal show trial",
-        "contract vote trial --accept",
+        "review trial",
     ] {
         let said = founder.run_line(line).expect_exit(0);
         assert_eq!(said.matches("applications[0].command[2] must be a string").count(), 1, "{line}: {said}");
     }
+    founder.approve("trial").expect_exit(0);
     assert!(!founder.run_line("contract show trial").expect_exit(0).contains("cannot be deployed"), "too late");
     founder.write("prose.json", &json!({"purpose": "trial"}));
     let prose = founder.run_line("contract create prose --file prose.json").expect_exit(0);
@@ -71,7 +72,7 @@ fn approver_sees_the_cost_in_the_unit_of_the_budget() {
     founder.write("a.json", &json!({"analysis": {"language": "sql", "text": "select 1", "amounts": {"people": 20}}}));
     founder.run_json("user-document create count --contract one --file a.json");
     founder.run_json("user-document propose count");
-    for command in ["user-document show count", "user-document vote count --accept"] {
+    for command in ["user-document show count", "review one count"] {
         let said = founder.run_line(command).expect_exit(0);
         assert!(said.contains("uses rho 0.02 of the privacy budget “people”"), "{command}: {said}");
     }
@@ -105,12 +106,11 @@ fn renewal_requires_parties_of_both_contracts() {
     assert!(!shown.contains("\"parties\"") && shown.contains("--details"), "{shown}");
     assert!(ada.run_line("proposal show two --details").expect_exit(0).contains("\"parties\""));
     assert!(shown.contains("one, which ends when"), "{shown}");
-    let inbox = ada.run_line("inbox").expect_exit(0);
-    assert!(inbox.contains("terms of one: Parties, End, Budgets"), "{inbox}");
-    for command in ["contract show two", "proposal show two", "proposal vote two --accept"] {
+    for command in ["contract show two", "proposal show two", "review two"] {
         let said = ada.run_line(command).expect_exit(0);
         assert!(said.contains(removal) && said.contains("no result review"), "{command}: {said}");
     }
+    ada.approve("two").expect_exit(0);
     let accepted = founder.run_line("contract show two").expect_exit(0);
     assert!(accepted.contains("one, which ended when"), "{accepted}");
     assert!(
@@ -145,10 +145,11 @@ fn members_are_warned_when_pods_would_serve_non_parties() {
     founder.write("anybody.json", &json!({"sample-svn": ["1"]}));
     let proposed = founder.run_json("policy propose pair --file anybody.json --kind sample --vote");
     let id = proposed["proposal"]["proposalId"].as_str().unwrap();
-    for line in ["inbox", &format!("proposal show {id}"), &format!("proposal vote {id} --accept")] {
+    for line in [&format!("proposal show {id}"), &format!("review {id}")] {
         let said = ada.run_line(line);
         assert!(said.code == 0 && said.err.contains(OPENED), "{line}: {said:?}");
     }
+    ada.approve(id).expect_exit(0);
     assert!(ada.run_line("policy show pair").err.contains(OPENED));
 
     // Every member gets the same certificate for the CA that pods trust, and the note printed when renewing the service

@@ -126,7 +126,7 @@ fn contract_amendment_is_not_lost_during_vote() {
     run_suggested_commands(&ada, &hers);
     founder.run_line("contract show trial").expect_exit(0);
     for person in [&founder, &ada] {
-        person.run_line("contract vote trial --accept").expect_exit(0);
+        person.approve("trial").expect_exit(0);
     }
     let accepted = founder.run_json("contract show trial");
     assert_eq!((&accepted["state"], &accepted["data"]), (&json!("Accepted"), &json!({"price": 30})));
@@ -148,7 +148,7 @@ fn document_amendment_is_not_lost_during_vote() {
         assert!(said.contains("terms is open for voting"), "{said}");
         run_suggested_commands(&person, &said);
         assert_eq!(person.run_json(&format!("{noun} show terms"))["data"], json!({"a": 2}));
-        person.run_line(&format!("{noun} vote terms --accept")).expect_exit(0);
+        person.approve("").expect_exit(0);
         assert_eq!(person.run_json(&format!("{noun} show terms"))["state"], "Accepted");
     }
     drop(node);
@@ -195,7 +195,7 @@ fn plain_text_contract_is_shown_and_diffed_by_line() {
     let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
     let shown = person.run_line(&format!("proposal show {id}")).expect_exit(0);
     assert!(shown.contains("| § 10  At most 7000 people.\n"), "{shown}");
-    person.run_line("contract vote trial --accept").expect_exit(0);
+    person.approve("trial").expect_exit(0);
 
     let report = "audit report node/ledger --service-cert node/service_cert.pem --contract trial -o report.json";
     person.run_line(report).expect_exit(0);

@@ -50,7 +50,7 @@ fn trusted_host_receives_only_allowed_secrets_and_every_view_names_its_operator(
     let shown = person.run_line(&format!("proposal show {proposal}")).expect_exit(0);
     assert_names_operator(&shown);
     assert!(shown.contains(key.as_str().unwrap()), "{shown}");
-    assert_names_operator(&person.run_line(&format!("proposal vote {proposal} --accept")).expect_exit(0));
+    assert_names_operator(&person.approve(proposal).expect_exit(0));
     assert_names_operator(&person.run_line("policy show trial").expect_exit(0));
     assert_names_operator(&person.run_line("contract show trial").expect_exit(0));
 

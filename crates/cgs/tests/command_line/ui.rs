@@ -235,11 +235,12 @@ fn inbox_lists_exposed_deposit_until_it_has_a_new_value() {
     write_keys("cedar", &me.directory);
     me.run_line("member add cedar --cert cedar_cert.pem --encryption-key cedar_enc_pubk.pem --vote").expect_exit(0);
     birch.run_line("proposal show").expect_exit(0);
-    birch.run_line("proposal vote --accept").expect_exit(0);
+    birch.approve("").expect_exit(0);
     me.welcome("cedar");
 
-    let exposed = |owner: &TestUser| owner.run_line("inbox").expect_exit(0).contains("replace: your secret key");
-    let inbox = birch.run_line("inbox").expect_exit(0);
+    let exposed =
+        |owner: &TestUser| owner.run_line("status --verbose").expect_exit(0).contains("replace: your secret key");
+    let inbox = birch.run_line("status --verbose").expect_exit(0);
     let page = with_web_ui(&birch, &[], |address| Browser::open(address).get("/ui/risks"));
     for text in [inbox, page] {
         for words in ["member0 can decrypt alone", "A rekey cannot protect it", "--replace"] {
@@ -256,12 +257,12 @@ fn inbox_lists_exposed_deposit_until_it_has_a_new_value() {
     std::fs::create_dir(birch.directory.join("new")).unwrap();
     birch.run_line("data keygen NEW_KEY").expect_exit(0);
     birch.run_line("data encrypt weather.csv --key NEW_KEY --to new/weather.csv.age").expect_exit(0);
-    let inbox = birch.run_json("inbox");
+    let inbox = birch.inbox();
     let item = inbox.as_array().unwrap().iter().find(|item| item["id"] == "weather");
     let command = item.unwrap()["next"][0].as_str().unwrap();
     let granted = birch.paste(&command.replace("NEW_FILE", "new/weather.csv.age")).expect_exit(0);
     assert!(granted.contains("allowed files: the version of"), "{granted}");
-    assert!(!birch.run_line("inbox").expect_exit(0).contains("weather"));
+    assert!(!birch.run_line("status --verbose").expect_exit(0).contains("weather"));
 }
 
 #[test]
@@ -276,11 +277,11 @@ fn inbox_asks_to_update_pinned_token_keys_after_rotation() {
         });
     };
     pin();
-    assert_eq!(me.run_json("inbox"), json!([]));
+    assert_eq!(me.inbox(), json!([]));
     me.decide("oidc rotate");
     me.run_line("oidc generate-key").expect_exit(0);
-    let inbox = me.run_line("inbox").expect_exit(0);
+    let inbox = me.run_line("status --verbose").expect_exit(0);
     assert!(inbox.contains("update: the token keys") && inbox.contains("data setup trial"), "{inbox}");
     pin();
-    assert_eq!(me.run_json("inbox"), json!([]));
+    assert_eq!(me.inbox(), json!([]));
 }

@@ -119,10 +119,10 @@ fn d188_withdrawal_reaches_the_copies_under_a_successor() {
             format!("secret put {contract} offline --value {contract} --replace"),
             format!("user-document create {contract}.count --contract {contract} --file text.json"),
             format!("user-document propose {contract}.count"),
-            format!("user-document vote {contract}.count --accept --unread"),
         ] {
             me.run_line(&line).expect_exit(0);
         }
+        me.approve(&format!("{contract} {contract}.count")).expect_exit(0);
     }
     let offline = AccessWithdrawal::secret("study", "offline");
     Profiles::in_directory(me.profiles.clone()).keep_withdrawal("me", None, &offline).unwrap();
@@ -165,7 +165,7 @@ fn d188_withdrawal_fails_while_a_signed_copy_awaits_other_approvers() {
         founder.run_line(&format!("user-document propose {contract}.count --approver member0{others}")).expect_exit(0);
     }
     let sign = |person: &TestUser, id: &str| {
-        person.run_line(&format!("user-document vote {id} --accept --unread")).expect_exit(0);
+        person.approve(&format!("{} {id}", id.split_once('.').unwrap().0)).expect_exit(0);
     };
     let withdraw = "consent withdraw study --document study.count";
     sign(&founder, "study.count");

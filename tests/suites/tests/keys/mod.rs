@@ -5,6 +5,7 @@ mod vault;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use test_support::review::approval;
 
 use serde_json::{Value, json};
 use suites::{Consortium, Node, ProgramOutput, Result, action, cgs_binary, open_service, run, run_accepting};
@@ -102,8 +103,8 @@ impl KeyFixture {
             let state = self.consortium.accept(&api, member, id).await?.json()?;
             assert_eq!(state["proposalState"], "Open", "{state:#}");
         }
-        let said = self.json(&["proposal", "vote", id, "--accept"])?;
-        assert!(said.to_string().contains("\"Accepted\""), "{said:#}");
+        let said = self.run(&approval(&self.run(&["review", id])?))?;
+        assert!(said.contains("is Accepted"), "{said}");
         self.node.verify_ledger()?.expect_success("cgs ledger verify")?;
         Ok(())
     }

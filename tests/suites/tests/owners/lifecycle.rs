@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::time::{Duration, Instant};
+use test_support::review::approval;
 
 use serde_json::json;
 use suites::{Minio, Result};
@@ -63,7 +64,7 @@ async fn check_waits_without_another_charge(service: &Service, ada: &Owner) -> R
     service.run_line("cedar", "room keygen operator.key")?;
     service.run_line("cedar", "policy propose trial --trusted-host operator.key.pub --operator Cedar --vote")?;
     for member in ["ada", "birch"] {
-        service.run_line(member, "proposal vote --accept --unread")?;
+        service.cgs(member, &approval(&service.run_line(member, "review trial")?))?;
     }
     ada.run_script(&ada.cgs(service, &ada.setup_arguments(&["--allow-trusted-host"]))?)?;
     ada.grant(service, "patients", &ada.vault_proxy, &["--allow-trusted-host"])?;

@@ -32,8 +32,7 @@ pub async fn run_job_and_verify_statement(stage: &ResultsFixture, room: &Sidecar
     let export = ["job", "statement", CONTRACT, run, "score.txt", "--file", &file];
     assert_proof_is_refused(stage, 1, run, "ResultNotApproved").await?;
     for reviewer in ["hospital", "owner"] {
-        stage.run(reviewer, &["result", "review", CONTRACT, run])?;
-        stage.run(reviewer, &["result", "approve", CONTRACT, run])?;
+        stage.approve(reviewer, &[run])?;
     }
     assert_proof_is_refused(stage, 2, run, "NotResultRecipient").await?;
     let hospital = stage.node.api(Some(&stage.consortium.members[0]))?;
@@ -85,7 +84,8 @@ fn approve_job(stage: &ResultsFixture) -> Result<Value> {
     let propose = ["job", "propose", CONTRACT, &script, "--input", &input];
     let options = ["--parameter", "year=2020..2030", "--output-kib", &limit];
     stage.run("owner", &[&propose[..], &options].concat())?;
-    run_json(stage, "hospital", &["job", "approve", CONTRACT, "score", "--unread"])
+    stage.approve("hospital", &["score"])?;
+    run_json(stage, "hospital", &["job", "show", CONTRACT, "score"])
 }
 
 async fn assert_proof_is_refused(stage: &ResultsFixture, member: usize, run: &str, code: &str) -> Result<()> {

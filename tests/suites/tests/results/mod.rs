@@ -5,6 +5,7 @@ mod job;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use test_support::review::approval;
 
 use crate::audit::forger;
 use crate::secrecy::forms::{Canaries, read_files};
@@ -71,6 +72,11 @@ impl ResultsFixture {
         self.attempt(profile, arguments)?.expect_success(&arguments.join(" "))
     }
 
+    /// Reviews and approves the contract's item that `selection` selects.
+    fn approve(&self, profile: &str, selection: &[&str]) -> Result<String> {
+        self.run(profile, &approval(&self.run(profile, &[&["review", CONTRACT], selection].concat())?))
+    }
+
     /// Runs a command that must fail with `text` in its error message.
     fn expect_refusal(&self, profile: &str, arguments: &[&str], text: &str) -> Result<()> {
         let finished = self.attempt(profile, arguments)?;
@@ -87,7 +93,7 @@ impl ResultsFixture {
         self.run("hospital", &["contract", "propose", CONTRACT, "--vote"])?;
         let shown = self.run("owner", &["contract", "show", CONTRACT])?;
         assert!(shown.contains(TEXT) && shown.contains("sealed"), "{shown}");
-        self.run("owner", &["contract", "vote", CONTRACT, "--accept"])?;
+        self.approve("owner", &[])?;
         let shown = self.run("bank", &["contract", "show", CONTRACT])?;
         assert!(shown.contains("Accepted") && !shown.contains(TEXT), "{shown}");
         let claims = json!({"x-ms-sevsnpvm-hostdata": CleanRoom::genuine()?.host_data});
@@ -139,13 +145,17 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
     let one = stage.path("one.enc");
     let out = stage.path("out.csv");
     let open = ["result", "open", CONTRACT, &id, &one, "--to", &out];
-    let review = ["result", "review", CONTRACT, &id, &one, "--to", &out];
-    let approve = ["result", "approve", CONTRACT, &id];
+    let selection = [&id, "--file", &one, "--to", &out];
+    let review = [&["review", CONTRACT], &selection[..]].concat();
+    let announced: serde_json::Value =
+        serde_json::from_str(&stage.run("hospital", &["result", "show", CONTRACT, &id, "--output", "json"])?)?;
+    let approve =
+        ["review", CONTRACT, &id, "--approve", "--digest", announced["commitment"].as_str().ok_or("no commitment")?];
     stage.expect_refusal("owner", &open, "0 of 2 approvals")?;
-    stage.expect_refusal("owner", &review, "0 of 2 required approvals")?;
-    stage.expect_refusal("owner", &review, "once its own approval is the only one missing")?;
-    stage.expect_refusal("bank", &review, "neither a recipient nor a reviewer")?;
-    stage.expect_refusal("hospital", &approve, "you have not reviewed")?;
+    let early = stage.attempt("owner", &review)?.stderr;
+    assert!(early.contains("0 of 2 required approvals") && early.contains("the only one missing"), "{early}");
+    stage.expect_refusal("bank", &review, "waits for your decision")?;
+    stage.expect_refusal("hospital", &approve, "you have not been shown")?;
     stage.run("hospital", &review)?;
     assert_eq!(std::fs::read_to_string(&out)?, RESULT);
     stage.run("hospital", &approve)?;
@@ -154,13 +164,12 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
     stage.node.stop().await?;
     stage.node.start().await?;
     stage.expect_refusal("owner", &open, "1 of 2 approvals")?;
-    stage.run("owner", &review)?;
-    stage.run("owner", &approve)?;
+    stage.approve("owner", &selection)?;
     std::fs::remove_file(&out)?;
     stage.run("owner", &open)?;
     assert_eq!(std::fs::read_to_string(&out)?, RESULT);
 
-    stage.run("hospital", &["result", "reject", CONTRACT, &rejected, "--reason", REASON])?;
+    stage.run("hospital", &["review", CONTRACT, &rejected, "--reject", "--reason", REASON])?;
     let two = stage.path("two.enc");
     let other = stage.path("other.csv");
     stage.expect_refusal(
@@ -185,13 +194,12 @@ fn d44_check_first_reviewer(stage: &ResultsFixture, room: &Sidecar) -> Result<()
     stage.run("hospital", &extend)?;
     let shown = stage.run("owner", &["proposal", "show", CONTRACT])?;
     assert!(shown.contains("firstReviewers"), "{shown}");
-    stage.run("owner", &["proposal", "vote", CONTRACT, "--accept"])?;
+    stage.approve("owner", &[])?;
     let id = stage.submit(room, "three.enc")?;
     let file = stage.path("three.enc");
     let out = stage.path("three.csv");
-    stage.run("owner", &["result", "review", CONTRACT, &id, &file, "--to", &out])?;
+    stage.approve("owner", &[&id, "--file", &file, "--to", &out])?;
     assert_eq!(std::fs::read_to_string(&out)?, RESULT);
-    stage.run("owner", &["result", "approve", CONTRACT, &id])?;
 
     // Use different text from the sealed contract, because the sealed text must not appear anywhere else.
     let text = stage.write("both.txt", "the parties review the results of each other")?;

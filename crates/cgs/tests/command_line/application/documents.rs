@@ -15,11 +15,10 @@ fn documents_follow_contract_workflow() {
     let conflict =
         person.run_line(&format!("document update terms --file terms.json --version {version}")).expect_exit(5);
     assert!(conflict.contains("cgs document update terms"), "{conflict}");
-    person.run_line("document vote terms --accept").expect_exit(1);
+    assert_eq!(person.run_json("review trial"), json!([]));
     person.run_line(&format!("document propose terms --version {version}")).expect_exit(5);
     person.run_json("document propose terms");
-    let voted = person.run_json("document vote terms --accept");
-    assert_eq!(voted["proposal"]["proposalState"], "Accepted");
+    person.approve("trial").expect_exit(0);
     let shown = person.run_line("document show terms --to out.json").expect_exit(0);
     assert!(shown.contains("Accepted") && shown.contains("member0:"), "{shown}");
     assert_eq!(fs::read_to_string(person.directory.join("out.json")).unwrap(), "{\n  \"price\": 2\n}\n");
@@ -48,24 +47,11 @@ fn user_documents_have_their_own_approvers() {
     assert_eq!(person.run_json("user-document propose sales")["state"], "Open");
     assert_eq!(person.run_json("user-document withdraw sales")["state"], "Withdrawn");
     person.run_json("user-document propose sales");
-    assert_eq!(person.run_json("user-document vote sales --accept")["state"], "Accepted");
+    let voted = person.approve("trial sales").expect_exit(0);
+    assert!(voted.contains("\"rows\": 1") && voted.contains("is accepted"), "{voted}");
     assert!(person.run_line("user-document show sales").expect_exit(0).contains("member0:     yes (signed)"));
     let accepted = person.run_json("user-document show sales");
     assert_eq!(accepted["signedBy"], json!([accepted["finalVotes"][0]["approverId"]]));
     person.run_line("consent withdraw trial --document sales").expect_exit(0);
     assert_eq!(person.run_json("consent show trial --document sales")["consent"], false);
-}
-
-#[test]
-#[ignore = "slow"]
-fn user_document_vote_repeats_the_content_only_with_verbose() {
-    let (_scratch, _node, person) = with_contract();
-    person.write("sales.json", &json!({"rows": 1}));
-    for (id, option) in [("brief", ""), ("full", " --verbose")] {
-        person.run_json(&format!("user-document create {id} --contract trial --file sales.json --approver member0"));
-        person.run_json(&format!("user-document propose {id}"));
-        let said = person.run_line(&format!("user-document vote {id} --accept{option}")).expect_exit(0);
-        assert!(said.contains(&format!("voting on {id}")), "{said}");
-        assert_eq!(said.contains("\"rows\": 1"), !option.is_empty(), "{said}");
-    }
 }

@@ -85,7 +85,7 @@ fn policy_review_reports_each_problem_once() {
     let (_scratch, _node, person) = with_contract();
     let proposed = person.run_json(&format!("policy propose trial --host-data {ALLOW_ALL}"));
     let id = proposed["proposal"]["proposalId"].as_str().unwrap();
-    for line in [format!("proposal show {id}"), format!("proposal vote {id} --accept")] {
+    for line in [format!("proposal show {id}"), format!("review {id}")] {
         let said = person.run_line(&line).expect_exit(0);
         for problem in ["allow-all container policy", "trial has no deployment template"] {
             assert_eq!(said.matches(problem).count(), 1, "{line}: {said}");

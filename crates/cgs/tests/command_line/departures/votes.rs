@@ -49,9 +49,8 @@ fn propose(person: &TestUser, line: &str) -> String {
 /// Reads a proposal and votes for it, accepting `risk` unless it is empty. Returns the output.
 #[track_caller]
 fn vote(person: &TestUser, id: &str, risk: &str, exit: i32) -> String {
-    person.run_line(&format!("proposal show {id}")).expect_exit(0);
-    let line = format!("proposal vote {id} --accept {risk}");
-    person.run_line(line.trim_end()).expect_exit(exit)
+    let options = if risk.is_empty() { String::new() } else { format!("--accept {risk}") };
+    person.approve_with(id, &options).expect_exit(exit)
 }
 
 #[track_caller]
@@ -118,7 +117,7 @@ fn custom_rules_need_acceptance_in_votes_and_in_later_deposits() {
         let id = propose(&founder, &format!("{line} --vote"));
         vote(&birch, &id, "", 13);
         vote(&birch, &id, "sole-decryptor", 13);
-        let opposed = birch.run_line(&format!("proposal vote {id} --reject")).expect_exit(0);
+        let opposed = birch.run_line(&format!("review {id} --reject")).expect_exit(0);
         assert_contains(&opposed, &["is Open; everyone has voted, but birch voted against it"]);
         birch.run_line(DEPOSIT).expect_exit(0);
         founder.run_json(&format!("proposal withdraw {id}"));

@@ -71,6 +71,14 @@ found() {
     cgs service open
 }
 
+# Approves each proposal that waits for the current actor.
+approve_proposals() {
+    local id
+    for id in $(command cgs status --output json | sed -n 's/.*"cgs .*proposal show \([0-9a-f]*\)".*/\1/p' | sort -u); do
+        command cgs review "$id" --approve --digest "$(command cgs review "$id" | sed -n 's/^to reject: .* --digest //p; s/^to approve: .* --digest //p')"
+    done
+}
+
 # join NAME SPONSOR OTHERS...: the sponsor adds a member, and the others vote for it.
 join() {
     local name=$1 sponsor=$2 other
@@ -81,7 +89,7 @@ join() {
     cgs member add "$name" --cert "${name}_cert.pem" --encryption-key "${name}_enc_pubk.pem" --vote
     for other in "$@"; do
         as "$other"
-        cgs proposal vote --accept
+        approve_proposals
     done
     as "$sponsor"
     cgs member invite "$name" --file "for-$name.json"
@@ -97,8 +105,7 @@ agree() {
     local name
     for name in "$@"; do
         as "$name"
-        cgs proposal show > /dev/null
-        cgs proposal vote --accept
+        approve_proposals
     done
 }
 
@@ -120,7 +127,7 @@ others_vote() (
         [ "$person" != "$speaker" ] || continue
         as "${person##*/}"
         if command cgs proposal show > /dev/null 2>&1; then
-            command cgs proposal vote --accept
+            approve_proposals
         fi
     done
 )

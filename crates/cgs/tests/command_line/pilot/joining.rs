@@ -168,7 +168,7 @@ fn joining_resumes_and_later_members_wait_for_the_vote() {
     assert_eq!(waiting["openProposals"][0]["waitingFor"], json!(["ada"]));
     helio.expect(&invite, 0, "run this command again");
     helio.expect("member invite birch --file birch.json", 1, "still open");
-    ada.expect("proposal vote --accept", 0, "could be decrypted without you by");
+    assert!(ada.approve("").expect_exit(0).contains("could be decrypted without you by"));
     helio.run_json("member invite birch.pem");
     helio.send("birch-invitation.json", &birch);
     let join = format!("join birch-invitation.json {options}");

@@ -20,7 +20,7 @@ fn spare_key_is_saved_in_the_folder_that_the_member_chooses() {
     let said = helio.answer(&format!("cgs {}", create_command()), &answers).expect_exit(0);
     assert_eq!(said.matches("enter an existing folder").count(), 2, "{said}");
     assert!(!helio.profiles.join(".keys/helio_spare_privk.pem").exists());
-    assert_eq!(helio.run_json("inbox"), json!([]));
+    assert_eq!(helio.inbox(), json!([]));
     helio.run_json("member renew --spare-key usb/helio_spare_privk.pem");
 }
 
@@ -32,11 +32,9 @@ fn spare_key_in_the_profile_is_a_task_until_it_has_moved() {
     let status = helio.run_json("status");
     assert_eq!((&status["inbox"][0]["kind"], &status["settled"]), (&json!("spareKeyInProfile"), &json!(false)));
     let file = status["inbox"][0]["id"].as_str().unwrap();
-    for command in ["status", "inbox"] {
-        helio.expect(command, 0, &format!("Move {file} to offline storage"));
-    }
+    helio.expect("status", 0, &format!("Move {file} to offline storage"));
     fs::rename(helio.directory.join(file), helio.directory.join("spare.pem")).unwrap();
-    assert_eq!(helio.run_json("inbox"), json!([]));
+    assert_eq!(helio.inbox(), json!([]));
 }
 
 #[test]

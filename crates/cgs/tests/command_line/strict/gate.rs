@@ -260,7 +260,7 @@ fn d126_vote_and_contract_name_the_member_that_reads_first() {
     succeed(&consortium.founder, &[create, "contract propose study --vote"]);
     // Birch has accepted a host without a TEE, which implies this risk (D169).
     assert!(!consortium.birch.run_line("proposal show study").expect_exit(0).contains("hosts the nodes"));
-    for line in ["proposal show study", "contract vote study --accept", "contract show study"] {
+    for line in ["proposal show study", "review study", "contract show study"] {
         let said = consortium.birch.run_line(&format!("{line} --verbose")).expect_exit(0);
         assert!(said.contains("If member0 hosts the nodes"), "{line}: {said}");
     }

@@ -246,7 +246,7 @@ fn stale_key_stops_every_interface_and_is_in_the_inbox() {
     founder.online("me", async |service| service.generate_authority_key("study").await);
     consortium.join("");
     consortium.show_study();
-    let inbox = consortium.birch.run_line("inbox").expect_exit(0);
+    let inbox = consortium.birch.run_line("status --verbose").expect_exit(0);
     assert!(inbox.contains("replace: the CA key of contract study"), "{inbox}");
     assert!(inbox.contains("cgs ca rotate study --compromised"), "{inbox}");
     consortium.assert_only_acceptance_passes(STUDY_DEPOSITS, "sole-decryptor", "Stale key");

@@ -42,7 +42,7 @@ fn member_joins_only_after_a_passed_verification_and_then_deposits() {
         .unwrap();
     let said = birch.run_line("policy propose study --file claims.json --vote").expect_exit(0);
     assert!(said.contains("does not require fresh evidence"), "{said}");
-    succeed(founder, &["proposal show", "proposal vote --accept"]);
+    founder.approve("").expect_exit(0);
     succeed(birch, &["secret put study key --file text.json"]);
     let said = birch.run_line(VERIFY).expect_exit(0);
     let deposit = said.lines().find(|line| line.contains("deposits"));
@@ -79,12 +79,12 @@ fn missing_recovery_key_is_confirmed_by_a_later_acknowledgement() {
     succeed(birch, &[VERIFY]);
     assert_eq!(birch.run_json("member activate")["recoveryKey"], "unconfirmed");
     succeed(birch, &[VERIFY]);
-    let inbox = birch.run_json("inbox");
+    let inbox = birch.inbox();
     assert_eq!(inbox[0]["kind"], "recoveryKey", "{inbox:#}");
     assert!(inbox[0]["next"].to_string().contains("service acknowledge"), "{inbox:#}");
     let acknowledged = birch.run_json("service acknowledge --encryption-key safe.pem");
     assert_eq!(acknowledged["recoveryKey"], "confirmed");
-    assert_eq!(birch.run_json("inbox"), serde_json::json!([]));
+    assert_eq!(birch.inbox(), serde_json::json!([]));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn require_all_shares_binds_later_activations() {
     succeed(birch, &[VERIFY, "member activate --require-all-shares"]);
     write_keys("cedar", &founder.directory);
     succeed(founder, &["member add cedar --cert cedar_cert.pem --vote"]);
-    succeed(birch, &["proposal show", "proposal vote --accept"]);
+    birch.approve("").expect_exit(0);
     founder.welcome("cedar");
     let service = founder.online("me", async |service| service.service_info().await);
     assert_eq!(service.configuration.recovery_threshold, 3);

@@ -36,10 +36,7 @@ fn d86_proposal_is_rejected_by_another_service() {
 fn web_ui_warns_of_a_policy_without_a_nonce() {
     let (_scratch, _node, me) = open_service();
     me.write("trial.json", &json!({"purpose": "trial"}));
-    succeed(
-        &me,
-        &["contract create trial --file trial.json", "contract propose trial", "contract vote trial --accept"],
-    );
+    succeed(&me, &["contract create trial --file trial.json", "contract propose trial --vote"]);
     let policy = json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]}).to_string();
     with_web_ui(&me, &["--profile", "me"], |address| {
         let browser = Browser::open(address);

@@ -196,14 +196,33 @@ impl TestUser {
         assert_eq!(decided["proposal"]["proposalState"], "Accepted", "{line}: {decided:#}");
     }
 
+    /// Reviews the only item that `selection` selects, and approves it by its digest. The output of the approval follows
+    /// what was shown.
+    #[track_caller]
+    pub fn approve(&self, selection: &str) -> CommandOutput {
+        self.approve_with(selection, "")
+    }
+
+    /// Like [`Self::approve`], with further `options` for the approval.
+    #[track_caller]
+    pub fn approve_with(&self, selection: &str, options: &str) -> CommandOutput {
+        let shown = self.run_line(&format!("review {selection}")).expect_exit(0);
+        let approved = self.run_line(&format!("{} {options}", approval(&shown).join(" ")));
+        CommandOutput { out: shown + &approved.out, ..approved }
+    }
+
+    /// Returns the items that `cgs status` lists.
+    #[track_caller]
+    pub fn inbox(&self) -> Value {
+        self.run_json("status")["inbox"].take()
+    }
+
     /// Proposes a contract, and has this user and `other` review and accept it.
     #[track_caller]
     pub fn decide_with(&self, other: &Self, contract: &str) {
-        for person in [self, other] {
-            person.run_line(&format!("contract show {contract}")).expect_exit(0);
-        }
+        self.run_line(&format!("contract show {contract}")).expect_exit(0);
         self.run_line(&format!("contract propose {contract} --vote")).expect_exit(0);
-        other.run_line(&format!("contract vote {contract} --accept")).expect_exit(0);
+        other.approve(contract).expect_exit(0);
     }
 
     /// Adds and activates a new member, and returns its test user.

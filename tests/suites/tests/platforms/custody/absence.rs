@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use suites::{API_VERSION, Result, action};
+use test_support::review::approval;
 
 use super::anchors::{assert_refused, assert_released};
 use super::handover::{CLEAN_ROOM, deposit_for_parties};
@@ -54,8 +55,7 @@ fn d148_absent_member_blocks_only_its_own_secrets_contracts_and_votes() -> Resul
             proposals.unwrap().to_string().contains(r#""Open""#)
         };
         for member in 0..2 {
-            strict.member(member, &["proposal", "show"])?;
-            strict.member(member, &["proposal", "vote", "--accept"])?;
+            strict.member(member, &approval(&strict.member(member, &["review"])?))?;
         }
         assert!(is_open().await);
         strict.member(2, &CONFIRM)?;

@@ -47,10 +47,10 @@ fn d150_three_members_upgrade_three_nodes_despite_an_election() -> Result<()> {
         strict.trust_only(&[OLD])?;
         let _outsider = start_waiting(&mut strict, UNTRUSTED)?;
         let mut nodes = (0..3).map(|_| start_waiting(&mut strict, NEW)).collect::<Result<Vec<_>>>()?;
-        assert!(!strict.member(1, &["inbox"])?.contains("upgrade"));
+        assert!(!strict.member(1, &["status"])?.contains("upgrade"));
 
         assert!(approve(&strict, 0, &[])?.contains("still waits for"));
-        assert_eq!(strict.member(1, &["inbox"])?.matches("an upgrade of the service").count(), 1);
+        assert_eq!(strict.member(1, &["status"])?.matches("an upgrade of the service").count(), 1);
         assert!(strict.member(0, &["status"])?.contains("to approve the upgrade"));
         let untrusted = strict.member(1, &["review"])?;
         assert!(untrusted.contains("--image") && !untrusted.contains("to approve:"), "{untrusted}");

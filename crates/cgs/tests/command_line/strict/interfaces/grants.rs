@@ -164,11 +164,7 @@ fn profile_records_a_bare_key_however_it_was_stored() {
         let profiles = client::Profiles::in_directory(site.owner.profiles.clone());
         profiles.has_deposited_key("me", &fs::read_to_string(site.path(file)).unwrap()).unwrap()
     };
-    for line in [
-        "data keygen web.key",
-        "data keygen put.key",
-        "secret put first put --file put.key --base64",
-    ] {
+    for line in ["data keygen web.key", "data keygen put.key", "secret put first put --file put.key --base64"] {
         site.owner.run_line(line).expect_exit(0);
     }
     assert!(is_held("put.key"));

@@ -1,4 +1,4 @@
-//! Types a pilot with a custom workload, in the commands that `cgs review` and the presets have superseded. The tutorial
+//! Types a pilot with a custom workload, whose contract uses no preset. The tutorial
 //! itself is typed by `tests/packages/test_pilot.py`.
 //!
 //! Every typed command counts, and so does the workload's call of cgs. A file counts when it is copied between two
@@ -60,7 +60,7 @@ impl Pilot {
                 let is_data = command.contains("--data-dir")
                     && Path::new(&file).extension().is_some_and(|ending| ending == "age");
                 // A result's name is also the name of a file on the provider's machine.
-                let is_argument = !command.starts_with("cgs result") && command.split(' ').any(|word| word == file);
+                let is_argument = !command.contains("count.txt") && command.split(' ').any(|word| word == file);
                 if is_data || is_argument {
                     sender.send(&file, &self.homes[who]);
                     self.files += 1;
@@ -75,8 +75,7 @@ impl Pilot {
         let answers = match words[1..] {
             ["member", "invite", ..] => words[3..].iter().map(|file| self.codes[*file].as_str()).collect(),
             ["join", first, ..] if first != "--name" => vec!["y", "y", ""],
-            ["contract", "vote", ..] => vec!["accept"],
-            ["result", "review", ..] => vec!["approve"],
+            ["review", ..] => vec!["approve"],
             _ => Vec::new(),
         };
         let said = self.homes[who].answer(command, &answers).expect_exit(0);
@@ -96,7 +95,7 @@ impl Pilot {
 }
 
 fn page() -> String {
-    include_str!("earlier_forms.txt").to_owned()
+    include_str!("own_workload.txt").to_owned()
 }
 
 #[test]
@@ -106,12 +105,12 @@ fn pilot_takes_20_commands_6_files_and_4_waits() {
     let Pilot { commands, files, waits, .. } = pilot;
     assert!(commands <= 20 && files <= 6 && waits <= 4, "{commands} commands, {files} files, {waits} waits");
     pilot.expect("join ada-invitation.json", &pilot.codes["birch.pem"]);
-    pilot.expect("contract vote", "Only that count leaves the clean room.");
-    pilot.expect("contract vote", "has no TEE, and can read the data");
-    pilot.expect("contract vote", "waiting for birch to join and vote");
-    pilot.expect("result review", "patients in both data sets: 2");
+    pilot.expect("review pilot", "Only that count leaves the clean room.");
+    pilot.expect("review pilot", "has no TEE, and can read the data");
+    pilot.expect("review pilot", "waiting for birch to join and vote");
+    pilot.expect("review pilot count.txt", "patients in both data sets: 2");
     pilot.expect("result open", "patients in both data sets: 2");
-    pilot.expect("result review", "recipients also see the name: count.txt");
+    pilot.expect("review pilot count.txt", "recipients also see the name: count.txt");
     pilot.expect("audit report", "no inconsistencies found");
     let run = "room run pilot --trusted-host-key operator.key --data-dir . -- true";
     pilot.homes[PROVIDER].expect(run, 13, "✗ consent");
@@ -138,14 +137,12 @@ fn inline_result_is_withheld_until_approved_and_can_be_rejected() {
     helio.expect(&format!("result open pilot {id}"), 2, "you cannot read");
     assert!(!helio.run_json(&format!("result show pilot {id}")).to_string().contains("patients"));
     ada.expect("result open pilot count.txt", 1, "still pending");
-    ada.expect("result approve pilot count.txt", 1, "you have not reviewed");
-    let review = "cgs result review pilot count.txt";
+    let review = "cgs review pilot count.txt";
     let postponed = ada.answer(review, &["no"]).expect_exit(0);
     assert!(postponed.contains("neither approve nor reject"), "{postponed}");
-    ada.answer(review, &["reject", ""]).expect_exit(1);
     ada.expect("result show pilot count.txt", 0, "Pending, 0 of 2");
-    let approved = ada.run_json("result review pilot count.txt --approve --to copy.txt");
-    assert_eq!(approved["approvals"].as_array().unwrap().len(), 1);
+    ada.approve("pilot count.txt --to copy.txt").expect_exit(0);
+    ada.expect("result show pilot count.txt", 0, "Pending, 1 of 2");
     assert_eq!(ada.paste("cat copy.txt").out, "patients in both data sets: 2\n");
     birch.answer(review, &["reject", "too few"]).expect_exit(0);
     helio.expect(&format!("result open pilot {id}"), 1, "Rejected");
@@ -154,18 +151,14 @@ fn inline_result_is_withheld_until_approved_and_can_be_rejected() {
 
 #[test]
 #[ignore = "slow"]
-fn vote_on_contract_with_policy_requires_reading_both() {
+fn approval_of_a_contract_covers_its_policy() {
     let page = page();
-    let pilot = Pilot::follow(page.split_once("cgs contract vote pilot\n").unwrap().0);
+    let pilot = Pilot::follow(page.split_once("cgs review pilot\n").unwrap().0);
     let ada = &pilot.homes["ada"];
-    ada.expect("contract vote pilot", 2, "--accept or --reject");
-    ada.run_line("contract show pilot").expect_exit(0);
-    ada.expect("contract vote pilot --accept", 1, "cgs proposal show");
-    assert!(ada.answer("cgs contract vote pilot", &[""]).expect_exit(0).contains("you have not voted"));
-    ada.answer("cgs contract vote pilot", &["reject"]).expect_exit(0);
+    let digest = ada.run_json("review pilot")[0]["digest"].as_str().unwrap().to_owned();
+    ada.answer("cgs review pilot", &["reject", ""]).expect_exit(0);
     assert_eq!(ada.run_json("contract show pilot")["state"], "Draft");
     pilot.homes[PROVIDER].run_json("contract propose pilot --trusted-host operator.key.pub --operator Other");
-    ada.expect("contract vote pilot --accept", 1, "cgs proposal show");
-    ada.run_line("proposal show pilot").expect_exit(0);
-    ada.run_line("contract vote pilot --accept").expect_exit(0);
+    ada.expect(&format!("review pilot --approve --digest {digest}"), 5, "does not have this digest");
+    assert!(ada.approve("pilot").expect_exit(0).contains("Other"));
 }
