@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from approvals import approval
 import json
 import os
 import shutil
@@ -20,6 +19,7 @@ from typing import Any
 from playwright.sync_api import Browser, sync_playwright
 
 import servers
+from approvals import approval
 from ports import free_port
 from servers import Server, binary, start_node
 from watchdog import watched

@@ -46,7 +46,11 @@ def write(consortium: Consortium) -> None:
         helio("document", "create", f"d-{name}"[:128], "--contract", name, "--file", content)
         helio("document", "propose", f"d-{name}"[:128])
         helio("contract", "propose", name)
-        consortium.approve("birch", json.loads(consortium.cgs("birch", "contract", "show", name, "--output", "json"))["proposalId"], reason=TEXT)
+        consortium.approve(
+            "birch",
+            json.loads(consortium.cgs("birch", "contract", "show", name, "--output", "json"))["proposalId"],
+            reason=TEXT,
+        )
     helio("contract", "create", "a-draft", "--allow-unreviewed", "--file", text)
     consortium.cgs("birch", "document", "create", "a-draft", "--contract", "a-draft", "--file", data)
     helio("user-document", "create", "a-set", "--contract", CONTRACT, "--file", data, "--approver", "Ada Hospital")

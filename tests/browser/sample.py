@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from approvals import approval
 import os
 import re
 from collections.abc import Iterator
@@ -11,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from unittest.mock import patch
 
+from approvals import approval
 from harness import cgs, running, scratch
 from ports import free_port
 from servers import REPOSITORY, target

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from approvals import approval
 import base64
 import json
 import shutil
@@ -18,6 +17,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from approvals import approval
 from client import Client, Event, History, Identity
 from clocks import Clock
 from network import Network

@@ -1,6 +1,5 @@
 """The training example runs in the job runner's image, against a service in the node image."""
 
-from approvals import approval
 import hashlib
 import json
 import shutil
@@ -10,6 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from approvals import approval
 from machines import REPOSITORY, SECONDS, Guest, Service, build_room_disk, manifest
 
 EXAMPLES = REPOSITORY / "examples/jobs"

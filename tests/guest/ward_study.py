@@ -1,11 +1,11 @@
 """A contract whose clean room counts patients by ward."""
 
-from approvals import approval
 import json
 from pathlib import Path
 
 import pytest
 
+from approvals import approval
 from machines import Guest, Service, build_room_disk, manifest
 
 PEOPLE = 600

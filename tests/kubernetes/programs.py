@@ -1,12 +1,13 @@
 """Runs programs and waits for their effects."""
 
-from approvals import approval
 import json
 import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
+
+from approvals import approval
 
 T = TypeVar("T")
 

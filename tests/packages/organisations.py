@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from approvals import approval
 import json
 import os
 import pty
@@ -18,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import tools
+from approvals import approval
 from ports import free_port
 from servers import Server, wait_until
 

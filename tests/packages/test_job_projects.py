@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from approvals import approval
 import hashlib
 import json
 import os
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import tools
+from approvals import approval
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from approvals import approval
 import csv
 import json
 import os
@@ -20,6 +19,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import tools
+from approvals import approval
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from approvals import approval
 import json
 import os
 import pty
@@ -18,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import pytest
 
 import tools
+from approvals import approval
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

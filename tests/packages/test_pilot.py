@@ -27,7 +27,6 @@ QUESTION = "deliver through the service's machine?"
 DELIVERED = "delivered through the service's machine"
 
 
-
 @dataclass
 class Reader:
     """Follows the page section by section."""

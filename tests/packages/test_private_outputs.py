@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from approvals import approval
 import json
 import os
 import signal
@@ -13,6 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import tools
+from approvals import approval
 from test_jobs import CONFLICT, FAILED, NOT_AS_EXPECTED, REFUSED, Consortium, paused_script, wait_for
 
 if TYPE_CHECKING:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from approvals import approval
 import fcntl
 import hashlib
 import json
@@ -17,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from approvals import approval
 from ports import free_port
 
 if TYPE_CHECKING:

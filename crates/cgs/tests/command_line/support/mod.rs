@@ -32,7 +32,7 @@ use client::{
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::{node::NodeProcess, risks::suggested_options};
+use test_support::{node::NodeProcess, review::approval, risks::suggested_options};
 
 pub const CGS: &str = env!("CARGO_BIN_EXE_cgs");
 /// Replaces the system's root certificates, which a minimal system lacks. No test server has this certificate.
