@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use attestation::simulated::{self, Gpu, NitroMachine, TdxMachine, TokenIssuer};
-use attestation::{Document, EvidenceKind, ParsedEvidence, Trail, Verifier, VerifierToken, quote_nonce_of};
+use attestation::{Caci, EvidenceKind, ParsedEvidence, Trail, Verifier, VerifierToken, quote_nonce_of};
 use serde_json::json;
 use suites::Result;
 
@@ -18,13 +18,11 @@ const CASE_DURATION: Duration = Duration::from_secs(2);
 /// platforms.
 pub fn measure() -> Result<Rows> {
     let container = read("caci/encryption/attestation.json")?;
-    let mut alone = container.clone();
-    if let Document::Caci(evidence) = &mut alone {
-        evidence.uvm_endorsements = None;
-    }
-    let mut genuine = vec![
-        ("Azure container (`snp-caci`) with a UVM endorsement", container),
-        ("Azure container without a UVM endorsement", alone),
+    let container: Caci = container.downcast().ok_or("not the evidence of a container")?;
+    let alone = Caci { uvm_endorsements: None, ..container.clone() };
+    let mut genuine: Vec<(&str, Box<dyn ParsedEvidence>)> = vec![
+        ("Azure container (`snp-caci`) with a UVM endorsement", Box::new(container)),
+        ("Azure container without a UVM endorsement", Box::new(alone)),
     ];
     let machine = "cvm/encryption/attestation.json";
     if outside_samples::evidence(machine).exists() {
@@ -33,7 +31,7 @@ pub fn measure() -> Result<Rows> {
         eprintln!("skipped the Azure VM, which needs $CGS_SAMPLES/attestation/{machine}");
     }
     let genuine = genuine.into_iter().map(|(name, document)| {
-        let evidence = document.evidence();
+        let evidence = &*document;
         Ok(format!("| {name} | {:.0}/s | {:.0}/s |", measure_rate(0, evidence)?, measure_rate(1, evidence)?))
     });
     // These kinds have nothing to cache.
@@ -71,9 +69,9 @@ fn simulate_evidence() -> Result<Vec<(&'static str, Box<dyn ParsedEvidence>)>> {
     ])
 }
 
-fn read(name: &str) -> Result<Document> {
+fn read(name: &str) -> Result<Box<dyn ParsedEvidence>> {
     let file = outside_samples::evidence(name);
-    Ok(Document::from_json(&std::fs::read(file)?)?)
+    Ok(EvidenceKind::parse_any(&std::fs::read(file)?)?)
 }
 
 /// Returns the verifications per second with a cache that holds `capacity` certificate chains and endorsements.

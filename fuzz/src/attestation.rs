@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, fs, sync::LazyLock};
 
-use attestation::{Caci, Claims, Cvm, Document, Rejection, Trail, Verifier};
+use attestation::{Caci, Claims, Cvm, EvidenceKind, ParsedEvidence, Rejection, Trail, Verifier};
 
 pub mod chain;
 pub mod did;
@@ -18,9 +18,7 @@ const MAX_REJECTION_BYTES: usize = 4000;
 
 /// Genuine evidence from a confidential container, with and without its UVM endorsement.
 static CONTAINER: LazyLock<[Caci; 2]> = LazyLock::new(|| {
-    let Document::Caci(endorsed) = document("caci/encryption/attestation.json") else {
-        panic!("not the evidence of a container");
-    };
+    let endorsed: Caci = document("caci/encryption/attestation.json").downcast().expect("the evidence of a container");
     let bare = Caci { uvm_endorsements: None, ..endorsed.clone() };
     [endorsed, bare]
 });
@@ -28,11 +26,8 @@ static CONTAINER: LazyLock<[Caci; 2]> = LazyLock::new(|| {
 /// Evidence from a simulated confidential VM.
 static MACHINE: LazyLock<Cvm> = LazyLock::new(|| {
     let document = document("simulated/cvm/encryption/attestation.json");
-    verify(&document).expect("simulated evidence verifies only in builds with debug assertions");
-    match document {
-        Document::Cvm(evidence) => evidence,
-        other => panic!("{other:?}"),
-    }
+    verify(&*document).expect("simulated evidence verifies only in builds with debug assertions");
+    document.downcast().expect("the evidence of a VM")
 });
 
 thread_local! {
@@ -45,8 +40,8 @@ fn file(name: &str) -> Vec<u8> {
     fs::read(&data).unwrap_or_else(|why| panic!("{}: {why}", data.display()))
 }
 
-fn document(name: &str) -> Document {
-    Document::from_json(&file(name)).expect("genuine evidence")
+fn document(name: &str) -> Box<dyn ParsedEvidence> {
+    EvidenceKind::parse_any(&file(name)).expect("genuine evidence")
 }
 
 fn container_evidence() -> &'static Caci {
@@ -62,7 +57,7 @@ fn cvm_evidence() -> &'static Cvm {
 }
 
 /// Verifies evidence and returns its claims, or `None` if it is rejected.
-fn verify(document: &Document) -> Option<Claims> {
+fn verify(document: &dyn ParsedEvidence) -> Option<Claims> {
     let mut trail = Trail::new();
     let verified = VERIFIER.with_borrow_mut(|verifier| verifier.verify(document, &mut trail));
     let announced = document.checks();

@@ -191,18 +191,20 @@ impl Inner {
             if identity.is_caller_of(&workspace) && target.map_or(Ok(false), |target| target.is_service_of(link))? {
                 return Ok(());
             }
-            let subject = match &self.profile {
-                Some(profile) => format!("This agent uses the profile {profile}"),
-                None => "This agent already has a service".to_owned(),
-            };
-            return Err(Failure::text(format!(
-                "{subject}, so it cannot be configured with another identity or service. Start another agent without \
-                 --profile and with its own --directory instead."
-            )));
+            return Err(self.already_configured());
         }
-        let (service, discovery) = match target {
-            None => (None, None),
-            Some(mut target) => {
+        // After a reboot, the key can be unreadable, but the stored service is still the agent's.
+        let kept = self.home.workspace()?.and_then(|stored| Some((stored.service?, stored.discovery)));
+        if let Some((name, discovery)) = &kept {
+            let link = ServiceLink::new(&self.home.services(), name, Owner::Agent, discovery.clone())?;
+            if !target.as_ref().map_or(Ok(false), |target| target.is_service_of(&link))? {
+                return Err(self.already_configured());
+            }
+        }
+        let (service, discovery) = match (kept, target) {
+            (Some((name, discovery)), _) => (Some(name), discovery),
+            (None, None) => (None, None),
+            (None, Some(mut target)) => {
                 if let Some(discovery) = &target.discovery {
                     // Discover the service's current certificate before choosing its profile. The profile name depends
                     // on the certificate, and a service that was set up again at the same URL has a different
@@ -247,6 +249,17 @@ impl Inner {
             }
             ParsedIdentity::Keys(keys) => Ok(stored(self.store_identity(*keys).await?, None)),
         }
+    }
+
+    fn already_configured(&self) -> Failure {
+        let subject = match &self.profile {
+            Some(profile) => format!("This agent uses the profile {profile}"),
+            None => "This agent already has a service".to_owned(),
+        };
+        Failure::text(format!(
+            "{subject}, so it cannot be configured with another identity or service. Start another agent without \
+             --profile and with its own --directory instead."
+        ))
     }
 
     /// Writes the member's certificate and encrypted key to the agent's directory.

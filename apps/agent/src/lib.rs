@@ -6,7 +6,7 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let agent = Agent::open(Settings::new("agent".into())).await?;
 //! let listener = tokio::net::TcpListener::bind("127.0.0.1:8290").await?;
-//! agent::serve(listener, agent, std::future::pending()).await?;
+//! agent::serve(listener, agent, axum::Router::new(), std::future::pending()).await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -15,7 +15,7 @@
 //! uploaded key is stored encrypted. Local programs need no token, while requests from other websites and other
 //! machines are rejected.
 //!
-//! [`serve_with_pages`] additionally serves a web UI from another crate, which shares the agent's [`Session`].
+//! [`serve`] can also serve a web UI from another crate, which shares the agent's [`Session`].
 //! [`login_link`] creates a login link for one browser, which a [web-UI-only](Settings::for_pages_only) agent
 //! requires.
 //!
@@ -75,7 +75,7 @@ pub use onboarding::MemberKey;
 pub use pages::{item_page, news_page};
 pub use random_id::random_id;
 pub use reply::Failure;
-pub use server::{serve, serve_with_pages};
+pub use server::serve;
 pub use upstream::{Session, SigningGuard};
 pub use watcher::{
     chat::WebhookFormat,

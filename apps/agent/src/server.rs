@@ -56,19 +56,13 @@ struct Server {
 /// Serves the API and monitors the service until `stop` completes. Then finishes in-flight requests and saves the
 /// pinned receipts.
 ///
-/// # Errors
-/// Fails if the listener is reachable from other machines and the agent has no token.
-pub async fn serve(listener: TcpListener, agent: Agent, stop: impl Future<Output = ()>) -> io::Result<()> {
-    serve_with_pages(listener, agent, Router::new(), stop).await
-}
-
-/// Like [`serve`], but also serves a web UI. `pages` receives the accepted requests for `/`, `/ui` and every path under
+/// `pages` receives the accepted requests for `/`, `/ui` and every path under
 /// `/ui`. If the agent requires a signed-in browser, other browsers can reach only `/ui/static/`, and are shown
 /// `/ui/static/locked` for everything else.
 ///
 /// # Errors
-/// See [`serve`].
-pub async fn serve_with_pages(
+/// Fails if the listener is reachable from other machines and the agent has no token.
+pub async fn serve(
     listener: TcpListener,
     agent: Agent,
     pages: Router,

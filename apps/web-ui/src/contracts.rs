@@ -252,7 +252,7 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
             Some("ContractEnded") => Some("Ended".to_owned()),
             Some(_) => Some("Suspended".to_owned()),
         };
-        status.terms.as_ref().map(TermsDocument::from)
+        status.terms.clone()
     } else {
         let now = TextKind::Contract.read(service, id).await?;
         let readings = visit.read_state(now.draft());

@@ -7,7 +7,7 @@
 //! let agent = Agent::open(Settings::new("agent".into())).await?;
 //! let listener = tokio::net::TcpListener::bind("127.0.0.1:8290").await?;
 //! let pages = web_ui::pages(agent.clone())?;
-//! agent::serve_with_pages(listener, agent, pages, std::future::pending()).await?;
+//! agent::serve(listener, agent, pages, std::future::pending()).await?;
 //! # Ok(())
 //! # }
 //! ```
@@ -120,7 +120,7 @@ use crate::{
     user::{headline_end, headline_start, is_approval, may, permission_note, permission_placeholder},
 };
 
-/// Returns the web UI's router for [`agent::serve_with_pages`], without optional tools such as audit reports.
+/// Returns the web UI's router for [`agent::serve`], without optional tools such as audit reports.
 ///
 /// # Errors
 /// Fails if the system's random number generator is unavailable.

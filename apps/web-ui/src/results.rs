@@ -139,9 +139,7 @@ async fn poll_rows(
 /// Returns the part of the contract's terms that covers results, or `None` if there is no such part.
 async fn result_terms(view: ContractContext<'_>) -> Result<Option<ResultTerms>> {
     let status = workflows::if_found(view.service().contract_terms(view.contract).await)?;
-    let terms = status
-        .and_then(|status| status.terms.as_ref().map(TermsDocument::from))
-        .filter(|terms| terms.contains(key::RESULTS));
+    let terms = status.and_then(|status| status.terms.clone()).filter(|terms| terms.contains(key::RESULTS));
     Ok(terms.map(|terms| terms.known.results.unwrap_or_default()))
 }
 

@@ -64,7 +64,7 @@ pub(crate) fn facts(
     privacy_budgets: &[&str],
     names: &Names,
 ) -> Vec<Fact> {
-    let in_force = status.and_then(|status| status.terms.as_ref().map(TermsDocument::from));
+    let in_force = status.and_then(|status| status.terms.clone());
     let read = in_force.or_else(|| match terms {
         Some(terms) => TermsDocument::read(terms),
         None => Some(TermsDocument::default()),

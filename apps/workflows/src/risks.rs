@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn every_risk_but_an_unseen_contract_has_a_question() {
-        let unasked: Vec<Risk> = Risk::all().filter(|risk| RiskQuestion::of(*risk).is_none()).collect();
+        let unasked: Vec<Risk> = Risk::ALL.into_iter().filter(|risk| RiskQuestion::of(*risk).is_none()).collect();
         assert_eq!(unasked, [Risk::ExistingContract]);
     }
 }

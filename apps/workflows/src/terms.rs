@@ -67,7 +67,7 @@ pub fn in_force(status: &TermsStatus) -> Terms {
 
 /// Like [`in_force`], but keeps the terms that this version of cgs does not know.
 pub(crate) fn document_in_force(status: &TermsStatus) -> TermsDocument {
-    status.terms.as_ref().map(TermsDocument::from).unwrap_or_default()
+    status.terms.clone().unwrap_or_default()
 }
 
 /// Describes all of a contract's terms. For an accepted contract, `status` supplies the remaining release limits and

@@ -334,7 +334,7 @@ impl SnpReportFields {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Bound, Document, Trail, Verifier, tests::samples};
+    use crate::{Bound, Trail, Verifier, tests::samples};
 
     /// Returns evidence that was recorded on an AMD Genoa machine during a session with a key broker other than cgs.
     /// Its certificate chain contains only the VCEK.
@@ -343,7 +343,7 @@ mod tests {
     }
 
     fn verify(evidence: Value) -> Result<crate::Proven> {
-        let evidence = Document::Caci(from_guest_components(evidence)?);
+        let evidence = from_guest_components(evidence)?;
         Verifier::new(0).verify(&evidence, &mut Trail::new())
     }
 

@@ -6,8 +6,7 @@
 //!
 //! Tokens are also a kind, because policies can admit their holders even though no hardware attestation is involved.
 //!
-//! [`Document`] holds evidence of the original kinds as a plain value, and [`Proven`] is the result of verifying
-//! evidence of any kind.
+//! [`Proven`] is the result of verifying evidence of any kind.
 
 mod claims;
 pub(crate) mod container;
@@ -27,7 +26,7 @@ pub(crate) mod trusted_host;
 pub(crate) mod verifier_token;
 mod workload_claims;
 
-use std::fmt;
+use std::{any::Any, fmt};
 
 use base64::prelude::*;
 use crypto::{Digest, sha256_parts};
@@ -218,7 +217,7 @@ struct RawFormat {
 }
 
 /// Parsed, unverified evidence of one kind.
-pub trait ParsedEvidence: fmt::Debug + Send + Sync {
+pub trait ParsedEvidence: Any + fmt::Debug + Send + Sync {
     /// Returns the platform that the evidence comes from.
     fn platform(&self) -> Platform;
 
@@ -255,10 +254,13 @@ pub trait ParsedEvidence: fmt::Debug + Send + Sync {
 
     /// Adds Intel's collateral for the quote from [`Self::quote_without_collateral`].
     fn add_collateral(&mut self, _collateral: Collateral) {}
+}
 
-    /// Converts the evidence to a [`Document`]. Returns `None` for evidence kinds that have no `Document` variant.
-    fn into_document(self: Box<Self>) -> Option<Document> {
-        None
+impl dyn ParsedEvidence {
+    /// Returns the evidence as a `T`, or `None` if it is of another kind.
+    pub fn downcast<T: ParsedEvidence>(self: Box<Self>) -> Option<T> {
+        let evidence: Box<dyn Any> = self;
+        evidence.downcast().ok().map(|evidence| *evidence)
     }
 }
 
@@ -380,90 +382,6 @@ pub fn with_defaults(policy: Map<String, Value>) -> Map<String, Value> {
     trusted_host::with_nonce_required(container::with_default_endorser(policy))
 }
 
-// Container, SEV-SNP confidential VM and virtual evidence, as a plain value that can be compared and destructured.
-
-/// Parsed, unverified evidence from an SEV-SNP container, an SEV-SNP confidential VM or a process without a TEE.
-///
-/// Callers match exhaustively on the variants, so other evidence kinds are not added here and are available only as
-/// [`ParsedEvidence`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Document {
-    /// An SEV-SNP report with its certificate chain and the utility VM endorsement.
-    Caci(Caci),
-    /// Evidence from a confidential VM with a virtual TPM.
-    Cvm(Cvm),
-    /// Self-asserted properties of a process without a TEE.
-    Virtual(Virtual),
-}
-
-impl Document {
-    /// Parses evidence from a request, an attestation agent's response, a canned evidence file or a node without a TEE.
-    /// The format is detected from the JSON fields.
-    ///
-    /// # Errors
-    /// [`Check::DocumentFormat`]
-    pub fn from_json(json: &[u8]) -> Result<Self> {
-        Self::from_evidence(EvidenceKind::parse_any(json)?)
-    }
-
-    /// Parses the `attestation` field of a request that specifies its platform.
-    ///
-    /// # Errors
-    /// [`Check::DocumentFormat`], including for evidence from another platform.
-    pub fn of_platform(platform: Platform, attestation: Value) -> Result<Self> {
-        Self::from_evidence(platform.kind().parse(attestation)?)
-    }
-
-    fn from_evidence(evidence: Box<dyn ParsedEvidence>) -> Result<Self> {
-        let platform = evidence.platform();
-        let missing = || reject(format!("{platform} evidence, which Document cannot represent"));
-        evidence.into_document().ok_or_else(missing)
-    }
-
-    /// Returns the evidence as a trait object.
-    pub fn evidence(&self) -> &dyn ParsedEvidence {
-        match self {
-            Self::Caci(evidence) => evidence,
-            Self::Cvm(evidence) => evidence,
-            Self::Virtual(evidence) => evidence,
-        }
-    }
-
-    /// Converts the evidence to a boxed trait object, the form shared by all kinds.
-    pub fn into_evidence(self) -> Box<dyn ParsedEvidence> {
-        match self {
-            Self::Caci(evidence) => Box::new(evidence),
-            Self::Cvm(evidence) => Box::new(evidence),
-            Self::Virtual(evidence) => Box::new(evidence),
-        }
-    }
-
-    /// Returns the evidence as a mutable trait object.
-    pub fn evidence_mut(&mut self) -> &mut dyn ParsedEvidence {
-        match self {
-            Self::Caci(evidence) => evidence,
-            Self::Cvm(evidence) => evidence,
-            Self::Virtual(evidence) => evidence,
-        }
-    }
-
-    /// Returns the platform that the evidence comes from.
-    pub fn platform(&self) -> Platform {
-        self.evidence().platform()
-    }
-
-    /// Returns the checks that verification performs, in order.
-    #[must_use]
-    pub fn checks(&self) -> Vec<Check> {
-        self.evidence().checks()
-    }
-
-    /// Serialises the evidence as a request's `attestation` field, which [`Document::of_platform`] can parse.
-    pub fn to_json(&self) -> Value {
-        self.evidence().to_json()
-    }
-}
-
 // Verification results.
 
 /// The result of a successful verification.
@@ -503,12 +421,12 @@ impl Proven {
 
 impl Verifier {
     /// Verifies evidence. `trail` records the checks that passed, even if a later check fails. On success, these are
-    /// exactly [`Document::checks`].
+    /// exactly [`ParsedEvidence::checks`].
     ///
     /// # Errors
     /// The first check that fails.
-    pub fn verify(&mut self, document: &Document, trail: &mut Trail) -> Result<Proven> {
-        document.evidence().verify(self, trail)
+    pub fn verify(&mut self, evidence: &dyn ParsedEvidence, trail: &mut Trail) -> Result<Proven> {
+        evidence.verify(self, trail)
     }
 }
 

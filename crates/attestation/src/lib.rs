@@ -16,9 +16,9 @@
 //! | Utility VM endorsement for Azure confidential containers | [`uvm`] | COSE (RFC 9052), [`did`] |
 //! | Signed software statement, registered in a transparency ledger | [`statement`] | SCITT architecture, COSE Receipts |
 //!
-//! [`EvidenceKind`] is the registry of evidence kinds and parses evidence, and [`Document`] holds the same evidence as
-//! a plain value. [`Verifier`] verifies evidence and returns [`Proven`]. That result contains the claims to compare
-//! with a [`policy`], the [`Bound`] key, and the evidence's [identity](Proven::identity).
+//! [`EvidenceKind`] is the registry of evidence kinds and parses evidence. [`Verifier`] verifies it and returns
+//! [`Proven`]. That result contains the claims to compare with a [`policy`], the [`Bound`] key, and the evidence's
+//! [identity](Proven::identity).
 //!
 //! This crate does not use the clock, the file system or the network, and only signing evidence needs randomness.
 //! Intel and AWS evidence, and tokens, are evaluated as of the time at which they were issued. The validity periods of
@@ -58,7 +58,7 @@ pub use check::{Check, Rejection, Result, Trail};
 pub use claims::Claims;
 pub use guest_components::{any_from_guest_components, complete_chain, from_guest_components, host_certificate};
 pub use kinds::{
-    ClaimForm, Document, EvidenceKind, ParsedEvidence, Platform, Proven,
+    ClaimForm, EvidenceKind, ParsedEvidence, Platform, Proven,
     container::Caci,
     gpu::{check_gpu_references, gpu_reference_names, with_gpus},
     machine::Cvm,

@@ -8,7 +8,7 @@
 
 use std::{path::PathBuf, process::Command, sync::LazyLock};
 
-use attestation::{Check, Document, Trail, snp};
+use attestation::{Caci, Check, EvidenceKind, Trail, snp};
 use outside_samples::{Origin, test_each_origin};
 use sev::{
     certs::snp::{Certificate, Chain, Verifiable as _, ca},
@@ -69,9 +69,7 @@ impl Evidence {
             return Self::sample(CONTAINERS[0]).with_genoa_authorities();
         }
         let (report, pem) = if CONTAINERS.contains(&name) {
-            let Document::Caci(evidence) = Document::from_json(&read(name)).unwrap() else {
-                unreachable!("{name} is container evidence")
-            };
+            let evidence: Caci = EvidenceKind::parse_any(&read(name)).unwrap().downcast().unwrap();
             (evidence.report, evidence.chain)
         } else {
             let pem = String::from_utf8(read(&format!("{name}/chain.pem"))).unwrap();

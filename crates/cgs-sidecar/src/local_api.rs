@@ -94,7 +94,7 @@ impl LocalApi {
         tracing::info!("the local API is at http://{address}");
         Ok(async move {
             tokio::select! {
-                served = sidecar::serve_data_from(listener, room.clone(), places, callers, stop) => Ok(served?),
+                served = sidecar::serve(listener, room.clone(), places, callers, stop) => Ok(served?),
                 never = keep_fresh(files, &room) => match never {},
             }
         })

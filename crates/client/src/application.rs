@@ -40,7 +40,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use crate::{AppVersion, Body, ClientError, Contract, ContractState, Deployment, HistoricalState, Result, Service};
-pub use budgets::{Budget, BudgetStatus, Charge};
+pub use budgets::{BudgetStatus, Charge};
 pub use delegates::InactiveDelegate;
 pub use documents::{MemberDocument, UserBallot, UserDocument, UserDraft, UserProposal, UserVote};
 pub use drafts::{Author, DraftId, DraftVersion, EarlierDraft};
@@ -59,7 +59,7 @@ pub use run_records::{MemberMessage, RecordWithReceipt, RunRecords};
 pub use secrets::SecretOptions;
 pub use software::{SoftwareRelease, SoftwareStatus, TrustedLedger, Withdrawal};
 pub use statements::StatementEntry;
-pub use terms::{Limit, Terms, TermsStatus};
+pub use terms::TermsStatus;
 pub use users::{UserData, UserIdentity, UserInfo, UserInvitation};
 
 pub use certificate_authority::Authority;

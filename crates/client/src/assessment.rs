@@ -202,23 +202,12 @@ async fn fetch_facts(service: &Service) -> Result<ServiceFacts> {
 
 /// Reads a service's state and compares it with the expectations. The connected node must also satisfy the
 /// [policy](TrustedPrograms::node_policy) of `required`, whose programs are trusted in addition to the profile's.
+/// An invited caller states whether its activation will
+/// [require all shares](crate::custody::Acknowledge::require_all_shares).
 ///
 /// # Errors
 /// Fails if a request fails. An unexpected response is reported as a finding, not an error.
 pub async fn assess(
-    service: &Service,
-    expectations: Expectations<'_>,
-    required: &TrustedPrograms,
-) -> Result<(Assessment, ServiceProtection, CustodyReport)> {
-    Box::pin(assess_for_activation(service, expectations, required, false)).await
-}
-
-/// Like [`assess`], but an invited caller states whether its activation will
-/// [require all shares](crate::custody::Acknowledge::require_all_shares).
-///
-/// # Errors
-/// See [`assess`].
-pub async fn assess_for_activation(
     service: &Service,
     expectations: Expectations<'_>,
     required: &TrustedPrograms,

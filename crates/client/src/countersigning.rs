@@ -399,7 +399,7 @@ impl Service {
         let mut lineage = Vec::new();
         let mut next = Some(contract.to_owned());
         while let Some(contract) = next.filter(|_| lineage.len() < MAX_LINEAGE) {
-            next = self.contract_terms(&contract).await?.terms.and_then(|terms| terms.replaces);
+            next = self.contract_terms(&contract).await?.terms.and_then(|terms| terms.known.replaces);
             lineage.push(contract);
         }
         Ok(lineage)

@@ -116,13 +116,13 @@ pub use application::SecretOptions;
 pub use application::StatementEntry;
 pub use application::{
     Approver, ApproverKind, Authority, CleanRoomResult, Consent, Delegate, Event, Events, FailedCheck, Follow,
-    GeneratedKey, Issuer, IssuerKey, IssuerSettings, Judgement, Limit, MemberDocument, NextPolicy, Pages, Policy,
+    GeneratedKey, Issuer, IssuerKey, IssuerSettings, Judgement, MemberDocument, NextPolicy, Pages, Policy,
     PolicyStatus, Range, Reason, Release, ResultDescription, ResultReader, ResultState, ResultStep, Signing, Status,
-    Switch, TenantIssuer, Terms, TermsStatus, Update, UserBallot, UserData, UserDocument, UserDraft, UserIdentity,
-    UserInfo, UserInvitation, UserProposal, UserVote,
+    Switch, TenantIssuer, TermsStatus, Update, UserBallot, UserData, UserDocument, UserDraft, UserIdentity, UserInfo,
+    UserInvitation, UserProposal, UserVote,
 };
 pub use application::{Author, DraftId, DraftVersion, EarlierDraft};
-pub use application::{Budget, BudgetStatus, Charge};
+pub use application::{BudgetStatus, Charge};
 pub use application::{ChargedQuestions, JobRejection, ListPage, Question, QuestionState};
 pub use application::{ContractText, SealedText, sealed_commitment};
 pub use application::{MemberMessage, RecordWithReceipt, RunRecords};

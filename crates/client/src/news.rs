@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use crate::{
-    Action, Change, ChangeKind, ClientError, ContractState, Names, Result, Service, Terms, TxId, concurrent::join_all,
-    now, summarize_actions,
+    Action, Change, ChangeKind, ClientError, ContractState, Names, Result, Service, TxId, concurrent::join_all, now,
+    summarize_actions,
 };
 
 const DAY_SECONDS: i64 = 86_400;
@@ -428,8 +428,7 @@ impl NewsCaller<'_> {
 
     async fn fetch_draft(&self, id: String) -> Result<DraftSummary> {
         let contract = self.service.contract_json(&id).await?;
-        let terms = contract.get("terms").cloned().unwrap_or_default();
-        let terms: Option<Terms> = serde_json::from_value(terms).ok();
+        let terms = contract.get("terms").map(protocol::terms::Terms::from_json_lossy);
         Ok(DraftSummary {
             is_open: contract.text("state") == Some("Draft"),
             concerns_me: self.is_party(terms.and_then(|terms| terms.parties).as_ref()),
@@ -444,10 +443,10 @@ impl NewsCaller<'_> {
 
     async fn fetch_accepted_contract(&self, id: String) -> Result<AcceptedContractSummary> {
         let status = self.service.contract_terms(&id).await?;
-        let terms = status.terms.unwrap_or_default();
+        let terms = status.terms.unwrap_or_default().known;
         Ok(AcceptedContractSummary {
             concerns_me: self.is_party(terms.parties.as_ref()),
-            ends: terms.end().filter(|_| status.live),
+            ends: terms.valid_until.map(|end| end.0).filter(|_| status.live),
         })
     }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use attestation::{
-    Caci, Document, Proven, Trail, Verifier,
+    Caci, Proven, Trail, Verifier,
     claims::{HOST_DATA, LAUNCH_MEASUREMENT, UVM_FEED, UVM_ISSUER},
     policy::{Explanation, Policy, explain},
     snp::Tcb,
@@ -77,7 +77,7 @@ pub(crate) fn verify_report(quote: &Quote) -> Result<Proven, String> {
     let uvm_endorsements =
         quote.uvm_endorsements.as_deref().map(|text| decode("uvm_endorsements", text)).transpose()?;
     let report = decode("raw", &quote.raw)?;
-    let document = Document::Caci(Caci { report, chain, uvm_endorsements, endorsed_tcb: None });
+    let document = Caci { report, chain, uvm_endorsements, endorsed_tcb: None };
     Verifier::new(0).verify(&document, &mut Trail::new()).map_err(|why| why.to_string())
 }
 

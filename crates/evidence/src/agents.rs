@@ -5,14 +5,14 @@ mod guest_components;
 
 use std::time::Duration;
 
-use attestation::{Document, ParsedEvidence, Platform, quote_nonce_of, report_data_of};
+use attestation::{ParsedEvidence, Platform, quote_nonce_of, report_data_of};
 use base64::prelude::*;
 use crypto::sha256;
 use serde_json::{Value, json};
 use strict_input::json::from_unique_json;
 
 use crate::{
-    EvidenceError, Obtaining, ObtainingAny, Result, Source,
+    EvidenceError, Obtaining, Result, Source,
     http::{self, Http},
 };
 pub use guest_components::KataAgent;
@@ -90,17 +90,13 @@ impl Source for SkrAgent {
                 let why = "the attestation agent can only include the key's digest in the report";
                 return Err(EvidenceError::NoNonce { place: self.0.url.clone(), why });
             }
-            into_document(self.0.request_evidence(Platform::SnpCaci, &request).await?)
+            self.0.request_evidence(Platform::SnpCaci, &request).await
         })
     }
 }
 
 impl Source for CvmAgent {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        Box::pin(async move { into_document(self.any_evidence(public_key_pem, nonce).await?) })
-    }
-
-    fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
         let report_data = report_data_of(public_key_pem, nonce);
         let quoted = nonce.map_or_else(|| sha256(DEFAULT_NONCE_INPUT), |_| quote_nonce_of(&report_data));
         let request =
@@ -119,8 +115,4 @@ impl Agent {
         let json = from_unique_json(&answer).map_err(|why| EvidenceError::malformed(&self.url, why))?;
         platform.kind().parse(json).map_err(|why| EvidenceError::malformed(&self.url, why))
     }
-}
-
-fn into_document(evidence: Box<dyn ParsedEvidence>) -> Result<Document> {
-    evidence.into_document().ok_or(EvidenceError::NoDocument("this attestation agent"))
 }

@@ -9,7 +9,7 @@ use attestation::{EvidenceKind, ParsedEvidence};
 use crypto::{Zeroizing, certificates_from_pem};
 use serde::Deserialize;
 
-use crate::{Certificates, EvidenceError, Obtaining, ObtainingAny, Result, Source};
+use crate::{Certificates, EvidenceError, Obtaining, Result, Source};
 
 /// Maximum size of a recorded evidence file, in bytes. Genuine files are smaller than 40 KiB.
 const MAX_FILE_BYTES: usize = 256 << 10;
@@ -81,15 +81,6 @@ impl Canned {
 
 impl Source for Canned {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        let document = self.evidence_for_key(public_key_pem, nonce);
-        let document = document.and_then(|evidence| {
-            let document = evidence.into_document();
-            document.ok_or(EvidenceError::NoDocument("this file"))
-        });
-        Box::pin(std::future::ready(document))
-    }
-
-    fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
         Box::pin(std::future::ready(self.evidence_for_key(public_key_pem, nonce)))
     }
 }
@@ -123,18 +114,7 @@ impl<S> Certified<S> {
 impl<S: Source> Source for Certified<S> {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         Box::pin(async move {
-            let mut document = self.source.evidence(public_key_pem, nonce).await?;
-            if let Some((report, chain)) = document.evidence().snp_report() {
-                let chain = self.chain(report, chain).await?;
-                document.evidence_mut().replace_chain(chain);
-            }
-            Ok(document)
-        })
-    }
-
-    fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
-        Box::pin(async move {
-            let mut evidence = self.source.any_evidence(public_key_pem, nonce).await?;
+            let mut evidence = self.source.evidence(public_key_pem, nonce).await?;
             if let Some((report, chain)) = evidence.snp_report() {
                 let chain = self.chain(report, chain).await?;
                 evidence.replace_chain(chain);

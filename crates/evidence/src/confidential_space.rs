@@ -6,7 +6,7 @@ use attestation::{VerifierToken, report_data_of};
 use base64::prelude::*;
 use serde_json::json;
 
-use crate::{EvidenceError, Http, Obtaining, ObtainingAny, Result, Source};
+use crate::{EvidenceError, Http, Obtaining, Result, Source};
 
 /// The audience requested for attestation tokens. An attestation policy that requires this audience rejects tokens that
 /// the clean room obtained for other relying parties, which carry those parties' nonces.
@@ -49,11 +49,7 @@ impl ConfidentialSpace {
 }
 
 impl Source for ConfidentialSpace {
-    fn evidence<'a>(&'a self, _: &'a [u8], _: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        Box::pin(std::future::ready(Err(EvidenceError::NoDocument("a verifier"))))
-    }
-
-    fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
+    fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         Box::pin(async move {
             let token = self.token(report_data_of(public_key_pem, nonce)).await?;
             Ok(Box::new(token) as _)

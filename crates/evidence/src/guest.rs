@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use attestation::{Caci, Document, report_data_of};
+use attestation::{Caci, report_data_of};
 
 use crate::{
     AzureContainer, Certificates, EvidenceError, GuestDevice, KernelReports, Obtaining, Result, Source,
@@ -68,25 +68,21 @@ impl GuestReports {
         self
     }
 
-    async fn obtain(&self, public_key_pem: &[u8], nonce: Option<&[u8; 32]>) -> Result<Document> {
-        if let Some(configfs) = &self.configfs {
-            let mut document = configfs.evidence(public_key_pem, nonce).await?;
-            if let Document::Caci(evidence) = &mut document {
-                evidence.uvm_endorsements = self.uvm_endorsements();
-            }
-            return Ok(document);
-        }
+    async fn obtain(&self, public_key_pem: &[u8], nonce: Option<&[u8; 32]>) -> Result<Caci> {
         let report_data = report_data_of(public_key_pem, nonce);
+        if let Some(configfs) = &self.configfs {
+            return Ok(Caci { uvm_endorsements: self.uvm_endorsements(), ..configfs.report(report_data).await? });
+        }
         let requested = tokio::task::spawn_blocking(move || GuestDevice.report(&report_data)).await;
         let report = requested.map_err(|why| EvidenceError::Report { why: why.to_string() })??;
         self.complete(report).await
     }
 
     /// Adds the certificate chain and the UVM endorsement to a report from the device.
-    async fn complete(&self, report: Vec<u8>) -> Result<Document> {
+    async fn complete(&self, report: Vec<u8>) -> Result<Caci> {
         let given = self.table.chain();
         let chain = self.certificates.chain_for(&report, given.as_deref(), self.table.chip.as_ref()).await?;
-        Ok(Document::Caci(Caci { report, chain, uvm_endorsements: self.uvm_endorsements(), endorsed_tcb: None }))
+        Ok(Caci { report, chain, uvm_endorsements: self.uvm_endorsements(), endorsed_tcb: None })
     }
 
     fn uvm_endorsements(&self) -> Option<Vec<u8>> {
@@ -96,7 +92,7 @@ impl GuestReports {
 
 impl Source for GuestReports {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        Box::pin(self.obtain(public_key_pem, nonce))
+        Box::pin(async move { Ok(Box::new(self.obtain(public_key_pem, nonce).await?) as _) })
     }
 }
 
@@ -115,7 +111,7 @@ mod tests {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation/caci/signing");
         let canned = Canned::read(&file.join("attestation.json")).unwrap();
         let recorded = canned.evidence(canned.public_key_pem().as_bytes(), None).await;
-        let Ok(Document::Caci(recorded)) = recorded else { panic!("a report") };
+        let recorded: Caci = recorded.unwrap().downcast().unwrap();
         let directory = tempfile::tempdir().unwrap();
         let write = |name, bytes: &[u8]| fs::write(directory.path().join(name), BASE64_STANDARD.encode(bytes) + "\n");
         let complete = async || {

@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::json;
 
 use crate::{
-    EvidenceError, Obtaining, ObtainingAny, Result, Source,
+    EvidenceError, Obtaining, Result, Source,
     documents::DocumentCache,
     http::{Http, REQUEST_TIMEOUT},
     tsm,
@@ -161,11 +161,7 @@ impl Quotes for TdxKernel {
 }
 
 impl Source for TdxKernel {
-    fn evidence<'a>(&'a self, _: &'a [u8], _: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        Box::pin(std::future::ready(Err(EvidenceError::NoDocument("a TDX guest"))))
-    }
-
-    fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
+    fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         Box::pin(self.obtain(report_data_of(public_key_pem, nonce)))
     }
 }

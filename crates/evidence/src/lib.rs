@@ -56,7 +56,7 @@ mod tsm;
 
 use std::{io, path::PathBuf, pin::Pin, time::Duration};
 
-use attestation::{Document, ParsedEvidence, Rejection};
+use attestation::{ParsedEvidence, Rejection};
 
 pub use agents::{CvmAgent, KataAgent, SkrAgent};
 pub use azure_container::AzureContainer;
@@ -78,10 +78,7 @@ pub use tsm::KernelReports;
 pub type Result<T, E = EvidenceError> = std::result::Result<T, E>;
 
 /// The future returned by [`Source::evidence`].
-pub type Obtaining<'a> = Pin<Box<dyn Future<Output = Result<Document>> + Send + 'a>>;
-
-/// The future returned by [`Source::any_evidence`].
-pub type ObtainingAny<'a> = Pin<Box<dyn Future<Output = Result<Box<dyn ParsedEvidence>>> + Send + 'a>>;
+pub type Obtaining<'a> = Pin<Box<dyn Future<Output = Result<Box<dyn ParsedEvidence>>> + Send + 'a>>;
 
 /// A source of attestation evidence.
 pub trait Source: Send + Sync {
@@ -92,17 +89,6 @@ pub trait Source: Send + Sync {
     /// Returns an [`EvidenceError`] that explains how to fix the problem, such as [`EvidenceError::NoNonce`] if the
     /// source cannot bind a nonce.
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a>;
-
-    /// Like [`Self::evidence`], but supports every kind of evidence.
-    ///
-    /// Newer kinds of evidence have no [`Document`] variant, because a new variant would break existing callers that
-    /// match on that enum. Sources of such evidence implement this method.
-    ///
-    /// # Errors
-    /// Fails in the same cases as [`Self::evidence`].
-    fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
-        Box::pin(async move { Ok(self.evidence(public_key_pem, nonce).await?.into_evidence()) })
-    }
 }
 
 /// Delay before the first retry of a failed request to an evidence or certificate server, unless the server sends
@@ -229,9 +215,6 @@ pub enum EvidenceError {
         /// The error reported by the device or firmware.
         why: String,
     },
-    /// This kind of evidence cannot be represented as a [`Document`].
-    #[error("evidence from {0} cannot be returned as a Document. Use Source::any_evidence")]
-    NoDocument(&'static str),
     /// Recorded evidence was requested for a key other than the key that it binds.
     #[error("the evidence in {} is only valid for the key stored in that file. Use that key", path.display())]
     OtherKey {
@@ -305,30 +288,20 @@ impl FirstOf {
     pub fn new(sources: Vec<Box<dyn Source>>) -> Self {
         Self(sources)
     }
-
-    /// Calls each source in order until one is reachable, and returns its result.
-    async fn first<'a, T, F>(&'a self, ask: impl Fn(&'a dyn Source) -> F) -> Result<T>
-    where
-        F: Future<Output = Result<T>>,
-    {
-        let mut failures = Vec::new();
-        for source in &self.0 {
-            match ask(&**source).await {
-                Err(why @ EvidenceError::Unreachable { .. }) => failures.push(why),
-                settled => return settled,
-            }
-        }
-        Err(EvidenceError::all(failures))
-    }
 }
 
 impl Source for FirstOf {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        Box::pin(self.first(move |source| source.evidence(public_key_pem, nonce)))
-    }
-
-    fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
-        Box::pin(self.first(move |source| source.any_evidence(public_key_pem, nonce)))
+        Box::pin(async move {
+            let mut failures = Vec::new();
+            for source in &self.0 {
+                match source.evidence(public_key_pem, nonce).await {
+                    Err(why @ EvidenceError::Unreachable { .. }) => failures.push(why),
+                    settled => return settled,
+                }
+            }
+            Err(EvidenceError::all(failures))
+        })
     }
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
-    EvidenceError, Obtaining, ObtainingAny, Result, Source,
+    EvidenceError, Obtaining, Result, Source,
     http::{Http, REQUEST_TIMEOUT},
     intel::Quotes,
 };
@@ -115,11 +115,7 @@ impl TrustAuthority {
 }
 
 impl Source for TrustAuthority {
-    fn evidence<'a>(&'a self, _: &'a [u8], _: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        Box::pin(std::future::ready(Err(EvidenceError::NoDocument("a verifier"))))
-    }
-
-    fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
+    fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         Box::pin(async move {
             let token = self.token(report_data_of(public_key_pem, nonce)).await?;
             Ok(Box::new(token) as Box<dyn ParsedEvidence>)

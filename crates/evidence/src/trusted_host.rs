@@ -8,7 +8,7 @@ use std::{
 use attestation::{ParsedEvidence, TrustedHost, report_data_of};
 use crypto::{PublicKey, SigningKey, Zeroizing};
 
-use crate::{EvidenceError, Obtaining, ObtainingAny, Result, Source};
+use crate::{EvidenceError, Obtaining, Result, Source};
 
 /// Maximum size of a key file, in bytes.
 const MAX_FILE_BYTES: u64 = 16 << 10;
@@ -51,11 +51,7 @@ impl OperatorKey {
 }
 
 impl Source for OperatorKey {
-    fn evidence<'a>(&'a self, _public_key_pem: &'a [u8], _nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        Box::pin(std::future::ready(Err(EvidenceError::NoDocument("a trusted host"))))
-    }
-
-    fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
+    fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         Box::pin(std::future::ready(self.sign(public_key_pem, nonce)))
     }
 }

@@ -13,7 +13,7 @@ use std::{
     },
 };
 
-use attestation::{Caci, Document, report_data_of, snp};
+use attestation::{Caci, report_data_of, snp};
 
 use crate::{
     Certificates, EvidenceError, Obtaining, Result, Source, certificates::read_bounded, table::CertificateTable,
@@ -50,7 +50,12 @@ impl KernelReports {
         Self { directory: directory.into(), certificates }
     }
 
-    async fn obtain(&self, report_data: [u8; 64], filled: impl FnOnce(&Path) + Send + 'static) -> Result<Document> {
+    pub(crate) async fn report(&self, report_data: [u8; 64]) -> Result<Caci> {
+        // The callback lets tests populate the configfs request directory. Here the real kernel populates it.
+        self.obtain(report_data, |_| ()).await
+    }
+
+    async fn obtain(&self, report_data: [u8; 64], filled: impl FnOnce(&Path) + Send + 'static) -> Result<Caci> {
         let directory = self.directory.clone();
         let asked = tokio::task::spawn_blocking(move || request_report(&directory, &report_data, filled)).await;
         let blobs = asked.map_err(|why| EvidenceError::NotFound(why.to_string()))??;
@@ -63,16 +68,14 @@ impl KernelReports {
             (Err(_), Err(odd)) => return Err(odd),
             (Err(why), Ok(_)) => return Err(why),
         };
-        Ok(Document::Caci(Caci { report: blobs.report, chain, uvm_endorsements: None, endorsed_tcb: None }))
+        Ok(Caci { report: blobs.report, chain, uvm_endorsements: None, endorsed_tcb: None })
     }
 }
 
 impl Source for KernelReports {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         let report_data = report_data_of(public_key_pem, nonce);
-        // The callback lets tests populate the configfs request directory. Here the real kernel populates it, so the
-        // callback does nothing.
-        Box::pin(self.obtain(report_data, |_| ()))
+        Box::pin(async move { Ok(Box::new(self.report(report_data).await?) as _) })
     }
 }
 
@@ -265,9 +268,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let wanted = report_data_of(b"key", None);
         let obtained = reports(directory.path()).obtain(wanted, MockKernel::for_sample("simulated").fill()).await;
-        let Document::Caci(evidence) = obtained.unwrap() else { panic!("a report") };
+        let evidence = obtained.unwrap();
         assert_eq!((&evidence.report, &evidence.chain), (&report("simulated"), &genuine("simulated").1));
-        attestation::Verifier::new(0).verify(&Document::Caci(evidence), &mut attestation::Trail::new()).unwrap();
+        attestation::Verifier::new(0).verify(&evidence, &mut attestation::Trail::new()).unwrap();
         let entries: Vec<_> = fs::read_dir(directory.path()).unwrap().collect();
         assert_eq!(entries.len(), 1, "files of a real directory keep it; the kernel's do not");
         let entry = entries[0].as_ref().unwrap().path();

@@ -1,7 +1,7 @@
 //! Compares SEV-SNP evidence with a key's binding.
 
 use attestation::{
-    Caci, Document, Proven, Trail, Verifier,
+    Caci, Proven, Trail, Verifier,
     snp::{Family, Report},
     uvm,
 };
@@ -66,12 +66,12 @@ pub(crate) fn admits(binding: &Binding, proven: &Proven) -> Result<(), String> {
 
 pub(crate) fn verify_evidence(evidence: &SnpEvidence) -> Result<Proven, String> {
     let decode = |text: &str| BASE64_STANDARD.decode(text).map_err(|_| "its evidence is not valid base64");
-    let document = Document::Caci(Caci {
+    let document = Caci {
         report: decode(&evidence.quote)?,
         chain: String::from_utf8_lossy(&decode(&evidence.endorsements)?).into_owned(),
         uvm_endorsements: evidence.uvm_endorsements.as_deref().map(decode).transpose()?,
         endorsed_tcb: None,
-    });
+    };
     let verified = Verifier::new(0).verify(&document, &mut Trail::new());
     verified.map_err(|why| format!("its evidence is invalid: {why}"))
 }

@@ -20,9 +20,9 @@ pub(crate) async fn obtain(
     nonce: Option<&[u8; 32]>,
 ) -> Result<Box<dyn ParsedEvidence>> {
     let key = public_pem.as_bytes();
-    let machine = match source.any_evidence(key, nonce).await {
+    let machine = match source.evidence(key, nonce).await {
         Err(why) if is_unreachable(&why) => match builtin_source()? {
-            Some(machine) => machine.any_evidence(key, nonce).await?,
+            Some(machine) => machine.evidence(key, nonce).await?,
             None => return Err(why),
         },
         obtained => obtained?,

@@ -65,5 +65,5 @@ pub use link::{Link, Trust};
 pub use requests::{AnalysisRun, AnalysisText, Charged};
 pub use requests::{Announced, Consent, NewResult, TokenAlgorithm, TokenOptions, TokenRequest};
 pub use secret::Secret;
-pub use server::{serve, serve_data_from};
+pub use server::serve;
 pub use token_file::{TokenFile, keep_fresh};

@@ -69,21 +69,12 @@ const TRANSACTION_ID: &str = "x-ms-ccf-transaction-id";
 /// The request header that selects a contract by its API path, overriding the configured contract.
 const PREFIX_HEADER: &str = "x-ms-ccr-governance-api-path-prefix";
 
-/// Serves the local API until `stop` completes, then waits for in-flight requests to finish.
-pub async fn serve(
-    listener: TcpListener,
-    room: CleanRoom,
-    stop: impl Future<Output = ()> + Send + 'static,
-) -> io::Result<()> {
-    let callers = Callers::OwnUser.unless_in_tee(&room);
-    serve_data_from(listener, room, Vec::new(), callers, stop).await
-}
-
-/// Like [`serve`], but serves `callers`, and also decrypts the files in `places` at `GET /data/{owner}/{name}`.
+/// Serves the local API to `callers` until `stop` completes, then waits for in-flight requests to finish. Decrypts the
+/// files in `places` at `GET /data/{owner}/{name}`.
 ///
 /// # Errors
 /// Fails if the listener fails, or with [`io::ErrorKind::InvalidInput`] if a location is invalid.
-pub async fn serve_data_from(
+pub async fn serve(
     listener: TcpListener,
     room: CleanRoom,
     places: Vec<DataPlace>,

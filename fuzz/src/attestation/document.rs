@@ -1,6 +1,6 @@
 //! Fuzz target for evidence documents.
 
-use attestation::Document;
+use attestation::EvidenceKind;
 
 use super::{check, container_evidence, cvm_evidence, verify, without_signature};
 
@@ -9,17 +9,17 @@ use super::{check, container_evidence, cvm_evidence, verify, without_signature};
 /// # Panics
 /// Panics if a document verifies with claims that differ from those in the genuine evidence.
 pub fn run(data: &[u8]) {
-    let document = match Document::from_json(data) {
+    let document = match EvidenceKind::parse_any(data) {
         Ok(document) => document,
         Err(rejection) => return check(&rejection),
     };
     assert!(data.len() <= 256 * 1024);
-    let Some(claims) = verify(&document) else { return };
+    let Some(claims) = verify(&*document) else { return };
     let claims = without_signature(claims);
     // Ignore UVM endorsement claims that the fuzzed document lacks, because genuine evidence is also valid without its
     // UVM endorsement.
-    let genuine = [Document::Caci(container_evidence().clone()), Document::Cvm(cvm_evidence().clone())];
-    let is_genuine = genuine.iter().filter_map(verify).map(without_signature).any(|mut genuine| {
+    let genuine: [&dyn ParsedEvidence; 2] = [container_evidence(), cvm_evidence()];
+    let is_genuine = genuine.into_iter().filter_map(verify).map(without_signature).any(|mut genuine| {
         genuine.retain(|name, _| !name.starts_with("uvm_endorsements-") || claims.contains_key(name));
         genuine == claims
     });

@@ -1,7 +1,7 @@
 //! Fuzz target for paravisor reports and their runtime claims.
 
 use attestation::{
-    Cvm, Document,
+    Cvm,
     cvm::{RuntimeClaims, parts},
     snp::SIZE,
 };
@@ -28,9 +28,9 @@ pub fn run(data: &[u8]) {
     if !also_verifies_signature(data) {
         return;
     }
-    let changed = Document::Cvm(Cvm { hcl_report: data.to_vec(), ..cvm_evidence().clone() });
+    let changed = Cvm { hcl_report: data.to_vec(), ..cvm_evidence().clone() };
     if let Some(claims) = verify(&changed) {
-        assert_eq!(Some(claims), verify(&Document::Cvm(cvm_evidence().clone())));
+        assert_eq!(Some(claims), verify(cvm_evidence()));
         assert_eq!(parts(data, None), parts(&cvm_evidence().hcl_report, None));
     }
 }

@@ -1,7 +1,7 @@
 //! Fuzz target for SEV-SNP attestation reports.
 
 use attestation::{
-    Caci, Document, Trail,
+    Caci, Trail,
     snp::{Family, Report, SIZE, Tcb},
 };
 
@@ -19,9 +19,9 @@ pub fn run(data: &[u8]) {
     if !also_verifies_signature(data) {
         return;
     }
-    let changed = Document::Caci(Caci { report: data.to_vec(), ..bare_report_evidence().clone() });
+    let changed = Caci { report: data.to_vec(), ..bare_report_evidence().clone() };
     if let Some(claims) = verify(&changed) {
-        let genuine = verify(&Document::Caci(bare_report_evidence().clone())).expect("it is genuine");
+        let genuine = verify(bare_report_evidence()).expect("it is genuine");
         assert_eq!(without_signature(claims), without_signature(genuine));
     }
 }

@@ -5,7 +5,7 @@ pub(crate) mod deposits;
 use std::sync::Arc;
 
 use attestation::{
-    Bound, Document, ParsedEvidence, Platform, Proven, Trail, TrustedHost, TrustedOperator, Verifier, report_data_of,
+    Bound, ParsedEvidence, Platform, Proven, Trail, TrustedHost, TrustedOperator, Verifier, report_data_of,
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Curve, RsaKey, SigningKey};
@@ -206,8 +206,8 @@ impl CleanRoom {
 
 /// Returns the container's verified evidence, modified as if it had been created for `nonce`.
 pub(crate) fn bound_to(nonce: [u8; 32]) -> Proven {
-    let document = Document::of_platform(Platform::SnpCaci, container().attestation).unwrap();
-    let mut proven = Verifier::new(1).verify(&document, &mut Trail::default()).unwrap();
+    let document = Platform::SnpCaci.kind().parse(container().attestation).unwrap();
+    let mut proven = Verifier::new(1).verify(&*document, &mut Trail::default()).unwrap();
     let Bound::ReportData(data) = &proven.bound else { panic!("a container binds report data") };
     proven.bound = Bound::ReportData(format!("{}{}", &data[..64], hex::encode(nonce)));
     proven

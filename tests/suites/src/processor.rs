@@ -102,14 +102,14 @@ fn serve(chip: &Chip, claims: &Claims, mut stream: &TcpStream) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use attestation::{Caci, Document, Proven, Trail, Verifier};
+    use attestation::{Caci, Proven, Trail, Verifier};
 
     use super::*;
     use crate::repository;
 
     fn verify(report: Vec<u8>, chain: String) -> Proven {
         let evidence = Caci { report, chain, uvm_endorsements: None, endorsed_tcb: None };
-        Verifier::new(0).verify(&Document::Caci(evidence), &mut Trail::new()).unwrap()
+        Verifier::new(0).verify(&evidence, &mut Trail::new()).unwrap()
     }
 
     #[test]

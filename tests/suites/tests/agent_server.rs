@@ -127,6 +127,10 @@ async fn uploaded_identity_survives_restart_and_is_stored_encrypted() -> Result<
     let agent = start()?;
     agent.ask("GET", "/show", None)?.expect_status(500)?;
     agent.wait_for_log("configure the agent again")?;
+    let service = format!("ServiceCertPemFile=@{}", stage.node.service_certificate().display());
+    let elsewhere = ["--form", "AuthMode=LocalIdp", "--form", "CcfEndpoint=https://127.0.0.1:1", "--form", &service];
+    let refused = agent.curl("/configure", &elsewhere)?.expect_status(400)?;
+    assert!(body_text(&refused).starts_with("This agent already has a service"), "{refused:?}");
     let other = &stage.consortium.members[1];
     agent.configure_member(&stage.node, other)?;
     assert_eq!(agent.ask("GET", "/show", None)?.expect_status(200)?.json()?["memberId"], other.id);

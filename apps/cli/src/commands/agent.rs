@@ -161,7 +161,7 @@ pub(crate) async fn serve_with_test_runs(
                 None => Ok(()),
             }
         };
-        let agent = ::agent::serve_with_pages(listener, agent, pages, stop.clone().requested());
+        let agent = ::agent::serve(listener, agent, pages, stop.clone().requested());
         tokio::try_join!(agent, docker)?;
         Ok(())
     })

@@ -238,20 +238,24 @@ impl<'a> Review<'a> {
             && let Ok(result) = lookup::find(contract, typed, session).await
         {
             let named = (Some(contract.clone()), Subject::Result(result.id.clone()));
-            if result::can_be_selected(contract, &result, self.args, session).await? {
+            let is_file_name = result.name.as_ref() == Some(typed);
+            // A job's name is also a prefix of its runs' IDs, and rejecting a result deletes it.
+            let is_certain = result.id == *typed || is_file_name || !self.args.reject || self.args.digest.is_some();
+            if is_certain && result::can_be_selected(contract, &result, self.args, session).await? {
                 return Ok(vec![named]);
             }
-            if result.name.as_ref() == Some(typed) {
+            if is_file_name {
                 decisions.retain(|item| *item == named);
                 return Ok(decisions);
             }
         }
-        if let Some(contract) = self.args.contract.as_ref().filter(|_| items.is_empty())
-            && !contract.bytes().all(|digit| digit.is_ascii_hexdigit())
-        {
-            session.contract(contract).await?;
+        match self.args.contract.as_ref().filter(|_| items.is_empty()) {
+            Some(id) if id.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
+                Ok(self.args.select(proposal::without_ballot(id, session).await?))
+            }
+            Some(contract) => Ok(session.contract(contract).await.map(|_| items)?),
+            None => Ok(items),
         }
-        Ok(items)
     }
 
     async fn load(&self, item: &Item) -> Result<Decision> {

@@ -191,7 +191,7 @@ pub(crate) fn warn(findings: &[RiskFinding], context: &Context) {
 
 /// Returns a parser for the name of a risk.
 pub(crate) fn risk_parser() -> impl TypedValueParser<Value = Risk> {
-    let names = Risk::all().map(|risk| PossibleValue::new(risk.name()).help(describe(risk)));
+    let names = Risk::ALL.into_iter().map(|risk| PossibleValue::new(risk.name()).help(describe(risk)));
     PossibleValuesParser::new(names).try_map(|name| Risk::from_name(&name).ok_or("unknown risk"))
 }
 
@@ -222,6 +222,6 @@ mod tests {
 
     #[test]
     fn every_risk_is_described() {
-        assert!(Risk::all().all(|risk| describe(risk).is_some()));
+        assert!(Risk::ALL.into_iter().all(|risk| describe(risk).is_some()));
     }
 }

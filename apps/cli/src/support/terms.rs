@@ -19,7 +19,7 @@ pub(crate) fn from_contract(contract: &Value) -> Option<&Value> {
 
 /// Adds a contract's terms to a name-value table. `status` is the terms' status if the contract has been accepted.
 pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsStatus>, people: &MemberDirectory) {
-    let in_force = status.and_then(|status| status.terms.as_ref().map(TermsDocument::from));
+    let in_force = status.and_then(|status| status.terms.clone());
     let Some(document) =
         in_force.or_else(|| TermsDocument::read(terms)).or_else(|| terms.is_null().then(TermsDocument::default))
     else {

@@ -62,6 +62,11 @@ impl NodeSettings {
         Ok(true)
     }
 
+    /// Returns whether the service has a DNS name, through which other machines can reach it.
+    pub fn has_name(&self) -> bool {
+        self.service_name.is_some()
+    }
+
     /// Returns the URL for members of a service whose node publishes `address`.
     pub fn url(&self, address: &str) -> String {
         format!(

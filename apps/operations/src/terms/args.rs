@@ -182,7 +182,7 @@ impl TermsArgs {
             return self.terms(&people, me);
         };
         let status = service.contract_terms(replaced).await?;
-        let in_force = status.terms.as_ref().map(TermsDocument::from).unwrap_or_default();
+        let in_force = status.terms.clone().unwrap_or_default();
         if in_force.unknown().next().is_some() {
             bail!("{replaced} has terms that this version of cgs cannot copy. Upgrade cgs");
         }

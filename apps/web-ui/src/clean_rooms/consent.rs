@@ -264,7 +264,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
 
 /// Returns the terms in force, or `None` if the contract has none.
 fn terms_of(answer: client::Result<TermsStatus>) -> client::Result<Option<TermsDocument>> {
-    Ok(workflows::if_found(answer)?.and_then(|status| status.terms.as_ref().map(TermsDocument::from)))
+    Ok(workflows::if_found(answer)?.and_then(|status| status.terms.clone()))
 }
 
 /// Returns the terms and policy to which a member consents.

@@ -13,9 +13,7 @@ use super::{
     software::{ledgers_claim_value, software},
     workload_claims::WorkloadClaims,
 };
-use crate::{
-    Bound, Check, Claims, Document, Proven, Result, Trail, Verifier, claims::firmware_versions, snp, statement, uvm,
-};
+use crate::{Bound, Check, Claims, Proven, Result, Trail, Verifier, claims::firmware_versions, snp, statement, uvm};
 
 pub(super) static KIND: EvidenceKind = EvidenceKind {
     name: "snp-caci",
@@ -199,10 +197,6 @@ impl ParsedEvidence for Caci {
             self.endorsed_tcb = None;
         }
         self.chain = chain;
-    }
-
-    fn into_document(self: Box<Self>) -> Option<Document> {
-        Some(Document::Caci(*self))
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
     software::software,
     workload_claims::WorkloadClaims,
 };
-use crate::{Bound, Check, Claims, Document, Proven, Result, Trail, Verifier, claims::firmware_versions, cvm};
+use crate::{Bound, Check, Claims, Proven, Result, Trail, Verifier, claims::firmware_versions, cvm};
 
 pub(super) static KIND: EvidenceKind = EvidenceKind {
     name: "snp-cvm",
@@ -216,10 +216,6 @@ impl ParsedEvidence for Cvm {
 
     fn replace_chain(&mut self, chain: String) {
         self.chain = chain;
-    }
-
-    fn into_document(self: Box<Self>) -> Option<Document> {
-        Some(Document::Cvm(*self))
     }
 }
 

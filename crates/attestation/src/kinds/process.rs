@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{EvidenceFormat, EvidenceKind, ParsedEvidence, Platform, base64, decode, deserialize_fields, reject};
-use crate::{Bound, Check, Claims, Document, Proven, Result, Trail, Verifier};
+use crate::{Bound, Check, Claims, Proven, Result, Trail, Verifier};
 
 pub(super) static KIND: EvidenceKind = EvidenceKind {
     name: "virtual",
@@ -88,10 +88,6 @@ impl ParsedEvidence for Virtual {
         report_data.resize(MAX_REPORT_DATA_BYTES, 0);
         let statements = [self.measurement.as_bytes(), &self.host_data, &report_data].map(sha256);
         Ok(Proven::new(self.platform(), of_virtual(self), Bound::ReportData(hex::encode(report_data)), &statements))
-    }
-
-    fn into_document(self: Box<Self>) -> Option<Document> {
-        Some(Document::Virtual(*self))
     }
 }
 

@@ -1,6 +1,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::{Caci, Cvm, Virtual};
 
 #[test]
 fn openapi_schema_lists_clean_room_evidence_kinds() {
@@ -26,7 +27,7 @@ fn identity_depends_on_platform_and_statement_order() {
 }
 
 fn rejection_reason(json: &Value) -> String {
-    Document::from_json(json.to_string().as_bytes()).unwrap_err().found
+    EvidenceKind::parse_any(json.to_string().as_bytes()).unwrap_err().found
 }
 
 #[test]
@@ -74,9 +75,9 @@ fn malformed_documents_without_platform_are_rejected() {
 #[test]
 fn virtual_evidence_fields_are_parsed_and_validated() {
     let json = |host_data: &str, report_data: &[u8]| json!({"measurement": "m", "host_data": host_data, "report_data": BASE64_STANDARD.encode(report_data)});
-    let read = |json: &Value| Document::from_json(json.to_string().as_bytes());
+    let read = |json: &Value| EvidenceKind::parse_any(json.to_string().as_bytes());
     let expected = Virtual { measurement: "m".into(), host_data: [0xab; 32], report_data: vec![7; 64] };
-    assert_eq!(read(&json(&"ab".repeat(32), &[7; 64])).unwrap(), Document::Virtual(expected));
+    assert_eq!(read(&json(&"ab".repeat(32), &[7; 64])).unwrap().downcast(), Some(expected));
     assert!(rejection_reason(&json("ab", &[])).contains("host_data"));
     assert!(rejection_reason(&json(&"ab".repeat(32), &[7; 65])).contains("report_data of 65 bytes"));
 }
@@ -88,7 +89,7 @@ fn duplicate_json_fields_are_rejected() {
         r#"{"evidence":"AA==","endorsements":"AA==","other":1,"other":2}"#,
         r#"{"evidence":{"pcrs":{"0":"","0":""}}}"#,
     ] {
-        assert!(Document::from_json(text.as_bytes()).unwrap_err().found.contains("duplicate member"), "{text}");
+        assert!(EvidenceKind::parse_any(text.as_bytes()).unwrap_err().found.contains("duplicate member"), "{text}");
     }
 }
 
@@ -96,39 +97,33 @@ fn duplicate_json_fields_are_rejected() {
 fn platform_rejects_evidence_from_other_platforms() {
     use crate::Platform::{SnpCaci, SnpCvm, Virtual};
     let container = json!({"evidence": "AA==", "endorsements": ""});
-    assert!(Document::of_platform(SnpCaci, container.clone()).is_ok());
-    assert!(Document::of_platform(SnpCvm, container.clone()).is_err());
-    assert!(Document::of_platform(Virtual, container).is_err());
+    assert!(SnpCaci.kind().parse(container.clone()).is_ok());
+    assert!(SnpCvm.kind().parse(container.clone()).is_err());
+    assert!(Virtual.kind().parse(container).is_err());
 }
 
 #[test]
 fn document_size_is_limited() {
     let json = |bytes: usize| format!("{{\"x\":\"{}\"}}", "a".repeat(bytes - 8));
-    let found = |bytes| Document::from_json(json(bytes).as_bytes()).unwrap_err().found;
+    let found = |bytes| EvidenceKind::parse_any(json(bytes).as_bytes()).unwrap_err().found;
     assert!(found(256 * 1024 + 1).contains("262145 bytes"));
     assert!(found(256 * 1024).contains("missing field"));
 }
 
-fn assert_round_trip(document: &Document) {
-    assert_eq!(Document::of_platform(document.platform(), document.to_json()).as_ref(), Ok(document));
+fn assert_round_trip<T: ParsedEvidence + PartialEq>(evidence: &T) {
+    let parsed = evidence.platform().kind().parse(evidence.to_json()).unwrap();
+    assert_eq!(parsed.downcast::<T>().as_ref(), Some(evidence));
 }
 
 #[test]
 fn documents_round_trip() {
-    for name in ["caci", "simulated/cvm"] {
+    let read = |name| {
         let file = outside_samples::evidence(name).join("encryption/attestation.json");
-        assert_round_trip(&Document::from_json(&std::fs::read(file).unwrap()).unwrap());
-    }
+        EvidenceKind::parse_any(&std::fs::read(file).unwrap()).unwrap()
+    };
+    assert_round_trip(&read("caci").downcast::<Caci>().unwrap());
+    assert_round_trip(&read("simulated/cvm").downcast::<Cvm>().unwrap());
     let endorsed_tcb = Some("0300000000000004".into());
-    assert_round_trip(&Document::Caci(Caci {
-        report: vec![1],
-        chain: "c".into(),
-        uvm_endorsements: None,
-        endorsed_tcb,
-    }));
-    assert_round_trip(&Document::Virtual(Virtual {
-        measurement: "m".into(),
-        host_data: [1; 32],
-        report_data: vec![2],
-    }));
+    assert_round_trip(&Caci { report: vec![1], chain: "c".into(), uvm_endorsements: None, endorsed_tcb });
+    assert_round_trip(&Virtual { measurement: "m".into(), host_data: [1; 32], report_data: vec![2] });
 }

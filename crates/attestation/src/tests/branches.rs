@@ -10,7 +10,7 @@ use super::{
     samples::{failed_cvm_check, machine},
 };
 use crate::{
-    Check, Document, Trail,
+    Check, EvidenceKind, Trail,
     cvm::{Quote, RuntimeClaims},
     did,
     snp::{self, ChipKey, Family, Report},
@@ -83,14 +83,14 @@ fn cvm_evidence_fields_must_be_base64() {
             name => evidence[name] = json!("?"),
         }
         let json = json!({"evidence": evidence, "nonce": nonce, "platformCertificates": ""});
-        Document::from_json(json.to_string().as_bytes()).map_err(|rejection| rejection.found)
+        EvidenceKind::parse_any(json.to_string().as_bytes()).map_err(|rejection| rejection.found)
     };
     for name in ["tpmQuote", "hclReport", "snpReport", "aikCert", "pcrs", "nonce"] {
         let expected = format!("invalid base64 in {name}");
         assert!(read(name).unwrap_err().starts_with(&expected), "{name}");
     }
     let json = json!({"measurement": "", "host_data": "00".repeat(32), "report_data": "?"});
-    let found = Document::from_json(json.to_string().as_bytes()).unwrap_err().found;
+    let found = EvidenceKind::parse_any(json.to_string().as_bytes()).unwrap_err().found;
     assert!(found.starts_with("invalid base64 in report_data"), "{found}");
 }
 

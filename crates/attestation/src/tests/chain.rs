@@ -8,7 +8,7 @@ use super::{
     samples::{amd_signed, chain_pem, failed_caci_check, reports, split, verify},
 };
 use crate::{
-    Check, Document, Trail,
+    Check, Trail,
     snp::{Chain, ChainCache, Family},
 };
 
@@ -106,7 +106,7 @@ fn wrong_certificate_order_or_count_is_rejected(origin: Origin) {
     ] {
         assert_eq!(verify_chain(&certificates.concat()), Err(expected), "{} certificates", certificates.len());
     }
-    let text = verify(&Document::Caci(crate::Caci { chain: [chip, root].concat(), ..amd_signed(origin) }));
+    let text = verify(&crate::Caci { chain: [chip, root].concat(), ..amd_signed(origin) });
     assert_eq!(text.unwrap_err().to_string(), "Expected 3 endorsement certificates but got 2");
 }
 test_each_origin!(wrong_certificate_order_or_count_is_rejected);

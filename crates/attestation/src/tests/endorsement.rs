@@ -135,8 +135,8 @@ fn d27_policy_decides_which_vendor_is_trusted(origin: Origin) {
     maker.payload = payload(&hex::encode(&evidence.report[0x90..0xc0]), "103");
     maker.feed = Some("ContainerPlat-AMD-UVM".into());
     evidence.uvm_endorsements = Some(maker.sign());
-    let proven = super::samples::verify(&crate::Document::Caci(evidence)).unwrap();
-    let genuine = super::samples::verify(&crate::Document::Caci(container("encryption"))).unwrap();
+    let proven = super::samples::verify(&evidence).unwrap();
+    let genuine = super::samples::verify(&container("encryption")).unwrap();
     let wanted = serde_json::json!({"uvm_endorsements-did": [genuine.claims["uvm_endorsements-did"]]});
     let policy = Policy::from_json(wanted.as_object().unwrap()).unwrap();
     assert!(policy.is_met(&genuine.claims) && !policy.is_met(&proven.claims));

@@ -9,7 +9,7 @@ use super::{
     samples::{amd_signed, bare, container, machine, split},
 };
 use crate::{
-    Caci, Check, Cvm, Document, Rejection, Result, Trail, Verifier, cvm,
+    Caci, Check, Cvm, EvidenceKind, ParsedEvidence, Rejection, Result, Trail, Verifier, cvm,
     snp::{self, Family, Tcb},
     uvm,
 };
@@ -17,7 +17,7 @@ use crate::{
 /// Returns the rejection for evidence that fails `check` after passing all the checks before it.
 fn provoke_rejection(check: Check, origin: Origin) -> Rejection {
     match check {
-        Check::DocumentFormat => Document::from_json(b"{}").unwrap_err(),
+        Check::DocumentFormat => EvidenceKind::parse_any(b"{}").unwrap_err(),
         Check::MinimumTcb => minimum().unwrap_err(),
         Check::EndorsedTcb => caci(|changed| changed.endorsed_tcb = Some("00".into())),
         Check::ReportSize => caci(|changed| changed.report.truncate(1183)),
@@ -41,26 +41,26 @@ fn provoke_rejection(check: Check, origin: Origin) -> Rejection {
         _ if check.name().starts_with("chain.") => chain(check, origin),
         _ if check.name().starts_with("uvm.") => endorsement(check, origin),
         Check::CvmUserData => {
-            let nested = serde_json::json!({"vtpm": Document::Cvm(machine()).to_json(), "userDataDocument": "e30="});
+            let nested = serde_json::json!({"vtpm": machine().to_json(), "userDataDocument": "e30="});
             let evidence = crate::Platform::SnpCvm.kind().parse(nested).unwrap();
             evidence.verify(&mut Verifier::new(0), &mut Trail::new()).unwrap_err()
         }
         Check::VirtualAllowed => {
             let evidence = crate::Virtual { measurement: String::new(), host_data: [0; 32], report_data: Vec::new() };
-            refuse(&Document::Virtual(evidence))
+            refuse(&evidence)
         }
         other => paravisor(other),
     }
 }
 
-fn refuse(document: &Document) -> Rejection {
+fn refuse(document: &dyn ParsedEvidence) -> Rejection {
     Verifier::new(0).verify(document, &mut Trail::new()).unwrap_err()
 }
 
 fn caci(change: impl FnOnce(&mut Caci)) -> Rejection {
     let mut evidence = container("encryption");
     change(&mut evidence);
-    refuse(&Document::Caci(evidence))
+    refuse(&evidence)
 }
 
 fn rejection_with_report_byte(at: usize, value: u8) -> Rejection {
@@ -68,7 +68,7 @@ fn rejection_with_report_byte(at: usize, value: u8) -> Rejection {
 }
 
 fn minimum() -> Result<()> {
-    let proven = Verifier::new(0).verify(&Document::Caci(container("encryption")), &mut Trail::new()).unwrap();
+    let proven = Verifier::new(0).verify(&container("encryption"), &mut Trail::new()).unwrap();
     proven.snp.unwrap().check_minimum(Tcb::new(Family::Milan, [0xff; 8]))
 }
 
@@ -113,7 +113,7 @@ fn endorsement(check: Check, origin: Origin) -> Rejection {
         Check::UvmIssuer => change(b"I__iuL25", 0),
         Check::UvmSignature => change(b"x-ms-sevsnpvm-launchmeasurement", 0),
         Check::UvmPayload => super::makers::empty_payload_rejection(),
-        _ => refuse(&Document::Caci(Caci { uvm_endorsements: Some(message), ..bare(origin, "genoa") })),
+        _ => refuse(&Caci { uvm_endorsements: Some(message), ..bare(origin, "genoa") }),
     }
 }
 
@@ -121,7 +121,7 @@ fn paravisor(check: Check) -> Rejection {
     let of = |change: fn(&mut Cvm)| {
         let mut evidence = machine();
         change(&mut evidence);
-        refuse(&Document::Cvm(evidence))
+        refuse(&evidence)
     };
     match check {
         Check::CvmFormat => of(|changed| changed.pcrs.clear()),

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::samples::{CANNED, bare, bytes, container, json, machine, machine_from, reports, verify};
 use crate::{
-    Bound, Check, Claims, Document, Platform, Trail, Verifier, claims,
+    Bound, Caci, Check, Claims, Cvm, EvidenceKind, ParsedEvidence, Platform, Trail, Verifier, claims,
     snp::{Chain, ChipKey, Family},
 };
 
@@ -22,7 +22,7 @@ fn all_report_versions_families_and_key_types_are_accepted() {
     ] {
         let (_, mut evidence) = reports(Origin::Outside).into_iter().find(|(one, _)| *one == name).unwrap();
         evidence.endorsed_tcb = Some(tcb.to_owned());
-        let proven = verify(&Document::Caci(evidence)).unwrap_or_else(|why| panic!("{name}: {why}"));
+        let proven = verify(&evidence).unwrap_or_else(|why| panic!("{name}: {why}"));
         let snp = proven.snp.unwrap();
         assert_eq!((snp.report.version(), snp.chain.family(), snp.chain.key()), (version, family, key), "{name}");
         assert_eq!((snp.tcb().to_hex().as_str(), snp.chain.product()), (tcb, product), "{name}");
@@ -40,7 +40,7 @@ fn turin_chain_is_accepted() {
 
 #[test]
 fn container_claims_match_recorded_values() {
-    let proven = verify(&Document::Caci(container("encryption"))).unwrap();
+    let proven = verify(&container("encryption")).unwrap();
     let mut claims = proven.claims;
     let signature = ["signature-r", "signature-s"].map(|name| claims.remove(name).unwrap());
     assert!(signature.iter().all(|value| value.as_str().unwrap().len() == 144), "72 bytes as they stand in the report");
@@ -102,7 +102,7 @@ fn cvm_claims_contain_pcrs_and_paravisor_claims() {
     expected.extend(paravisor.as_object().unwrap().clone());
     expected.extend(processor.as_object().unwrap().clone());
     expected.insert("machine-report-known".into(), true.into());
-    let proven = verify(&Document::Cvm(machine_from(Origin::Outside))).unwrap();
+    let proven = verify(&machine_from(Origin::Outside)).unwrap();
     assert_eq!(proven.claims, expected);
     assert_eq!(proven.bound.check_key(&bytes("cvm/encryption/pub_key.pem")), Ok(()));
 }
@@ -118,16 +118,16 @@ fn d10_constitution_lists_exact_cvm_claims() {
         let named: Vec<&str> = of_machines.split('"').filter(|text| text.starts_with(prefix)).collect();
         assert_eq!(named, names);
     }
-    let [container, machine] = [Document::Caci(container("encryption")), Document::Cvm(machine())]
-        .map(|document| verify(&document).unwrap().claims);
+    let [container, machine] =
+        [verify(&container("encryption")), verify(&machine())].map(|proven| proven.unwrap().claims);
     assert!(container.keys().all(|name| !machine.contains_key(name)));
 }
 
 #[test]
 fn evidence_binds_accompanying_public_key() {
     for name in CANNED {
-        let document = Document::from_json(&bytes(name)).unwrap();
-        let bound = verify(&document).unwrap().bound;
+        let document = EvidenceKind::parse_any(&bytes(name)).unwrap();
+        let bound = verify(&*document).unwrap().bound;
         let key = json(name)["publicKey"].as_str().unwrap().to_owned();
         assert_eq!(bound.check_key(key.as_bytes()), Ok(()), "{name}");
         assert!(bound.check_key(format!("{key}\n").as_bytes()).is_err(), "{name}: byte for byte");
@@ -145,37 +145,37 @@ fn both_field_naming_conventions_are_accepted() {
         "uvm_endorsements": container["uvmEndorsements"].take(),
         "endorsed_tcb": "",
     });
-    assert_same(&wire, Platform::SnpCaci, "caci/signing/attestation.json");
+    assert_same::<Caci>(&wire, Platform::SnpCaci, "caci/signing/attestation.json");
     let machine = canned("simulated/cvm/encryption/attestation.json")["snpCvm"].take();
-    assert_same(&machine, Platform::SnpCvm, "simulated/cvm/encryption/attestation.json");
+    assert_same::<Cvm>(&machine, Platform::SnpCvm, "simulated/cvm/encryption/attestation.json");
 }
 
-fn assert_same(wire: &Value, platform: Platform, canned: &str) {
-    let document = Document::from_json(&bytes(canned)).unwrap();
-    assert_eq!(Document::from_json(wire.to_string().as_bytes()).unwrap(), document);
-    assert_eq!(Document::of_platform(platform, wire.clone()).unwrap(), document);
+fn assert_same<T: ParsedEvidence + PartialEq>(wire: &Value, platform: Platform, canned: &str) {
+    let document: T = EvidenceKind::parse_any(&bytes(canned)).unwrap().downcast().unwrap();
+    for parsed in [EvidenceKind::parse_any(wire.to_string().as_bytes()), platform.kind().parse(wire.clone())] {
+        assert_eq!(parsed.unwrap().downcast::<T>().as_ref(), Some(&document));
+    }
     assert_eq!((document.platform(), document.platform().to_string().as_str()), (platform, platform.name()));
 }
 
 fn passed_checks_match_declared_checks(origin: Origin) {
-    let mut documents: Vec<Document> = CANNED
-        .iter()
-        .map(|name| Document::from_json(&bytes(name)).unwrap())
-        .chain([Document::Caci(bare(origin, "genoa"))])
-        .collect();
+    let mut documents: Vec<Box<dyn ParsedEvidence>> =
+        CANNED.iter().map(|name| EvidenceKind::parse_any(&bytes(name)).unwrap()).collect();
     let mut with_tcb = container("encryption");
     with_tcb.endorsed_tcb = Some("db18000000000004".into());
     let mut without_aik = machine();
     without_aik.aik_certificate = None;
     without_aik.snp_report = None;
-    documents.extend([Document::Caci(with_tcb), Document::Cvm(without_aik)]);
+    documents.push(Box::new(bare(origin, "genoa")));
+    documents.push(Box::new(with_tcb));
+    documents.push(Box::new(without_aik));
     let mut verifier = Verifier::new(1);
     for document in &documents {
         // Verify each document twice. The second time, the certificate chain and the UVM endorsement come from the
         // verifier's cache, and the same checks must be recorded.
         for _ in 0..2 {
             let mut trail = Trail::new();
-            verifier.verify(document, &mut trail).unwrap();
+            verifier.verify(&**document, &mut trail).unwrap();
             assert_eq!(trail.passed(), document.checks());
         }
     }
@@ -190,8 +190,8 @@ fn d30_certificate_validity_dates_are_ignored(origin: Origin) {
     // Both documents must verify regardless of the date. The certificate of the UVM endorsement's signer has already
     // expired, and the VLEK certificate expires after it.
     assert!(signer.not_after() < certificate.not_after());
-    verify(&Document::Caci(bare(origin, "vlek"))).unwrap();
-    verify(&Document::Caci(container("encryption"))).unwrap();
+    verify(&bare(origin, "vlek")).unwrap();
+    verify(&container("encryption")).unwrap();
 }
 test_each_origin!(d30_certificate_validity_dates_are_ignored);
 
@@ -204,14 +204,14 @@ fn d16_pcr_order_in_json_does_not_matter() {
         pcrs.as_object().unwrap().iter().rev().map(|(name, value)| (name.clone(), value.clone())).collect();
     assert_eq!(reversed.keys().next().unwrap(), "23");
     *pcrs = Value::Object(reversed);
-    let document = Document::from_json(json.to_string().as_bytes()).unwrap();
-    assert_eq!(document, Document::Cvm(machine()));
+    let document = EvidenceKind::parse_any(json.to_string().as_bytes()).unwrap();
+    assert_eq!(document.downcast(), Some(machine()));
 }
 
 #[test]
 #[ignore = "needs $CGS_SAMPLES/attestation"]
 fn report_fields_have_their_documented_offsets() {
-    let snp = verify(&Document::Caci(bare(Origin::Outside, "vlek"))).unwrap().snp.unwrap();
+    let snp = verify(&bare(Origin::Outside, "vlek")).unwrap().snp.unwrap();
     let report = &snp.report;
     assert_eq!((report.guest_svn(), report.vmpl(), report.signature_algorithm()), (0, 1, 1));
     assert_eq!((report.platform_info(), report.signing_key(), report.cpuid()), (0x27, 1, Some((0x19, 0x01))));
@@ -226,7 +226,7 @@ fn report_fields_have_their_documented_offsets() {
 
 #[test]
 fn minimum_tcb_is_compared_per_component() {
-    let snp = verify(&Document::Caci(container("encryption"))).unwrap().snp.unwrap();
+    let snp = verify(&container("encryption")).unwrap().snp.unwrap();
     let minimum = |hex| snp.check_minimum(crate::snp::Tcb::from_hex(Family::Milan, hex).unwrap());
     assert_eq!(minimum("db18000000000004"), Ok(()));
     assert_eq!(minimum("0000000000000000"), Ok(()));

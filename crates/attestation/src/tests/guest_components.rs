@@ -4,7 +4,7 @@ use outside_samples::{Origin, test_each_origin};
 use serde_json::{Value, json};
 
 use super::{forge, samples};
-use crate::{Check, Document, guest_components::from_guest_components, snp::Family};
+use crate::{Check, guest_components::from_guest_components, snp::Family};
 
 /// Length of the part of a report that the signature covers.
 const SIGNED_BYTES: usize = 0x2a0;
@@ -90,7 +90,7 @@ fn report_without_a_processor_certificate_is_rejected(origin: Origin) {
     let fields = to_fields(&samples::bare(origin, "genoa").report, Family::Genoa);
     for chain in [Value::Null, json!([{ "cert_type": "ASK", "data": [] }])] {
         let evidence = from_guest_components(json!({ "attestation_report": fields, "cert_chain": chain })).unwrap();
-        let rejection = samples::verify(&Document::Caci(evidence)).unwrap_err();
+        let rejection = samples::verify(&evidence).unwrap_err();
         assert_eq!(rejection.check, Check::ChainCount);
     }
 }
@@ -104,5 +104,5 @@ fn lone_vcek_is_completed_with_built_in_authorities() {
         "attestation_report": to_fields(&genuine.report, Family::Milan),
         "cert_chain": [{ "cert_type": "VCEK", "data": chip.der() }],
     }));
-    samples::verify(&Document::Caci(evidence.unwrap())).unwrap();
+    samples::verify(&evidence.unwrap()).unwrap();
 }

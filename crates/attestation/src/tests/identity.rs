@@ -10,10 +10,10 @@ use super::{
     report::negate,
     samples::{aik_length, bare, container, machine, verify},
 };
-use crate::{Document, policy::Policy};
+use crate::{ParsedEvidence, policy::Policy};
 
-fn identity(document: Document) -> Digest {
-    verify(&document).unwrap().identity
+fn identity(evidence: &dyn ParsedEvidence) -> Digest {
+    verify(evidence).unwrap().identity
 }
 
 /// Computes the identity digest independently, following its documented definition.
@@ -24,15 +24,15 @@ fn expected_identity(platform: &str, statements: &[&[u8]]) -> Digest {
 
 fn d33_identity_is_digest_of_signed_parts(origin: Origin) {
     let genoa = bare(origin, "genoa");
-    assert_eq!(identity(Document::Caci(genoa.clone())), expected_identity("snp-caci", &[&genoa.report[..672]]));
+    assert_eq!(identity(&genoa), expected_identity("snp-caci", &[&genoa.report[..672]]));
     let endorsed = container("encryption");
     let message = CoseSign1::from_tagged_slice(endorsed.uvm_endorsements.as_ref().unwrap()).unwrap();
     let statements = [&endorsed.report[..672], &message.tbs_data(b"")];
-    assert_eq!(identity(Document::Caci(endorsed.clone())), expected_identity("snp-caci", &statements));
+    assert_eq!(identity(&endorsed), expected_identity("snp-caci", &statements));
     let machine = machine();
     let attest = usize::from(u16::from_be_bytes([machine.quote[0], machine.quote[1]]));
     let statements = [&machine.hcl_report[32..32 + 672], &machine.quote[2..2 + attest]];
-    assert_eq!(identity(Document::Cvm(machine.clone())), expected_identity("snp-cvm", &statements));
+    assert_eq!(identity(&machine), expected_identity("snp-cvm", &statements));
 }
 test_each_origin!(d33_identity_is_digest_of_signed_parts);
 
@@ -43,7 +43,7 @@ fn d33_reencoded_container_evidence_keeps_identity() {
         let mut changed = genuine.clone();
         change(&mut changed);
         assert_ne!(changed, genuine, "{what}");
-        assert_eq!(identity(Document::Caci(changed)), identity(Document::Caci(genuine.clone())), "{what}");
+        assert_eq!(identity(&changed), identity(&genuine), "{what}");
     };
     same("the other form of the signature", &|changed| negate(&mut changed.report[0x2e8..0x318]));
     same("other lines", &|changed| changed.chain = changed.chain.replace("-----BEGIN", "\n-----BEGIN"));
@@ -63,7 +63,7 @@ fn d33_reencoded_cvm_evidence_keeps_identity() {
         let mut changed = genuine.clone();
         change(&mut changed);
         assert_ne!(changed, genuine, "{what}");
-        assert_eq!(identity(Document::Cvm(changed)), identity(Document::Cvm(genuine.clone())), "{what}");
+        assert_eq!(identity(&changed), identity(&genuine), "{what}");
     };
     same("the other form of the signature", &|changed| {
         changed.snp_report = None;
@@ -81,13 +81,8 @@ fn d33_reencoded_cvm_evidence_keeps_identity() {
 fn d33_distinct_evidence_has_distinct_identity(origin: Origin) {
     let mut unendorsed = container("encryption");
     unendorsed.uvm_endorsements = None;
-    let documents = [
-        Document::Caci(container("encryption")),
-        Document::Caci(container("signing")),
-        Document::Caci(unendorsed),
-        Document::Caci(bare(origin, "genoa")),
-        Document::Cvm(machine()),
-    ];
+    let documents: [&dyn ParsedEvidence; 5] =
+        [&container("encryption"), &container("signing"), &unendorsed, &bare(origin, "genoa"), &machine()];
     let identities: std::collections::BTreeSet<Digest> = documents.into_iter().map(identity).collect();
     assert_eq!(identities.len(), 5);
 }
@@ -103,7 +98,7 @@ fn d33_quotes_with_different_nonces_have_distinct_identity() {
 #[test]
 fn policy_can_pin_trusted_paravisor() {
     let policy = |claims: serde_json::Value| Policy::from_json(claims.as_object().unwrap()).unwrap();
-    let genuine = verify(&Document::Cvm(machine())).unwrap().claims;
+    let genuine = verify(&machine()).unwrap().claims;
     // Simulate a modified paravisor that runs on genuine hardware and reports the same PCR values.
     let mut lying = crate::claims::of_cvm(&TestCvm::new().verify().unwrap());
     lying.extend(genuine.clone().into_iter().filter(|(name, _)| name.starts_with("pcr")));

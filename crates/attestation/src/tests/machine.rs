@@ -10,7 +10,7 @@ use super::{
     samples::{aik_length, bare, bytes, container, failed_cvm_check, machine, one_in, verify},
 };
 use crate::{
-    Bound, Check, Cvm, Document, TdxCvm, Trail, cvm,
+    Bound, Check, Cvm, TdxCvm, Trail, cvm,
     simulated::TdxMachine,
     snp::{self, Family},
 };
@@ -444,7 +444,7 @@ fn quote_signed_by_other_key_is_rejected() {
 
 #[test]
 fn user_data_binds_guest_key() {
-    let bound = verify(&Document::Cvm(machine())).unwrap().bound;
+    let bound = verify(&machine()).unwrap().bound;
     let Bound::UserData { digits: Some(digits), .. } = &bound else { panic!("{bound:?}") };
     assert_eq!(digits, &digits.to_uppercase());
     assert!(bound.check_key(&bytes("simulated/cvm/encryption/pub_key.pem")).is_ok());

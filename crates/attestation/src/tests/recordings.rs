@@ -11,10 +11,7 @@ use super::{
     guest_components::to_fields,
     samples::{bare, verify},
 };
-use crate::{
-    Document,
-    snp::{ChipKey, Family, SIZE},
-};
+use crate::snp::{ChipKey, Family, SIZE};
 
 /// Each byte of the chip ID, which must differ from the simulated guest's.
 const CHIP_ID: u8 = 0x33;
@@ -73,7 +70,7 @@ fn recorded_processors_verify_and_match_their_generator() {
         }
         let recorded = bare(Origin::Repository, name);
         assert_eq!(recorded.report[..0x2a0], report[..0x2a0], "{name}");
-        let snp = verify(&Document::Caci(recorded)).unwrap().snp.unwrap();
+        let snp = verify(&recorded).unwrap().snp.unwrap();
         assert_eq!((snp.chain.family(), snp.chain.key(), snp.report.version()), (family, key, version.into()));
     }
 }

@@ -8,7 +8,7 @@ use super::{
     samples::{amd_signed, bare, container, failed_caci_check, one_in, reports, verify},
 };
 use crate::{
-    Check, Document, Trail,
+    Check, Trail,
     snp::{Family, Report, SIZE, verify_against_chain},
 };
 
@@ -154,7 +154,7 @@ fn report_of_wrong_size_is_rejected(origin: Origin) {
             "{size}"
         );
     }
-    let text = verify(&Document::Caci(crate::Caci { report: vec![0; 3], ..genuine })).unwrap_err().to_string();
+    let text = verify(&crate::Caci { report: vec![0; 3], ..genuine }).unwrap_err().to_string();
     assert_eq!(text, "Input SEV-SNP attestation report is not of expected size 1184: 3");
 }
 test_each_origin!(report_of_wrong_size_is_rejected);
@@ -183,7 +183,7 @@ fn signature_from_other_report_of_same_chip_is_rejected() {
     assert_ne!(one.report, other.report);
     let found = failed_caci_check(&one, |changed| changed.report[0x2a0..].copy_from_slice(&other.report[0x2a0..]));
     assert_eq!(found, Some(Check::ReportSignature));
-    assert!(verify(&Document::Caci(crate::Caci { chain: one.chain, ..other })).is_ok(), "the same chip signed both");
+    assert!(verify(&crate::Caci { chain: one.chain, ..other }).is_ok(), "the same chip signed both");
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn both_ecdsa_signature_forms_prove_same_claims(origin: Origin) {
     let genuine = amd_signed(origin);
     let mut other = genuine.clone();
     negate(&mut other.report[0x2e8..0x318]);
-    let mut claims = [genuine, other].map(|evidence| verify(&Document::Caci(evidence)).unwrap().claims);
+    let mut claims = [genuine, other].map(|evidence| verify(&evidence).unwrap().claims);
     assert_ne!(claims[0], claims[1]);
     claims.iter_mut().for_each(|claims| claims.retain(|name, _| name != "signature-s"));
     assert_eq!(claims[0], claims[1]);

@@ -6,7 +6,7 @@ use locks::Mutex;
 use outside_samples::Origin;
 use serde_json::Value;
 
-use crate::{Caci, Check, Cvm, Document, Proven, Rejection, Trail, Verifier};
+use crate::{Caci, Check, Cvm, EvidenceKind, ParsedEvidence, Proven, Rejection, Trail, Verifier};
 
 /// Paths of the recorded evidence files.
 pub(super) const CANNED: [&str; 3] =
@@ -34,10 +34,7 @@ pub(super) fn json(name: &str) -> Value {
 
 /// Returns the container evidence sample called `name`: `encryption` or `signing`.
 pub(super) fn container(name: &str) -> Caci {
-    match Document::from_json(&bytes(&format!("caci/{name}/attestation.json"))).unwrap() {
-        Document::Caci(evidence) => evidence,
-        other => panic!("{other:?}"),
-    }
+    EvidenceKind::parse_any(&bytes(&format!("caci/{name}/attestation.json"))).unwrap().downcast().unwrap()
 }
 
 /// Returns the evidence of a simulated confidential VM.
@@ -53,10 +50,7 @@ pub(super) fn aik_length(machine: &Cvm) -> usize {
 
 /// Returns the evidence of a simulated or real confidential VM.
 pub(super) fn machine_from(origin: Origin) -> Cvm {
-    match Document::from_json(&bytes(&origin.name("cvm/encryption/attestation.json"))).unwrap() {
-        Document::Cvm(evidence) => evidence,
-        other => panic!("{other:?}"),
-    }
+    EvidenceKind::parse_any(&bytes(&origin.name("cvm/encryption/attestation.json"))).unwrap().downcast().unwrap()
 }
 
 /// Returns a sample that has only a report and a chain. `name` is `genoa`, `vlek` or `milan-v2`. The report and the chain
@@ -110,7 +104,7 @@ pub(super) fn split(chain: &str) -> Vec<String> {
     crypto::certificates_from_pem(chain).unwrap().iter().map(crypto::Certificate::to_pem).collect()
 }
 
-pub(super) fn verify(document: &Document) -> Result<Proven, Rejection> {
+pub(super) fn verify(document: &dyn ParsedEvidence) -> Result<Proven, Rejection> {
     Verifier::new(0).verify(document, &mut Trail::new())
 }
 
@@ -118,18 +112,18 @@ pub(super) fn verify(document: &Document) -> Result<Proven, Rejection> {
 pub(super) fn failed_caci_check(evidence: &Caci, change: impl FnOnce(&mut Caci)) -> Option<Check> {
     let mut changed = evidence.clone();
     change(&mut changed);
-    check_with_known_chains(&Document::Caci(changed))
+    check_with_known_chains(&changed)
 }
 
 /// Applies `change` to a copy of the confidential VM evidence and returns the check that rejects it, if any.
 pub(super) fn failed_cvm_check(evidence: &Cvm, change: impl FnOnce(&mut Cvm)) -> Option<Check> {
     let mut changed = evidence.clone();
     change(&mut changed);
-    check_with_known_chains(&Document::Cvm(changed))
+    check_with_known_chains(&changed)
 }
 
 /// Returns the check that rejects a document, if any. A shared cache avoids re-verifying unchanged certificate chains.
-fn check_with_known_chains(document: &Document) -> Option<Check> {
+fn check_with_known_chains(document: &dyn ParsedEvidence) -> Option<Check> {
     static VERIFIER: LazyLock<Mutex<Verifier>> = LazyLock::new(|| Mutex::new(Verifier::new(64)));
     let mut verifier = VERIFIER.lock();
     let verified = verifier.verify(document, &mut Trail::new());

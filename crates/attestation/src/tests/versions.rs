@@ -8,7 +8,7 @@ use super::{
     samples::{bare, external_sample, failed_caci_check, verify},
 };
 use crate::{
-    Caci, Check, Document, claims,
+    Caci, Check, claims,
     policy::{Kind, Policy},
     snp::{Family, SIZE},
 };
@@ -127,6 +127,6 @@ fn genuine_vlek_report_from_other_provider_is_accepted() {
     chain[0] = Certificate::from_der(&chip).unwrap();
     let chain = chain.iter().map(Certificate::to_pem).collect();
     let evidence = Caci { report, chain, uvm_endorsements: None, endorsed_tcb: None };
-    let snp = verify(&Document::Caci(evidence)).unwrap().snp.unwrap();
+    let snp = verify(&evidence).unwrap().snp.unwrap();
     assert_eq!((snp.report.version(), snp.chain.provider()), (3, Some("CN=cc-us-east-2.amazonaws.com")));
 }

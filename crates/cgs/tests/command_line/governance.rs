@@ -64,6 +64,20 @@ fn proposal_preview_shows_changes() {
 
 #[test]
 #[ignore = "slow"]
+fn member_whose_vote_is_not_needed_can_vote_once_by_id() {
+    let (_scratch, _node, founder) = open_service();
+    let ada = founder.with_member("ada");
+    founder.write("own.json", &json!({"purpose": "trial"}));
+    founder.run_json("contract create own --file own.json --party member0");
+    let id = founder.run_json("contract propose own")["proposal"]["proposalId"].as_str().unwrap().to_owned();
+    assert_eq!(ada.run_json("review"), json!([]));
+    ada.run_json(&format!("review {id} --reject"));
+    assert_eq!(ada.run_json(&format!("proposal show {id}"))["proposal"]["ballotCount"], 1);
+    assert!(ada.run_line(&format!("review {id} --reject")).expect_exit(1).contains("waits for your decision"));
+}
+
+#[test]
+#[ignore = "slow"]
 fn failing_proposal_preview_is_members_only() {
     let (scratch, node, founder) = open_service();
     let _ada = founder.with_member("ada");

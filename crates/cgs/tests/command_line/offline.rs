@@ -161,6 +161,7 @@ fn d232_node_that_other_machines_can_reach_requires_a_tee_unless_the_risk_is_acc
         ("--address 0.0.0.0:8080 --published-address localhost:8080", true),
         ("--published-address cgs.example:8080", true),
         ("--published-address cgs.example:8080 --accept virtual-platform", false),
+        ("--service-name cgs.example", true),
         ("--published-address localhost:8080", false),
     ] {
         let (config, said) = init_node(options);

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use protocol::terms::Terms;
 use serde_json::Value;
 
-use super::{Approver, ApproverKind, Terms};
+use super::{Approver, ApproverKind};
 use crate::{ClientError, Result, Service};
 
 impl Service {
@@ -15,7 +16,7 @@ impl Service {
         let terms = match self.contract_terms(contract).await {
             // Continue without terms if the service refuses to return them, as it does before the contract is accepted.
             Err(ClientError::Refused { .. } | ClientError::Name { .. }) => None,
-            status => status?.terms,
+            status => status?.terms.map(|terms| terms.known),
         };
         let ids = match terms.as_ref().and_then(|terms| approvers_from_terms(terms, data)) {
             Some(ids) => ids,
@@ -63,7 +64,7 @@ mod tests {
             "parties": ["ada", "birch", "cedar"],
             "budgets": [{"name": "vitals", "most": 1, "owners": ["birch"]}, {"name": "all", "most": 1}],
         });
-        let terms: Terms = serde_json::from_value(terms).unwrap();
+        let terms = Terms::from_json_lossy(&terms);
         let asked = |terms: &Terms, data: &Value| {
             approvers_from_terms(terms, data).map(|ids| ids.into_iter().collect::<Vec<_>>().join(" "))
         };

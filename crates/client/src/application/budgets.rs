@@ -9,34 +9,6 @@ use strict_input::amount::Amount;
 use super::{Pages, path};
 use crate::{Body, Result, Service};
 
-/// A budget in a contract's terms. Amounts are in thousandths.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct Budget {
-    /// The budget's name, as chosen by the parties.
-    pub name: String,
-    /// The budget's total size, in thousandths.
-    pub most: u64,
-    /// The exact total as a decimal string, such as `0.000010`, if thousandths are not precise enough. `most` is then
-    /// rounded up.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub exact_most: Option<String>,
-    /// The unit of the amounts, which is `rho` for zero-concentrated differential privacy. A privacy budget without a
-    /// unit is measured in epsilon.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unit: Option<String>,
-    /// The percentage of the budget that must be spent before its owners are warned.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub warn_at: Option<u64>,
-    /// IDs of the parties whose data the budget protects. `None` means all members that vote on the contract.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owners: Option<Vec<String>>,
-    /// Whether only approved analyses can charge the budget.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub only_approved: bool,
-}
-
 /// An accepted contract's budget, with its remaining amount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -116,21 +88,6 @@ struct Budgets {
     budgets: Vec<BudgetStatus>,
 }
 
-impl Budget {
-    /// Creates a budget of `most` thousandths, owned by all members that vote on the contract.
-    pub fn new(name: impl Into<String>, most: u64) -> Self {
-        Self {
-            name: name.into(),
-            most,
-            exact_most: None,
-            unit: None,
-            warn_at: None,
-            owners: None,
-            only_approved: false,
-        }
-    }
-}
-
 impl BudgetStatus {
     /// Returns whether spending has reached the threshold at which the budget's owners are warned.
     pub fn is_low(&self) -> bool {
@@ -138,9 +95,7 @@ impl BudgetStatus {
         let spent = self.spent();
         self.warn_at.is_some_and(|share| spent.is_at_least_percent_of(most, share))
     }
-}
 
-impl BudgetStatus {
     pub(super) fn spent(&self) -> Amount {
         let most = Amount::from_record(self.most, self.exact_most.as_deref());
         most.minus(Amount::from_record(self.left, self.exact_left.as_deref()))

@@ -119,7 +119,9 @@ impl Finding {
         let subject = match self.what {
             PRIVATE_KEYS => self.text.split_once(": ").map(|(_, places)| places),
             TOKEN_AUDIENCE => self.text.split_once(FOR_ANY_AUDIENCE).map(|(tokens, _)| tokens),
-            RISK | CUSTODY | RECOVERY_KEY => Risk::all().find_map(|risk| self.text.strip_suffix(&risk_suffix(risk))),
+            RISK | CUSTODY | RECOVERY_KEY => {
+                Risk::ALL.into_iter().find_map(|risk| self.text.strip_suffix(&risk_suffix(risk)))
+            }
             _ => self.text.strip_suffix(RENEWABLE),
         };
         subject.unwrap_or(&self.text)

@@ -3,12 +3,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use attestation::{Document, any_from_guest_components, report_data_of};
+use attestation::{any_from_guest_components, report_data_of};
 use base64::prelude::*;
 use serde_json::Value;
 use strict_input::json::from_unique_json;
 
-use crate::{EvidenceError, IntelService, Obtaining, ObtainingAny, Result, Source, http::Http};
+use crate::{EvidenceError, IntelService, Obtaining, Result, Source, http::Http};
 
 /// Timeout for the Kata evidence endpoint, which itself waits up to 50 seconds for slow hardware.
 const GUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -16,8 +16,7 @@ const GUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// A client for the attestation agent in a Kata guest on SEV-SNP. The certificates in its evidence may be incomplete or
 /// missing.
 ///
-/// The same agent runs on Intel TDX, in Azure's TDX VMs and in AWS Nitro Enclaves. Use [`Source::any_evidence`] to
-/// obtain evidence on those platforms too.
+/// The same agent runs on Intel TDX, in Azure's TDX VMs and in AWS Nitro Enclaves.
 #[derive(Debug, Clone)]
 pub struct KataAgent {
     pub(super) http: Http,
@@ -63,14 +62,7 @@ impl KataAgent {
         let answer = self.http.get(&format!("{}?runtime_data={data}&encoding=base64", self.url), &[]).await;
         let answer = answer.map_err(|why| self.explain(why))?;
         from_unique_json(&answer)
-            .map_err(|why| EvidenceError::malformed(&self.url, format!("invalid SEV-SNP evidence: {why}")))
-    }
-
-    /// Converts the agent's SEV-SNP response into an evidence document.
-    fn document(&self, answer: &Value) -> Result<Document> {
-        let odd = |why: String| EvidenceError::malformed(&self.url, format!("invalid SEV-SNP evidence: {why}"));
-        let evidence = attestation::from_guest_components(answer.clone()).map_err(|why| odd(why.found))?;
-        Ok(Document::Caci(evidence))
+            .map_err(|why| EvidenceError::malformed(&self.url, format!("invalid evidence from the guest: {why}")))
     }
 
     /// Replaces known error responses from the evidence endpoint with advice on how to fix them.
@@ -104,11 +96,6 @@ impl KataAgent {
 
 impl Source for KataAgent {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
-        let report_data = report_data_of(public_key_pem, nonce);
-        Box::pin(async move { self.document(&self.request_evidence(report_data).await?) })
-    }
-
-    fn any_evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> ObtainingAny<'a> {
         let report_data = report_data_of(public_key_pem, nonce);
         Box::pin(async move {
             let answer = self.request_evidence(report_data).await?;

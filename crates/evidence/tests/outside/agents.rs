@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use attestation::{Document, Trail, Verifier};
+use attestation::{EvidenceKind, ParsedEvidence, Trail, Verifier};
 use evidence::{Certificates, Certified, CvmAgent, EvidenceError, FirstOf, Online, SkrAgent, Source};
 use outside_samples::{Origin, test_each_origin};
 use serde_json::{Value, json};
@@ -34,7 +34,7 @@ fn serve_json(body: &Value) -> Server {
     Server::start(move |_| Reply::Ok(body.clone()))
 }
 
-fn assert_binds_key(document: &Document, key: &str) {
+fn assert_binds_key(document: &dyn ParsedEvidence, key: &str) {
     let proven = Verifier::new(0).verify(document, &mut Trail::new()).unwrap();
     assert_eq!(proven.bound.check_key(&genuine(key)), Ok(()));
 }
@@ -44,8 +44,8 @@ async fn skr_agent_receives_public_key() {
     let server = serve_json(&container());
     let agent = SkrAgent::at(&format!("{}/", server.url)).unwrap();
     let document = agent.evidence(b"a key", None).await.unwrap();
-    assert_binds_key(&document, "caci/encryption/pub_key.pem");
-    let Document::Caci(evidence) = &document else { panic!("{document:?}") };
+    assert_binds_key(&*document, "caci/encryption/pub_key.pem");
+    let evidence: attestation::Caci = document.downcast().unwrap();
     assert_eq!(evidence.endorsed_tcb.as_deref(), Some("db18000000000004"));
     let [request] = &server.requests()[..] else { panic!("one request") };
     assert_eq!(request.line, "POST /attest/combined");
@@ -58,7 +58,7 @@ async fn skr_agent_receives_public_key() {
 async fn cvm_agent_receives_key_digest() {
     let server = serve_json(&machine());
     let document = CvmAgent::at(&server.url).unwrap().evidence(b"a key", None).await.unwrap();
-    assert_binds_key(&document, "simulated/cvm/encryption/pub_key.pem");
+    assert_binds_key(&*document, "simulated/cvm/encryption/pub_key.pem");
     let [request] = &server.requests()[..] else { panic!("one request") };
     assert_eq!(request.line, "POST /snp/attest");
     let body: Value = serde_json::from_slice(&request.body).unwrap();
@@ -132,7 +132,7 @@ async fn first_reachable_agent_is_used() {
     let silent = "http://127.0.0.1:9";
     let at = |url: &str| Box::new(CvmAgent::within(url, LIMIT).unwrap()) as Box<dyn Source>;
     let either = FirstOf::new(vec![at(silent), at(&machine.url)]);
-    assert!(matches!(either.evidence(b"k", None).await.unwrap(), Document::Cvm(_)));
+    assert_eq!(either.evidence(b"k", None).await.unwrap().platform(), attestation::Platform::SnpCvm);
     let refusing = Server::start(|_| Reply::Status(500));
     let error = FirstOf::new(vec![at(&refusing.url), at(&machine.url)]).evidence(b"k", None).await.unwrap_err();
     assert!(matches!(error, EvidenceError::Refused { status: 500, .. }), "{error}");
@@ -145,11 +145,8 @@ async fn outdated_certificates_are_replaced(origin: Origin) {
     let genuine = [container(), machine()];
     let old = String::from_utf8(genuine_chain(&origin.name("milan-v2"))).unwrap();
     for (number, name) in ["caci", "simulated/cvm"].into_iter().enumerate() {
-        let right = match Document::from_json(genuine[number].to_string().as_bytes()).unwrap() {
-            Document::Caci(evidence) => evidence.chain,
-            Document::Cvm(evidence) => evidence.chain,
-            other => panic!("{other:?}"),
-        };
+        let parsed = EvidenceKind::parse_any(genuine[number].to_string().as_bytes()).unwrap();
+        let right = parsed.snp_report().unwrap().1.to_owned();
         let mut stale = genuine[number].clone();
         if name == "caci" {
             use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -168,7 +165,7 @@ async fn outdated_certificates_are_replaced(origin: Origin) {
         };
         for _ in 0..2 {
             let document = agent.evidence(b"k", None).await.unwrap();
-            assert_binds_key(&document, &format!("{name}/encryption/pub_key.pem"));
+            assert_binds_key(&*document, &format!("{name}/encryption/pub_key.pem"));
         }
         assert_eq!(cache.requests().len(), 1, "the second time it is remembered");
     }

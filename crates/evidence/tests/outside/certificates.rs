@@ -1,6 +1,6 @@
 use std::{fs, path::Path, time::Duration};
 
-use attestation::{Caci, Check, Document};
+use attestation::{Caci, Check, EvidenceKind};
 use evidence::{Certificates, EvidenceError, Online, Server as Source};
 use outside_samples::{Origin, test_each_origin};
 use serde_json::json;
@@ -51,10 +51,7 @@ fn processors(origin: Origin) -> Processors {
 }
 
 fn container() -> Caci {
-    match Document::from_json(&genuine(CONTAINER)).unwrap() {
-        Document::Caci(evidence) => evidence,
-        other => panic!("{other:?}"),
-    }
+    EvidenceKind::parse_any(&genuine(CONTAINER)).unwrap().downcast().unwrap()
 }
 
 /// Returns a sample's chip certificate, its PEM CA certificates, and the whole chain as PEM.

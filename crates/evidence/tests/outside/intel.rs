@@ -58,7 +58,7 @@ fn intel(collateral: &Value) -> Server {
 }
 
 async fn ask(agent: KataAgent) -> Box<dyn ParsedEvidence> {
-    let evidence = agent.any_evidence(b"key", Some(&NONCE)).await.unwrap();
+    let evidence = agent.evidence(b"key", Some(&NONCE)).await.unwrap();
     let proven = evidence.verify(&mut Verifier::new(0), &mut Trail::new()).unwrap();
     assert_eq!(proven.bound.check_key_and_nonce(b"key", Some(&NONCE)), Ok(()));
     evidence

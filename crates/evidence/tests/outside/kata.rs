@@ -1,7 +1,7 @@
 //! Tests the Kata guest evidence endpoint, using a mock that serves recorded reports in the guest components' JSON
 //! format.
 
-use attestation::{Document, Trail, Verifier, report_data_of};
+use attestation::{ParsedEvidence, Trail, Verifier, report_data_of};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use evidence::{EvidenceError, KataAgent, Source};
 use outside_samples::{Origin, test_each_origin};
@@ -47,7 +47,7 @@ fn agent_response(name: &str, kinds: [&str; 3]) -> Value {
     json!({"attestation_report": fields(&genuine(&format!("{name}/report.bin"))), "cert_chain": entries})
 }
 
-async fn ask(answer: &Value) -> (Result<Document, EvidenceError>, Server) {
+async fn ask(answer: &Value) -> (Result<Box<dyn ParsedEvidence>, EvidenceError>, Server) {
     let answer = answer.to_string().into_bytes();
     let server = Server::start(move |_| Reply::Ok(answer.clone()));
     (KataAgent::at(&server.url).unwrap().evidence(b"a key", Some(&[7; 32])).await, server)
@@ -57,9 +57,9 @@ async fn signed_report_is_rebuilt_from_json_fields(origin: Origin) {
     for (name, kinds) in [("genoa", ["VCEK", "ASK", "ARK"]), ("vlek", ["VLEK", "ASK", "ARK"])] {
         let name = origin.name(name);
         let (document, server) = ask(&agent_response(&name, kinds)).await;
-        let Document::Caci(evidence) = document.unwrap() else { panic!("a report") };
+        let evidence: attestation::Caci = document.unwrap().downcast().unwrap();
         assert_eq!(evidence.report, genuine(&format!("{name}/report.bin")));
-        Verifier::new(0).verify(&Document::Caci(evidence), &mut Trail::new()).unwrap();
+        Verifier::new(0).verify(&evidence, &mut Trail::new()).unwrap();
         let [request] = &server.requests()[..] else { panic!("one request") };
         let bound = URL_SAFE_NO_PAD.encode(report_data_of(b"a key", Some(&[7; 32])));
         assert_eq!(request.line, format!("GET /aa/evidence?runtime_data={bound}&encoding=base64"));
@@ -71,7 +71,7 @@ async fn evidence_without_certificates_is_accepted(origin: Origin) {
     let mut without = agent_response(&origin.name("genoa"), ["VCEK", "ASK", "ARK"]);
     without["cert_chain"] = Value::Null;
     let (document, _server) = ask(&without).await;
-    assert!(matches!(document.unwrap(), Document::Caci(evidence) if evidence.chain.is_empty()));
+    assert_eq!(document.unwrap().snp_report().unwrap().1, "");
 }
 test_each_origin!(async evidence_without_certificates_is_accepted);
 
@@ -81,7 +81,7 @@ async fn malformed_responses_are_reported(origin: Origin) {
     let quote = json!({"quote": "AA==", "cc_eventlog": null});
     for (answer, expected) in [(short, "fields with the wrong sizes"), (quote, "missing field `attestation_report`")] {
         let error = ask(&answer).await.0.unwrap_err().to_string();
-        assert!(error.contains("invalid SEV-SNP evidence") && error.contains(expected), "{error}");
+        assert!(error.contains("invalid evidence from the guest") && error.contains(expected), "{error}");
     }
 }
 test_each_origin!(async malformed_responses_are_reported);

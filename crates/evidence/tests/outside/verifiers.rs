@@ -59,7 +59,7 @@ async fn confidential_space_token_binds_key_and_nonce() {
         signer.token(&json!({"iat": NOW, "eat_nonce": nonces, "dbgstat": "disabled-since-boot"})).unwrap()
     });
     let source = ConfidentialSpace::at(&socket).unwrap();
-    let evidence = source.any_evidence(b"key", Some(&NONCE)).await.unwrap();
+    let evidence = source.evidence(b"key", Some(&NONCE)).await.unwrap();
     let mut json = evidence.to_json();
     json["keys"] = keys;
     let evidence = evidence.platform().kind().parse(json).unwrap();
@@ -109,7 +109,7 @@ async fn trust_authority_quote_binds_its_nonce_and_key() {
     }));
     let machine = SimulatedQuotes(TdxMachine::new(NOW).unwrap());
     let source = TrustAuthority::at(Box::new(machine), &api.url, &portal.url, "the key").unwrap();
-    let evidence = source.any_evidence(b"key", Some(&NONCE)).await.unwrap();
+    let evidence = source.evidence(b"key", Some(&NONCE)).await.unwrap();
     let proven = evidence.verify(&mut Verifier::new(0), &mut Trail::new()).unwrap();
     assert_eq!(proven.bound.check_key_and_nonce(b"key", Some(&NONCE)), Ok(()));
     assert_eq!((&proven.claims["tdx_mrtd"], &proven.claims["dbgstat"]), (&json!("ab"), &json!("disabled")));

@@ -80,8 +80,8 @@ pub enum Risk {
 }
 
 impl Risk {
-    /// The risks of version 0.3. The array's length is part of the API, so use [`Self::all`] for every risk.
-    pub const ALL: [Self; 8] = [
+    /// Every risk.
+    pub const ALL: [Self; 9] = [
         Self::VirtualPlatform,
         Self::UnattestedProgram,
         Self::UnprovenCustody,
@@ -90,12 +90,8 @@ impl Risk {
         Self::CustomRules,
         Self::ExistingContract,
         Self::UnrestrictedVerifier,
+        Self::UnidentifiedCleanRoom,
     ];
-
-    /// Returns every risk.
-    pub fn all() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().chain([Self::UnidentifiedCleanRoom])
-    }
 
     /// Returns the name that `--accept` takes.
     pub const fn name(self) -> &'static str {

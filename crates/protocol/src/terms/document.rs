@@ -1,5 +1,6 @@
 //! Terms as a client receives them, possibly from a newer service.
 
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use serde_json::{Map, Value};
 
 use super::{Terms, key, optional};
@@ -11,11 +12,23 @@ const BASIC_TERMS: [&str; 5] = [key::PARTIES, key::VALID_UNTIL, key::LIMITS, key
 
 /// The terms that this version understands, together with the JSON that they were read from. A member must see every
 /// term before voting, so readers display [`Self::unknown`] terms as JSON.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct TermsDocument {
     /// The terms that this version understands. They have not been validated.
     pub known: Terms,
     source: Value,
+}
+
+impl Serialize for TermsDocument {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.normalize().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for TermsDocument {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::read(&Value::deserialize(deserializer)?).ok_or_else(|| D::Error::custom("malformed terms"))
+    }
 }
 
 impl TermsDocument {

@@ -23,7 +23,7 @@ pub(super) trait ReadSeek: Read + Seek + Send + fmt::Debug {}
 
 impl<T: Read + Seek + Send + fmt::Debug> ReadSeek for T {}
 
-/// A location that holds encrypted files, for [`crate::serve_data_from`].
+/// A location that holds encrypted files, for [`crate::serve`].
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum DataPlace {

@@ -13,7 +13,7 @@ use application::{
     AttestedContext, AttestedOutput, AttestedResult, Caches, Dependency, HandlerError, PendingRelease,
     ResolvedDependency, VerifiedEvidence,
 };
-use attestation::{Document, ParsedEvidence, Proven, Rejection, Trail, Verifier};
+use attestation::{Caci, ParsedEvidence, Proven, Rejection, Trail, Verifier};
 use crypto::{Curve, Digest, RsaKey, SigningKey, sha256_parts};
 use evidence::{Certificates, IntelService};
 use handler::{ApiError, Output, Result};
@@ -203,9 +203,9 @@ impl AttestedExecutor {
 
     /// Verifies evidence and checks that it binds `key` (a DER SubjectPublicKeyInfo). If `nonce` is given, the evidence
     /// must also bind it, and this node must have issued it.
-    pub(crate) async fn verify(&self, document: Document, key: &[u8], nonce: Option<[u8; 32]>) -> Result<Proven> {
+    pub(crate) async fn verify(&self, evidence: Caci, key: &[u8], nonce: Option<[u8; 32]>) -> Result<Proven> {
         let verifiers = self.verifiers.clone();
-        let proven = self.step(move || verifiers.verify(document.evidence())).await?.map_err(invalid_quote)?;
+        let proven = self.step(move || verifiers.verify(&evidence)).await?.map_err(invalid_quote)?;
         if let Some(nonce) = &nonce {
             self.nonces.take(nonce, &proven.bound)?;
         }

@@ -1,6 +1,6 @@
 //! Admits nodes to the service: verifies their evidence, records them, and gives the service keys to trusted nodes.
 
-use ::attestation::{Caci, Document};
+use ::attestation::{Caci, EvidenceKind, Virtual};
 use base64::prelude::*;
 use crypto::PublicKey;
 use governance::join::{self, Claims, JoinResponder, Platform};
@@ -192,7 +192,7 @@ impl NodeService {
             "Insecure_Virtual" => virtual_claims(key, &quote),
             "AMD_SEV_SNP_v1" => {
                 let chain = String::from_utf8(decode("endorsements", endorsements)?);
-                let document = Document::Caci(Caci {
+                let document = Caci {
                     report: quote,
                     chain: chain.map_err(|_| invalid("quote_info.endorsements: not valid UTF-8"))?,
                     uvm_endorsements: uvm_endorsements
@@ -200,7 +200,7 @@ impl NodeService {
                         .map(|text| decode("uvm_endorsements", text))
                         .transpose()?,
                     endorsed_tcb: endorsed_tcb.clone(),
-                });
+                };
                 // Unless the service key is bound, the nonce is optional, because a container's attestation agent cannot
                 // bind one. The report binds the key that the node has just proved in its TLS handshake.
                 let proven = self.verify_evidence(document, key.spki_der(), request.nonce()?).await?;
@@ -215,7 +215,7 @@ impl NodeService {
 
 /// Reads the claims of a node on the virtual platform. These claims prove nothing.
 fn virtual_claims(key: &PublicKey, quote: &[u8]) -> Result<Claims> {
-    let Document::Virtual(evidence) = Document::from_json(quote).map_err(invalid_quote)? else {
+    let Some(evidence) = EvidenceKind::parse_any(quote).map_err(invalid_quote)?.downcast::<Virtual>() else {
         return Err(invalid_quote("its format is not Insecure_Virtual"));
     };
     if evidence.report_data != crypto::sha256(key.spki_der()) {

@@ -4,7 +4,7 @@ use std::{
 };
 
 use application::{AttestedContext, AttestedResult, attested::void_postdated, dry_run::DryRun};
-use attestation::{Document, Proven};
+use attestation::{Caci, Proven};
 use crypto::{AesKey, Digest};
 use handler::{ApiError, Caller, Output, Result};
 use kv::{State, Tx, TxId};
@@ -199,13 +199,8 @@ impl NodeService {
 
     /// Verifies evidence and checks that it binds `key`. If `nonce` is given, the evidence must also bind it, and this
     /// node must have issued it.
-    pub(crate) async fn verify_evidence(
-        &self,
-        document: Document,
-        key: &[u8],
-        nonce: Option<[u8; 32]>,
-    ) -> Result<Proven> {
-        self.inner.attested.verify(document, key, nonce).await
+    pub(crate) async fn verify_evidence(&self, evidence: Caci, key: &[u8], nonce: Option<[u8; 32]>) -> Result<Proven> {
+        self.inner.attested.verify(evidence, key, nonce).await
     }
 
     /// Processes a governance request signed by a member.

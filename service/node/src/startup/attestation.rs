@@ -8,7 +8,7 @@ mod guest;
 use std::{path::Path, sync::Arc};
 
 use attestation::{
-    Caci, Document, Proven, Trail, Verifier, simulated,
+    Caci, Proven, Trail, Verifier, simulated,
     snp::{self, ChipKey, Tcb},
     uvm,
 };
@@ -155,15 +155,14 @@ impl Guest {
             Err(EvidenceError::NoNonce { .. }) if !self.is_canned() => (self.source.evidence(&bound, None).await, None),
             found => (found, nonce),
         };
-        let Document::Caci(mut evidence) = document.map_err(NodeError::evidence)? else {
+        let Some(mut evidence) = document.map_err(NodeError::evidence)?.downcast::<Caci>() else {
             return Err(NodeError::evidence(NO_REPORT));
         };
         // A configured endorsement replaces the security context's, but not the one that an agent provides.
         if evidence.uvm_endorsements.is_none() || self.processor.is_some() {
             evidence.uvm_endorsements = uvm_endorsements(&config.attestation)?.or(evidence.uvm_endorsements);
         }
-        let document = Document::Caci(evidence.clone());
-        let proven = Verifier::new(0).verify(&document, &mut Trail::new()).map_err(NodeError::evidence)?;
+        let proven = Verifier::new(0).verify(&evidence, &mut Trail::new()).map_err(NodeError::evidence)?;
         proven.bound.check_key_and_nonce(&bound, nonce).map_err(NodeError::evidence)?;
         let join_policy = join_policy(&proven, security_policy(&config.attestation)?)?;
         log_evidence(&proven, node_key.public());
@@ -183,7 +182,7 @@ impl Guest {
     /// Obtains the evidence for a statement about a new key, with the same utility VM endorsement as the node's evidence.
     pub(super) async fn attest_statement(&self, statement: &[u8], node: &AttestedNodeKey) -> Result<SnpEvidence> {
         let document = self.source.evidence(statement, None).await;
-        let Document::Caci(evidence) = document.map_err(NodeError::evidence)? else {
+        let Some(evidence) = document.map_err(NodeError::evidence)?.downcast::<Caci>() else {
             return Err(NodeError::evidence(NO_REPORT));
         };
         Ok(SnpEvidence {

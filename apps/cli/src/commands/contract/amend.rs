@@ -142,7 +142,7 @@ async fn amended_terms(old: &str, args: &AmendArgs, session: &Session, context: 
     ends.check_not_expired()?;
     let (status, people) = tokio::try_join!(session.contract_terms(old), session.people())?;
     require_current(old, status.replaced_by.as_deref())?;
-    let in_force = status.terms.as_ref().map(TermsDocument::from).unwrap_or_default();
+    let in_force = status.terms.clone().unwrap_or_default();
     if in_force.unknown().next().is_some() {
         bail!("{old} has terms that this version of cgs cannot copy. Upgrade cgs");
     }

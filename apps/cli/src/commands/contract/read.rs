@@ -124,7 +124,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
             terms.pair("countersigner", one_line(&signer.to_string()));
         }
     }
-    let parties_in_force = status.as_ref().and_then(|status| status.terms.as_ref()?.parties.clone());
+    let parties_in_force = status.as_ref().and_then(|status| status.terms.as_ref()?.known.parties.clone());
     let in_force = status.as_ref().and_then(|status| Some(json!(status.terms.as_ref()?)));
     let has_more = |status: &TermsStatus| status.next_policy.is_some() || status.reason.is_some();
     let status = status.filter(|status| voted.is_some() || has_more(status));

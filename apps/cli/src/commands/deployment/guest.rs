@@ -13,7 +13,8 @@ use toolkit::{
 };
 use workflows::{jobs::Lock, policy_change::PolicyChange};
 
-use crate::{commands::node::init::BOUND_KEY_NOTE, context::Context, support::expected_programs::release_measurements};
+use super::node::CONFIGURATION_NOTE;
+use crate::{context::Context, support::expected_programs::release_measurements};
 
 const QEMU: &str = "qemu-system-x86_64";
 
@@ -89,7 +90,7 @@ pub(super) fn run(args: &GuestArgs, context: &Context) -> Result {
     let host_data = hex::encode(launch.host_data.unwrap_or_default());
     let policy = policy(image.role(), &measurement, &host_data);
     if image.role() == GuestRole::Node {
-        context.note(BOUND_KEY_NOTE);
+        context.note(CONFIGURATION_NOTE);
     }
     if let Some(file) = &args.policy {
         files::write(file, &policy)?;

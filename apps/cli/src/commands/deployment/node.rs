@@ -11,7 +11,11 @@ use toolkit::{
     output::{Table, one_line},
 };
 
-use crate::{commands::node::init::BOUND_KEY_NOTE, context::Context};
+use crate::context::Context;
+
+pub(super) const CONFIGURATION_NOTE: &str = "note: with a configuration from `cgs node init`, the service key will be \
+     bound to the first node's program. All nodes must run that program, and an upgrade needs every voting member's \
+     approval";
 
 /// Compute the host data of nodes in Azure confidential containers, and generate their templates
 ///
@@ -51,7 +55,7 @@ pub(super) fn run(args: &NodeDeploymentArgs, context: &Context) -> Result {
         })?,
     };
     let generated = image.generate().map_err(|why| usage!("{why}"))?;
-    context.note(BOUND_KEY_NOTE);
+    context.note(CONFIGURATION_NOTE);
     let written = match &args.to {
         Some(directory) => write(directory, &generated)?,
         None => Vec::new(),

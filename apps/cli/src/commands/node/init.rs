@@ -38,8 +38,8 @@ const TEE_NOTE: &str = "note: this node will start only in an SEV-SNP guest. To 
 /// callers, replaces keys that too few members could read, and removes a member without its vote only
 /// if the others can already decrypt the ledger. After a restart, it waits for the members to confirm.
 ///
-/// The node starts only in an SEV-SNP guest, unless you pass --accept virtual-platform or both of its
-/// addresses are loopback addresses.
+/// The node starts only in an SEV-SNP guest, unless you pass --accept virtual-platform or it has only
+/// loopback addresses and no --service-name.
 ///
 /// In an interactive terminal, you are prompted for the founding member's name unless you pass
 /// --founder.
@@ -91,7 +91,7 @@ pub(crate) struct NodeInitArgs {
 pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
     let published_address = args.published_address.as_ref().unwrap_or(&args.address);
     // A node that no other machine can reach is a trial on the user's own machine (D232).
-    let is_local = is_loopback(&args.address) && is_loopback(published_address);
+    let is_local = is_loopback(&args.address) && is_loopback(published_address) && !args.settings.has_name();
     let require_tee = args.accept.is_none() && !is_local;
     if require_tee && args.file_store {
         return Err(argument!("only a node without a TEE can keep the file store. Add --accept virtual-platform"));

@@ -1,12 +1,28 @@
 //! The review of a proposal, such as a new member, a contract or a policy.
 
 use toolkit::error::Result;
+use workflows::decisions::Subject;
 
+use super::Item;
 use crate::{
     commands::proposal::show,
     context::{Context, Session},
     support::{gate, review, voting::LoadedProposal},
 };
+
+/// Returns the open proposal with this ID, unless the caller has voted on it. The inbox lists only the votes that the
+/// built-in rules need, but a custom constitution can count others.
+pub(super) async fn without_ballot(id: &str, session: &Session) -> Result<Vec<Item>> {
+    let Some(me) = session.me() else { return Ok(Vec::new()) };
+    let mut items = Vec::new();
+    for proposal in session.open_proposals().await? {
+        let subject = Subject::Proposal(proposal.id.clone());
+        if subject.is_named(id, None) && session.ballot(&proposal.id, me).await?.is_none() {
+            items.push((None, subject));
+        }
+    }
+    Ok(items)
+}
 
 /// Prints the proposal, and returns whether it can be approved.
 pub(super) async fn show(proposal: &LoadedProposal, session: &Session, context: &Context) -> Result<bool> {

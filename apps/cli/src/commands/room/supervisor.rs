@@ -205,7 +205,7 @@ async fn hosting(contract: &str, key: Option<&OperatorKey>, service: &Service) -
     // Such an ID would become an option of `cgs room run`.
     let Some(key) = key.filter(|_| !contract.starts_with('-')) else { return Ok(Hosting::Elsewhere) };
     let status = service.contract_terms(contract).await?;
-    let has_ended = status.terms.and_then(|terms| terms.end()).is_some_and(|end| end <= client::now());
+    let has_ended = status.terms.and_then(|terms| terms.known.valid_until).is_some_and(|end| end.0 <= client::now());
     let is_admitted = status.replaced_by.is_none()
         && !has_ended
         && has_voted_for(service, &service.contract(contract).await?)

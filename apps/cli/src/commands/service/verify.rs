@@ -4,7 +4,7 @@ use client::{
     Invitation, Member,
     assessment::{
         Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, QUORUMS, RECOVERY_DRILLS,
-        RESUME, RISK, SERVICE_KEY, Verdict, assess_for_activation,
+        RESUME, RISK, SERVICE_KEY, Verdict, assess,
     },
     custody::{Concern, CustodyReport, Risk, RiskFinding},
     protection::{Protection, ServiceProtection},
@@ -137,7 +137,7 @@ async fn verify(
         invitation: invitation.as_ref(),
         build: args.expect_build.as_deref(),
     };
-    let assessing = Box::pin(assess_for_activation(session, expectations, &expected.trusted, args.requires_all_shares));
+    let assessing = Box::pin(assess(session, expectations, &expected.trusted, args.requires_all_shares));
     let may_be_brief = args.is_step && !context.verbose;
     let founders = async { if may_be_brief { workflows::terms::presets::founders(session).await } else { Ok(None) } };
     let (assessed, founders) = tokio::join!(assessing, founders);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use attestation::{Document, Platform, Proven, Rejection, Trail, Verifier};
+use attestation::{EvidenceKind, Platform, Proven, Rejection, Trail, Verifier};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::json;
 
@@ -112,13 +112,13 @@ fn evidence_verification_is_cached_across_requests() {
     };
     let is_verified_again = |result| matches!(result, Err(HandlerError::Needs(Dependency::Evidence(..))));
     let body = container().request();
-    let invalid = Document::from_json(b"{}").unwrap_err();
+    let invalid = EvidenceKind::parse_any(b"{}").unwrap_err();
     assert!(is_verified_again(ask(&mut tx, &body, None)));
     assert!(ask(&mut tx, &body, Some(Err(invalid))).is_err());
     assert!(is_verified_again(ask(&mut tx, &body, None)), "invalid evidence is not kept");
 
-    let document = Document::of_platform(Platform::SnpCaci, body["attestation"].clone()).unwrap();
-    let proven = Verifier::new(1).verify(&document, &mut Trail::default()).unwrap();
+    let document = Platform::SnpCaci.kind().parse(body["attestation"].clone()).unwrap();
+    let proven = Verifier::new(1).verify(&*document, &mut Trail::default()).unwrap();
     ask(&mut tx, &body, Some(Ok(proven))).unwrap();
     ask(&mut tx, &body, None).unwrap();
 

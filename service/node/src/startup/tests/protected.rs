@@ -1,6 +1,6 @@
 //! Restart tests on a simulated SEV-SNP CPU, whose derived keys seal the node's keys.
 
-use ::attestation::{Caci, Document, Trail, Verifier, report_data_of};
+use ::attestation::{Caci, Trail, Verifier, report_data_of};
 use base64::prelude::*;
 use disk::SimDisk;
 use evidence::{DerivedKeys, EvidenceError, KeyInputs, Obtaining, Source};
@@ -62,7 +62,7 @@ impl Source for Guest {
     fn evidence<'a>(&'a self, public_key_pem: &'a [u8], nonce: Option<&'a [u8; 32]>) -> Obtaining<'a> {
         let report = self.chip.report(&self.claims, &report_data_of(public_key_pem, nonce)).unwrap();
         let evidence = Caci { report, chain: self.chip.chain(), uvm_endorsements: None, endorsed_tcb: None };
-        Box::pin(std::future::ready(Ok(Document::Caci(evidence))))
+        Box::pin(std::future::ready(Ok(Box::new(evidence) as _)))
     }
 }
 
@@ -129,7 +129,7 @@ async fn d31_tee_node_restarts_with_same_keys_and_new_evidence() {
     let recorded = BASE64_STANDARD.decode(record["quote_info"]["quote"].as_str().unwrap()).unwrap();
     assert!(recorded == again.node.quote.raw && recorded != quote, "the ledger has the evidence of this start");
     let evidence = Caci { report: recorded, chain: guest.chip.chain(), uvm_endorsements: None, endorsed_tcb: None };
-    let proven = Verifier::new(0).verify(&Document::Caci(evidence), &mut Trail::new()).unwrap();
+    let proven = Verifier::new(0).verify(&evidence, &mut Trail::new()).unwrap();
     assert_eq!(proven.bound.check_key(again.identity.node_key.public().spki_der()), Ok(()));
     again.replica.stop().await.unwrap();
 }
