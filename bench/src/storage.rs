@@ -3,8 +3,11 @@
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
-use suites::{ChildGuard, Minio, Node, Result, cgs_binary, evidence, reserve_port, run_accepting, sidecar_binary};
+use suites::{
+    ChildGuard, Minio, Node, Result, age_files, cgs_binary, evidence, reserve_port, run_accepting, sidecar_binary,
+};
 
 use crate::machine::memory_mebibytes;
 use crate::service::{Bench, ROOM_CONTRACT, Service};
@@ -48,7 +51,7 @@ pub async fn measure(bench: &Bench) -> Result<Rows> {
     let [download, decrypt, sidecar, ratio, exact_ratio] = medians(&rounds);
     Ok(vec![
         row(&format!("Time to download {} MB from MinIO with `curl` (s)", bytes / 1_000_000), download, 2),
-        row("Time to decrypt that file with `cgs data decrypt` (s)", decrypt, 2),
+        row("Time to decrypt that file (s)", decrypt, 2),
         row("Time to read that file through the sidecar (s)", sidecar, 2),
         row("Ratio of reading to downloading and decrypting", ratio, 2),
         // For such a grant, the sidecar also hashes the file.
@@ -93,18 +96,19 @@ impl Owner {
     /// Encrypts, uploads and grants a file of `bytes` zeros. The content affects no timing, since it is encrypted.
     fn publish(&self, bytes: u64) -> Result<()> {
         File::create(self.home.join("records"))?.set_len(bytes)?;
+        let (key, file) = (self.home.join("data.key"), self.home.join(FILE));
+        age_files::write_key(&key);
+        age_files::encrypt(&key, self.home.join("records"), &file);
+        self.minio.mc(&["cp", "--quiet", &file.display().to_string(), &format!("{}/{BUCKET}/{FILE}", Minio::ALIAS)])?;
         let (bucket, ca) = (format!("s3://{BUCKET}"), self.minio.ca_file.display().to_string());
         for arguments in [
             &["store", &bucket, "--minio", "--endpoint", &self.minio.url, "--ca", &ca][..],
-            &["keygen", "data.key"],
-            &["encrypt", "records", "--to", FILE],
-            &["upload", FILE],
             &["grant", ROOM_CONTRACT, GRANTS[0], "--since", FILE],
             &["grant", ROOM_CONTRACT, GRANTS[1], "--only", FILE, "--object", FILE],
         ] {
             run_accepting(self.cgs(&["data"]).args(arguments))?.expect_success(&arguments.join(" "))?;
         }
-        Ok(fs::remove_file(self.home.join(FILE))?)
+        Ok(fs::remove_file(file)?)
     }
 
     /// Returns the seconds that each of the baseline's two steps takes.
@@ -118,8 +122,10 @@ impl Owner {
             .arg(&self.minio.ca_file)
             .arg("--output")
             .arg(&file);
-        let mut decrypt = self.cgs(&["data", "decrypt", FILE, "--to", "-"]);
-        let seconds = [time(&mut download)?.0, time(decrypt.stdout(Stdio::null()))?.0];
+        let download = time(&mut download)?.0;
+        let started = Instant::now();
+        std::io::copy(&mut age_files::decrypt(&self.home.join("data.key"), &file), &mut std::io::sink())?;
+        let seconds = [download, started.elapsed().as_secs_f64()];
         fs::remove_file(file)?;
         Ok(seconds)
     }

@@ -203,9 +203,9 @@ def test_purpose_survives_editing_and_its_change_is_marked(
     propose(ada, "for-jobs")
     shown = consortium.cgs("ada-hospital", "contract", "show", "for-jobs", "--output", "json")
     assert '"purpose": "queries"' in shown
-    key = str(tmp_path / "data.key")
-    consortium.cgs("ada-hospital", "data", "keygen", key)
-    consortium.cgs("ada-hospital", "data", "grant", "for-jobs", "notes", "--key", key)
+    notes = tmp_path / "notes.bin"
+    notes.write_text("notes")
+    consortium.cgs("ada-hospital", "data", "provide", "for-jobs", str(notes), "--raw", "--to", str(tmp_path))
     ada.goto("/ui/contracts/for-jobs/data")
     expect(ada.get_by_role("region", name="Provided data")).to_contain_text("Ada Hospital/notes: file")
 

@@ -32,9 +32,7 @@ def set_up_study(service: Service) -> Service:
     (directory / "patients.csv").write_text("".join(["email,ward\n", *rows]))
     (directory / "patients.json").write_text(service.cgs("table describe patients.csv"))
     (directory / "data").mkdir()
-    service.cgs("data keygen ada.key")
-    service.cgs("data encrypt patients.csv --table patients.json --key ada.key --to data/patients.age")
-    service.cgs("table publish study patients.json --key ada.key --publish-values")
+    service.cgs("data provide study patients.csv --description patients.json --publish-values --to data")
 
     (directory / "wards.json").write_text(json.dumps({"analysis": ANALYSIS}))
     service.cgs("user-document create study.wards --contract study --file wards.json")

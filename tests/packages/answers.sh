@@ -5,6 +5,7 @@ set -eu
 . "$(dirname "$0")/../../examples/approve.sh"
 ada() { cgs --profile ada "$@"; }
 birch() { cgs --profile birch "$@"; }
+provide() { cgs --profile "$1" data provide trial "$2" --description "$3" --publish-values --to "$CGS_DATA_DIR" "${@:4}"; }
 
 bash "$(dirname "$0")/first_query.sh"
 echo 'END OF FIRST QUERY'
@@ -17,12 +18,8 @@ bash "$(dirname "$0")/analyses.sh"
         printf 'p%d@people.example,2025-%02d-11,%d\n' $((number % 600 + 1)) $((number % 12 + 1)) $((number % 400))
     done
 } >claims.csv
-for party in ada birch; do
-    cgs data keygen $party.key
-done
 birch table describe claims.csv >claims.json
-cgs data encrypt claims.csv --table claims.json --key birch.key --to "$CGS_DATA_DIR/claims.age"
-birch table publish trial claims.json --key birch.key --publish-values
+provide birch claims.csv claims.json
 
 # A table as a German spreadsheet saves it. Each of its people has two claims, under the same address in lower case.
 {
@@ -33,8 +30,7 @@ birch table publish trial claims.json --key birch.key --publish-values
     done
 } >sheet.csv
 ada table describe sheet.csv --data ada/stays >stays.json
-ada data encrypt sheet.csv --table stays.json --key ada.key --to "$CGS_DATA_DIR/stays.age"
-ada table publish trial stays.json --key ada.key --publish-values
+provide ada sheet.csv stays.json
 
 # The contract's first table decides between two person columns. The other column can be published, with a warning.
 {
@@ -43,13 +39,17 @@ ada table publish trial stays.json --key ada.key --publish-values
 } | gzip >both.csv.gz
 ada table describe both.csv.gz --contract trial | grep '"kind": "email"'
 ada table describe both.csv.gz --person patient_id >both.json
-ada table publish trial both.json --key ada.key 2>&1 | grep "cannot be joined with .* the contract's first table"
+provide ada both.csv.gz both.json 2>&1 | grep "cannot be joined with .* the contract's first table"
 
-# The same rows as a partitioned export, which is encrypted next to its folder.
+# The same rows as a partitioned export.
 mkdir -p export/site=north && cp both.csv.gz export/site=north/part-0.csv.gz && touch export/_SUCCESS
 cgs table describe export --person email --data ada/export >export.json
-cgs data encrypt export/ --table export.json --key ada.key
-test "$(cgs data decrypt export.age --key ada.key --to - | grep -c north)" = 30
+grep north export.json
+provide ada export/ export.json --output json | python3 -c '
+import json, sys
+report = json.load(sys.stdin)["table"]["report"]
+[site] = (column for column in report["columns"] if column["name"] == "site")
+assert (report["rows"], site["missing"], site["folded"]) == (30, 0, 0), report'
 
 cat >cost.json <<'JSON'
 {"analysis": {

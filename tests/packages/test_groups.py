@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+import tools
 from runner_pool import RELEASE_LIMIT, Pool, runner_pool
 from test_jobs import REFUSED, suspended, wait_for
 
@@ -79,10 +80,12 @@ def releases(pool: Pool, name: str) -> list[str]:
 
 def test_two_jobs_that_each_need_the_whole_pool_both_finish(pool: Pool) -> None:
     for name, text in [("single", "4000"), ("void", "")]:
-        (pool.directory / f"{name}.txt").write_text(text)
-        pool.ada(f"data keygen {name}.key")
-        pool.ada(f"data encrypt {name}.txt --key {name}.key --to data/{name}.txt.age")
-        pool.ada(f"data grant study {name} --key {name}.key --allow-trusted-host")
+        # `cgs data provide` refuses an empty file.
+        key, plain = pool.directory / f"{name}.key", pool.directory / f"{name}.txt"
+        plain.write_text(text)
+        tools.write_age_key(key)
+        tools.encrypt_with_age(key, plain, pool.directory / f"data/{name}.txt.age")
+        pool.ada(f"data grant study {name} --key {name}.key --only data/{name}.txt.age --allow-trusted-host")
     pool.sign("left.py", SUM, "--input ada/few")
     pool.sign("right.py", SUM, "--input ada/single --input ada/void")
     first, second, third = (suspended(runner.process.pid) for runner in pool.runners)

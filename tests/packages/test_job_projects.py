@@ -134,9 +134,7 @@ def test_libraries_are_locked_before_any_runner_has_announced_itself(ada: Author
     write(ada.directory, {"early.json": "{}", "rows.csv": "n\n1\n", "early.py": "print(1)", "late.py": "import torch"})
     ada.cgs("contract create early --file early.json --party ada --reviewer ada --recipient ada")
     ada.cgs("contract propose early --vote")
-    ada.cgs("data keygen rows.key")
-    ada.cgs("data encrypt rows.csv --key rows.key")
-    ada.cgs("data grant early rows --key rows.key")
+    ada.cgs("data provide early rows.csv --raw --to .")
     propose = "job propose early early.py --input ada/rows"
     assert "Environment: standard" in ada.cgs(propose)
     assert "torch" in ada.cgs("job propose early late.py --input ada/rows", REFUSED)

@@ -365,20 +365,21 @@ def test_job_is_listed_and_confirmed_on_a_terminal(parties: Consortium) -> None:
 def test_replaced_input_releases_nothing(parties: Consortium) -> None:
     ada = parties.ada
     stored = Path(parties.trial.about["data"]) / "visits.csv.age"
-    (parties.directory / "visits.csv").write_text("day\n1\n")
-    ada("data keygen visits.key")
-    ada(f"data encrypt visits.csv --key visits.key --to {stored}")
-    ada("data grant trial visits --key visits.key")
+    key, plain = parties.directory / "visits.key", parties.directory / "visits.csv"
+    plain.write_text("day\n1\n")
+    tools.write_age_key(key)
+    tools.encrypt_with_age(key, plain, stored)
+    ada(f"data grant trial visits --key visits.key --only {stored}")
     parties.approve("visits", COUNT, "--input ada/visits")
 
-    # The host serves a later file, which the key opens and which other workloads would accept.
+    # The host serves a later file, which the key opens.
     stored.unlink()
-    ada(f"data encrypt visits.csv --key visits.key --to {stored}")
+    tools.encrypt_with_age(key, plain, stored)
     swapped = json.loads(parties.call("ada", "job run trial visits --wait --output json", NOT_AS_EXPECTED).stdout)
     assert swapped["failure"] == "InputReplaced"
     assert "has no output" in ada(f"result show trial {swapped['id']}", REFUSED)
 
-    ada("data grant trial visits --key visits.key")
+    ada(f"data grant trial visits --key visits.key --only {stored} --replace")
     assert "InputReplaced" in ada("job run trial visits", REFUSED)
     assert parties.listed("visits") == (0, ["not_started"])
     assert "the approval of trial.visits.job-1" in ada("secret delete trial visits", 1)
@@ -446,7 +447,7 @@ def test_hostile_script_ends_as_a_reviewed_result(parties: Consortium) -> None:
 
 
 def test_sidecar_encrypts_more_than_the_socket_buffers_hold(parties: Consortium, installed: tools.Installed) -> None:
-    parties.ada("data keygen model.key")
+    tools.write_age_key(parties.directory / "model.key")
     recipient = next(word for word in (parties.directory / "model.key").read_text().split() if word.startswith("age1"))
     contents = {"empty": b"", "large": bytes(range(251)) * 200_000}
     for name, content in contents.items():
@@ -454,7 +455,8 @@ def test_sidecar_encrypts_more_than_the_socket_buffers_hold(parties: Consortium,
     said = installed.run(ENCRYPT, "python", parties.directory, parties.trial.settings, recipient)
     assert said == "InvalidInput False\n"
     for name, content in contents.items():
-        parties.ada(f"data decrypt {name}.age --key model.key --to {name}.copy")
+        decrypt = f"{tools.AGE} --decrypt --identity model.key {name}.age > {name}.copy"
+        tools.run(["sh", "-c", decrypt], parties.directory)
         assert (parties.directory / f"{name}.copy").read_bytes() == content
 
 

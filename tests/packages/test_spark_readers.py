@@ -148,15 +148,16 @@ def time_of_day(stored: str | None) -> str:
 
 
 def test_query_engine_receives_what_each_input_means(inputs: dict[str, Path], tmp_path: Path) -> None:
-    tools.run([tools.CGS, "data", "keygen"], tmp_path)
+    script = """
+"$0" --profile ada data provide trial "$1" --description table.json --publish-values --to "$CGS_DATA_DIR"
+"$0" data open "ada/$2" --to - > "$2.tsv"
+"""
+    dev: list[str | Path] = [tools.CGS, "dev", "--budget", "privacy of people: rho 1", "--", "sh", "-ec", script]
     for name in EXPECTED:
         printed = tools.run([tools.CGS, "table", "describe", inputs[name], "--data", f"ada/{name}"], tmp_path)
         description, _ = json.JSONDecoder().raw_decode(printed[printed.index("{\n") :])
         (tmp_path / "table.json").write_text(json.dumps(description))
-        tools.run(
-            [tools.CGS, "data", "encrypt", inputs[name], "--table", "table.json", "--to", f"{name}.age"], tmp_path
-        )
-        tools.run([tools.CGS, "data", "decrypt", f"{name}.age", "--to", f"{name}.tsv"], tmp_path)
+        tools.run([*dev, tools.CGS, inputs[name], name], tmp_path)
         text = (tmp_path / f"{name}.tsv").read_text().splitlines()
         rows = csv.DictReader(text, delimiter="\t", quoting=csv.QUOTE_NONE)
         assert_values(name, {row["email"]: row["v"] + time_of_day(row.get("v.time")) for row in rows})

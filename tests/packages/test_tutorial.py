@@ -20,9 +20,7 @@ echo 'Count the rows.' | cgs contract create readmissions --file - --text --part
 cgs room keygen operator.key
 cgs contract propose readmissions --trusted-host operator.key.pub --operator Ada --vote
 mkdir patients && seq 48211 > patients/readmissions.csv
-cgs data keygen data.key
-cgs data encrypt patients --key data.key
-cgs data grant readmissions patients --key data.key --allow-trusted-host"""
+cgs data provide readmissions patients --to . --allow-trusted-host"""
 
 
 def blocks(page: str, reader: str) -> list[tuple[str, str]]:

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 REPOSITORY = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR") or REPOSITORY / "target") / "packages"
 CGS = Path(os.environ.get("CGS_BIN") or TARGET.parent / "debug/cgs")
+AGE = Path(os.environ.get("CGS_AGE") or "age")
 BWRAP = Path(os.environ.get("CGS_BWRAP") or "/usr/bin/bwrap")
 JOB_LIBRARIES = re.findall(r"^\S+==\S+", (REPOSITORY / "packages/jobs/requirements.txt").read_text(), re.MULTILINE)
 SQL_LIBRARIES = re.findall(r"^\S+==\S+", (REPOSITORY / "packages/sql/requirements.txt").read_text(), re.MULTILINE)
@@ -231,6 +232,14 @@ def run(words: list[str | Path], directory: Path, settings: dict[str, str] | Non
     said, _ = process.communicate(timeout=10 * LIMIT)
     assert process.returncode == code, f"{words} has ended with {process.returncode}:\n{said}"
     return said
+
+
+def write_age_key(key: Path) -> None:
+    run([AGE.with_name("age-keygen"), "--output", key], key.parent)
+
+
+def encrypt_with_age(key: Path, source: Path, to: Path) -> None:
+    run([AGE, "--encrypt", "--identity", key, "--output", to, source], key.parent)
 
 
 @dataclass

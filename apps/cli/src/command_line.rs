@@ -252,6 +252,14 @@ mod tests {
     }
 
     #[test]
+    fn removed_commands_are_unknown() {
+        for typed in ["data keygen", "data encrypt", "data decrypt", "data upload", "table publish"] {
+            let error = parsed(typed).unwrap_err();
+            assert!(error.contains("unrecognized subcommand"), "{typed}: {error}");
+        }
+    }
+
+    #[test]
     fn tips_map_missing_commands_to_existing_commands() {
         for (noun, expected, tip) in TIPS {
             for word in expected {

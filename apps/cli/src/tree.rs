@@ -73,8 +73,8 @@ pub(crate) const TOPICS: [Topic; 3] = [
         name: "workloads",
         heading: "Clean rooms, their data and their results",
         commands: &[
-            "dev", "policy", "deployment", "software", "sidecar", "room keygen", "secret", "table", "data keygen",
-            "data encrypt", "data decrypt", "data upload", "data grant", "data open", "job key", "job statement",
+            "dev", "policy", "deployment", "software", "sidecar", "room keygen", "secret", "table", "data grant",
+            "data open", "job key", "job statement",
             "result show", "result follow", "result submit", "oidc", "ca", "signing",
         ],
     },

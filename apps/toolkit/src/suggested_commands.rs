@@ -8,13 +8,10 @@ use itertools::Itertools;
 use process::environment::arguments;
 
 /// Commands that need no profile, or that a different person runs with their own profile.
-const WITHOUT_PROFILE: [&str; 14] = [
+const WITHOUT_PROFILE: [&str; 11] = [
     "-",
     "attestation ",
     "audit ",
-    "data decrypt ",
-    "data encrypt ",
-    "data keygen",
     "data open ",
     "demo",
     "ledger show",

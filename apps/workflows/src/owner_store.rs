@@ -36,7 +36,7 @@ pub enum ProfileStore {
 #[derive(Debug, thiserror::Error)]
 pub enum UploadError {
     /// The file may contain plaintext, or no clean room could decrypt it.
-    #[error("{} was not uploaded: {why}. Upload only files that `cgs data encrypt` wrote", file.display())]
+    #[error("{} was not uploaded: {why}", file.display())]
     NotEncrypted { file: PathBuf, why: AgeError },
     /// The name could refer to a location outside the store.
     #[error("{0:?} is not a valid object name. Use a relative path such as patients.csv.age or 2026/patients.csv.age")]
@@ -168,7 +168,7 @@ fn encrypted_size(file: &Path) -> Result<u64, UploadError> {
     let unreadable = |source| UploadError::File { path: file.to_owned(), source };
     let found = file.metadata().map_err(unreadable)?;
     if !found.is_file() {
-        return Err(unreadable(io::Error::other("not a regular file. Upload the file that `cgs data encrypt` wrote")));
+        return Err(unreadable(io::Error::other("not a regular file")));
     }
     // Without a key, a well-formed header is reported as belonging to another key.
     match Decryptor::new(&[], File::open(file).map_err(unreadable)?) {

@@ -20,7 +20,7 @@ const BACKLOG: u32 = 1024;
 pub struct LocalApiArgs {
     #[command(flatten)]
     token_files: machine::TokenFiles,
-    /// Directory of files encrypted with `cgs data encrypt`, which workloads can read in decrypted form at
+    /// Directory of files encrypted by `cgs data provide`, which workloads can read in decrypted form at
     /// /data/OWNER/NAME
     #[arg(long, env = "ccrgovDataDir", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,

@@ -209,7 +209,7 @@ pub enum ClientError {
     /// A secret was not sent, because it is a member's private key.
     #[error(
         "nothing was sent, because the secret is the private key of member {owner}. Clean rooms must never receive a \
-         member's key. Use a data key created by `cgs data keygen` instead"
+         member's key. To provide data, run `cgs data provide`"
     )]
     MemberKey {
         /// Name of the member that owns the key.

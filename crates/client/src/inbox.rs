@@ -219,7 +219,7 @@ impl InboxItem {
             InboxKind::Rehearsal => "member rehearse".into(),
             InboxKind::Rollback => "member review".into(),
             InboxKind::StaleKey | InboxKind::Custody | InboxKind::RecoveryKey => "service verify".into(),
-            InboxKind::ExposedDeposit => format!("data grant {contract} {id} --key NEW_KEY --since NEW_FILE --replace"),
+            InboxKind::ExposedDeposit => format!("data provide {contract} PATH --name {id} --replace"),
             InboxKind::WithheldDeposit => format!("policy show {contract}"),
             InboxKind::Pause => format!("data remove {contract} {id}"),
             InboxKind::TokenKeys => format!("data setup {contract}"),

@@ -29,7 +29,7 @@ const ENCODED_AGE_FORM: &str = "age in base64";
 /// Prefix of an age private key, the kind of key that decrypts data.
 const AGE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";
 /// Base64-encoded prefixes of an age private key, and of the comments that start key files written by `age-keygen` and
-/// `cgs data keygen`.
+/// by cgs.
 const AGE_IN_BASE64: [&str; 3] = ["QUdFLVNFQ1JFVC1LRVkt", "IyBjcmVhdGVk", "IyBwdWJsaWMga2V5"];
 /// Prefix of a base64-encoded signed request (tagged COSE_Sign1), as stored in the ledger.
 const SIGNED_IN_BASE64: &str = "0oR";

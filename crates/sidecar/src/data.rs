@@ -81,7 +81,7 @@ fn parse_grant(secret: &str, requested: Option<&RequestedVersion>) -> Result<(Da
 
 fn parse_secret<T>(secret: &str, parse: impl Fn(&str) -> crypto::Result<T>) -> Result<T> {
     let invalid = |why: &dyn std::fmt::Display| {
-        let message = format!("The secret is not a data key created by `cgs data keygen`: {why}.");
+        let message = format!("The secret is not an age key: {why}.");
         SidecarError::input("DataKeyInvalid", message)
     };
     if grant_line(secret, KEY_LINE).is_some() {

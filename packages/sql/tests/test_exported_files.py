@@ -52,6 +52,12 @@ EXCUSES = {
     "offsets": {("TimeZone", "orders.sold"), ("MixedZones", "orders.sold")},
 }
 REFUSALS = {"labelled total": "drop-totals", "unlabelled total": "keep-totals", "stray quotes": "unquoted"}
+PROVIDE_AND_OPEN = """
+name=$1
+shift
+"$CGS_BIN" --profile ada data provide trial "$@" --description "$name.json" --publish-values --to "$CGS_DATA_DIR"
+"$CGS_BIN" data open "ada/$name" --to - > "$name.rows"
+"""
 
 
 def cgs(directory: Path, *words: str | Path, refusal: str | None = None) -> bytes:
@@ -94,16 +100,14 @@ def check_job(tables: dict[str, list[Row]], files: dict[str, Path], quirk: str |
 
 def imported(files: dict[str, Path], quirk: str | None, directory: Path) -> Iterator[tuple[Table, Path]]:
     """Yields each table's proposed description, and the rows that a clean room would read."""
-    cgs(directory, "data", "keygen")
     for name, path in files.items():
         options = ["--unquoted"] * (quirk == "stray quotes" and name == "orders")
         description = directory / f"{name}.json"
         description.write_bytes(cgs(directory, "table", "describe", path, "--data", f"ada/{name}", *options))
-        encrypt: list[str | Path] = ["data", "encrypt", path, "--table", description]
+        dev = ["dev", "--budget", "privacy of people: rho 1", "--", "sh", "-ec", PROVIDE_AND_OPEN, "sh", name]
         if options:
-            cgs(directory, *encrypt, refusal=REFUSALS["stray quotes"])
-        cgs(directory, *encrypt, *options)
-        cgs(directory, "data", "decrypt", f"{name}.age", "--to", f"{name}.rows")
+            cgs(directory, *dev, path, refusal=REFUSALS["stray quotes"])
+        cgs(directory, *dev, path, *options)
         yield Table.of(name, json.loads(description.read_text())["table"]), directory / f"{name}.rows"
 
 

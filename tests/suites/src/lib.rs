@@ -43,7 +43,7 @@ pub use recovery::wait_until_recovered;
 pub use servers::{Azurite, Minio, ServerCertificate, Vault};
 pub use session::{Protocol, Session};
 pub use settings::Settings;
-pub use test_support::{node::NodeProcess, ports::reserve_port, wait::wait_for_text};
+pub use test_support::{age_files, node::NodeProcess, ports::reserve_port, wait::wait_for_text};
 pub use tokens::TokenKey;
 pub use tools::{
     ChildGuard, PROGRAM_TIMEOUT, ProgramOutput, audit_report, cgs, cgs_binary, copy_directory, evidence, launched_by,

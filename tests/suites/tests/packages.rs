@@ -3,7 +3,7 @@
 use crate::pytest::{DEFAULT, Files, LIBRARY_ENVIRONMENT, Run, pytest_runs};
 
 pytest_runs! {
-    #[ignore = "needs the SDKs, Node.js, bubblewrap, a working job sandbox, PySpark"]
+    #[ignore = "needs the SDKs, Node.js, bubblewrap, a working job sandbox, PySpark, age"]
     runner_groups: Run {
         directory: "tests/packages",
         files: Files::Only(&["test_groups.py", "test_job_projects.py"]),
@@ -14,7 +14,7 @@ pytest_runs! {
     #[ignore = "needs the SDKs, Node.js"]
     query_engine: Run { directory: "packages/answers/tests", environment: LIBRARY_ENVIRONMENT, ..DEFAULT },
 
-    #[ignore = "needs the SDKs, Node.js, bubblewrap, a working job sandbox"]
+    #[ignore = "needs the SDKs, Node.js, bubblewrap, a working job sandbox, age"]
     job_commands: Run {
         directory: "tests/packages",
         files: Files::Only(&["test_jobs.py", "test_member_jobs.py"]),

@@ -10,6 +10,7 @@
     reason = "a panic is the failure report of a test, and a mock with new keys is no default"
 )]
 
+pub mod age_files;
 pub mod azure;
 pub mod ccf;
 pub mod http;

@@ -1,35 +1,25 @@
-//! `cgs data`, which encrypts a data owner's files for clean rooms, using a key that the owner controls.
+//! `cgs data`, which encrypts a data owner's files for clean rooms, and grants their keys.
 //!
-//! Files use the age format, so other tools can read and write them. A folder is encrypted as a tar archive.
+//! Files use the age format, so other tools can read and write them.
 
 mod catalog;
-mod decrypt;
 mod deliver;
-mod encrypt;
 mod grant;
 mod join_key;
 mod kek_options;
 mod key_option;
 mod list;
+mod open;
 mod provide;
-mod publish;
 mod remove;
 mod services;
 mod setup;
 mod store;
 mod table;
 
-use std::{io::Write, path::PathBuf};
-
-use crypto::{age::Identity, shell_path};
-use serde_json::json;
-use toolkit::{
-    error::{CliError, Result},
-    new_file::{refuse_existing, write_new},
-};
+use toolkit::error::Result;
 
 use crate::context::Context;
-use key_option::DEFAULT_KEY_FILE;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -86,7 +76,7 @@ pub(crate) enum DataCommand {
     /// Withdraw a data set or a table, and delete its key
     ///
     /// Deletes the grant and the files that `cgs data provide` uploaded. For a table for queries, the
-    /// command also withdraws your consent. Delete the files of `cgs data encrypt` yourself.
+    /// command also withdraws your consent. Delete any other encrypted files yourself.
     ///
     /// The results that were computed from the data can never be opened again, and the jobs that read it
     /// need a new approval. The command therefore pauses the data, lists them, and asks. Declining lifts
@@ -98,42 +88,6 @@ pub(crate) enum DataCommand {
     ///   cgs data remove trial patients
     #[command(verbatim_doc_comment)]
     Remove(remove::RemoveArgs),
-    /// Generate a key for encrypting your data
-    ///
-    /// Writes the key to a new file without encrypting anything. Keep the file private, because anyone who
-    /// has it can decrypt your data. Back it up, because you cannot decrypt the data without it. The key is
-    /// compatible with `age` and `age-keygen`.
-    ///
-    ///   cgs data keygen data.key
-    #[command(verbatim_doc_comment)]
-    Keygen(KeygenArgs),
-    /// Encrypt a file or directory of any size
-    ///
-    /// The output uses the age format, so you can also decrypt it with `age -d -i data.key`. A directory
-    /// is packed into a tar archive first, such as patients.tar.age. The original data is not modified.
-    /// The encrypted file cannot be read without the key, so you can store it anywhere that the clean room
-    /// can reach.
-    ///
-    ///   cgs data encrypt patients --key data.key
-    ///   cgs data encrypt patients.csv --key data.key --to /mnt/share/patients.csv.age
-    ///   pg_dump trial | cgs data encrypt - --key data.key --to trial.sql.age
-    ///
-    /// Use --table to encrypt a table for queries. Each row is validated against the table
-    /// description and converted to the format that clean rooms read. Invalid values are reported by line
-    /// and column. Warnings are shown for capped numbers, dropped dates, unlisted values that are replaced
-    /// by `other`, and people who exceed the row limit. If many values are affected, rather than just a few
-    /// outliers, the file is rejected unless you pass --leave-out.
-    ///
-    ///   cgs data encrypt claims.csv --table claims.json --key data.key
-    ///   cgs data encrypt claims.csv --table claims.json --key data.key --contract study
-    #[command(verbatim_doc_comment)]
-    Encrypt(encrypt::EncryptArgs),
-    /// Decrypt a file or directory with your key
-    ///
-    ///   cgs data decrypt patients.tar.age --key data.key --to patients
-    ///   cgs data decrypt patients.csv.age --key data.key --to -
-    #[command(verbatim_doc_comment)]
-    Decrypt(decrypt::DecryptArgs),
     /// Set or show the storage that you upload encrypted files to
     ///
     /// The store is saved in your profile, without any credentials. Your grants then name it, and clean
@@ -147,21 +101,10 @@ pub(crate) enum DataCommand {
     #[command(verbatim_doc_comment)]
     #[allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
     Store(Box<store::StoreArgs>),
-    /// Upload an encrypted file to your profile's store
-    ///
-    /// Replaces any object with the same name, and checks that the whole file arrived. If you have granted
-    /// that object, the file gets a new name. A file that is
-    /// not encrypted in the age format is refused. The command uses your own credentials: AWS_ACCESS_KEY_ID
-    /// and AWS_SECRET_ACCESS_KEY or ~/.aws/credentials for S3, and your Azure sign-in for Azure Blob
-    /// Storage.
-    ///
-    ///   cgs data upload patients.tar.age
-    #[command(verbatim_doc_comment)]
-    Upload(store::UploadArgs),
     /// Print the configuration that lets a contract's clean rooms use your key service and storage
     ///
     /// Prints a shell script for your profile's store, and for the key service that you select with the
-    /// same options as for `cgs data grant`. The command changes no service. Review the script, and run it
+    /// same options as for `cgs data provide`. The command changes no service. Review the script, and run it
     /// as an administrator of those services. With --output json, the policies are also given as fields.
     ///
     /// The command runs the same checks as for a deposit, and stores the verified token signing keys
@@ -175,32 +118,30 @@ pub(crate) enum DataCommand {
     #[command(verbatim_doc_comment)]
     #[allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
     Setup(Box<setup::SetupArgs>),
-    /// Grant a contract's clean rooms access to your data key
+    /// Grant a contract's clean rooms access to a file that is already encrypted
+    ///
+    /// Use this command only if you manage an age key yourself. `cgs data provide` does all steps at once,
+    /// with a new key for each version.
     ///
     /// Stores a copy of the key as a secret, which is released only to clean rooms that meet the contract's
-    /// attestation policy. You keep the key and can continue to encrypt with it. To remove the copy, use
-    /// `cgs secret delete`. The checks that `cgs secret put --help` describes also apply to a grant.
-    ///
-    /// To stop the storage provider from swapping files, clean rooms accept only the latest version that
-    /// you have encrypted under this name so far, and any version that you encrypt later. Run this command
-    /// again after each new version, so that older versions are rejected. For a published table, later
-    /// versions are accepted only if they were encrypted with --contract. If several contracts use the
-    /// table, encrypt each new file with --contract, or select the file with --since.
+    /// attestation policy. To remove the copy, use `cgs secret delete`. The checks that
+    /// `cgs secret put --help` describes also apply to a grant. With --only, clean rooms accept exactly one
+    /// file, so that the storage provider cannot swap it.
     ///
     /// With --vault or --key-vault, your own key service wraps the key, and the service never receives the
-    /// key itself. If your profile has a store, the grant names the uploaded file. Run `cgs data setup`
-    /// first in both cases. Later grants of the same data keep these choices until you change them.
+    /// key itself. If your profile has a store, copy the file there, and the grant names it. Run
+    /// `cgs data setup` first in both cases. Later grants of the same data keep these choices until you
+    /// change them.
     ///
-    ///   cgs data grant trial patients --key data.key
-    ///   cgs data grant trial patients --key data.key --only patients.tar.age
-    ///   cgs data grant trial patients --vault https://vault.example:8200 --transit-key trial
+    ///   cgs data grant trial patients --key data.key --only patients.csv.age
+    ///   cgs data grant trial patients --only patients.csv.age --vault https://vault.example:8200 --transit-key trial
     #[command(verbatim_doc_comment)]
     #[allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
     Grant(Box<grant::GrantArgs>),
     /// Decrypt data inside a clean room, using a key from the sidecar
     ///
     /// Specify the data as OWNER/NAME, where OWNER is the member that granted access and NAME is the name
-    /// passed to `cgs data grant`. The key is never written to disk, and the data goes only to a tmpfs,
+    /// of the data set. The key is never written to disk, and the data goes only to a tmpfs,
     /// into $CGS_WORK_DIR or to standard output. Without FILE, or if the owner's key service holds the
     /// key, the sidecar finds the file in the owner's storage or in its own --data-dir.
     ///
@@ -208,7 +149,7 @@ pub(crate) enum DataCommand {
     ///   cgs data open hospital/patients patients.tar.age --to /run/patients
     ///   curl -s "$URL" | cgs data open hospital/patients - --to - | /app/train
     #[command(verbatim_doc_comment)]
-    Open(decrypt::OpenArgs),
+    Open(open::OpenArgs),
 }
 
 /// Subcommands of `cgs table`.
@@ -230,24 +171,6 @@ pub(crate) enum TableCommand {
     ///   cgs table describe claims.csv --data birch/claims --budget "privacy of people" > claims.json
     #[command(verbatim_doc_comment)]
     Describe(table::DescribeArgs),
-    /// Publish a table description and grant a contract's clean rooms access to the table
-    ///
-    /// Use this command only if you manage the key yourself. `cgs data provide` does all steps at once.
-    ///
-    /// Once the table is published, analyses that you approve can query it. The signed description cannot
-    /// be changed, and is permanently visible to anyone with a copy of the ledger. Pass the key that you
-    /// used to encrypt the table. To update the data later, run `cgs data encrypt --table` and
-    /// `cgs data grant`.
-    ///
-    /// Clean rooms accept the file you most recently encrypted with this description, and later files
-    /// encrypted for this contract with --contract. They reject all other files.
-    ///
-    /// To add values, larger ranges or columns to a published table, encrypt a file with the wider
-    /// description and publish it under the same name. Approved analyses keep their groups.
-    ///
-    ///   cgs table publish study claims.json --key data.key
-    #[command(verbatim_doc_comment)]
-    Publish(Box<publish::SignArgs>),
     /// List a contract's tables, with the digest of each version of their descriptions
     ///
     /// An analysis reads the first version of a table, unless its `tables` field maps the table's name to
@@ -269,9 +192,6 @@ pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
         TableCommand::List { contract } => {
             context.online(async |session| catalog::list(&contract, session, context).await).await
         }
-        TableCommand::Publish(args) => {
-            context.online(async |session| publish::sign(*args, session, context).await).await
-        }
     }
 }
 
@@ -285,38 +205,9 @@ pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
         DataCommand::List { contract } => {
             context.online(async |session| list::run(&contract, session, context).await).await
         }
-        DataCommand::Keygen(args) => generate(&args, context),
-        DataCommand::Encrypt(args) => encrypt::run(args, context).await,
-        DataCommand::Decrypt(args) => decrypt::decrypt(args, context).await,
         DataCommand::Store(args) => store::run(&args, context),
-        DataCommand::Upload(args) => store::upload(&args, context).await,
         DataCommand::Setup(args) => setup::run(&args, context).await,
         DataCommand::Grant(args) => context.online(async |session| grant::run(&args, session, context).await).await,
-        DataCommand::Open(args) => decrypt::open(args, context).await,
+        DataCommand::Open(args) => open::run(args, context).await,
     }
-}
-
-/// Arguments of `cgs data keygen`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct KeygenArgs {
-    /// Path of the new key file, which must not already exist
-    #[arg(value_name = "FILE", default_value = DEFAULT_KEY_FILE)]
-    file: PathBuf,
-}
-
-fn generate(args: &KeygenArgs, context: &Context) -> Result {
-    let file = &args.file;
-    refuse_existing(file)?;
-    let key = Identity::generate()?;
-    let text = key.to_key_file()?;
-    write_new(file, |output| output.write_all(text.as_bytes()).map_err(CliError::file(file)))?;
-    let shown = file.display();
-    let recipient = key.recipient().to_string();
-    context.show(&json!({ "file": file, "recipient": recipient }), || {
-        format!(
-            "saved your data key to {shown}. Back it up in a safe place, because the data cannot be decrypted \
-             without it\npublic key (can only encrypt): {recipient}\nnext: cgs data encrypt FILE_OR_FOLDER --key {}",
-            shell_path(file)
-        )
-    })
 }

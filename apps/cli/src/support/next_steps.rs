@@ -228,10 +228,6 @@ fn command(action: &TaskAction, contract: Option<&str>, context: &Context) -> St
             let permission = if *trusted_host { permission } else { "" };
             format!("data provide {contract} PATH --table{permission}")
         }
-        // The owner of such a table holds its key.
-        TaskAction::AllowTrustedHost { tables: true, has_purpose: false } => {
-            format!("data grant {contract} TABLE --key KEY --allow-trusted-host")
-        }
         TaskAction::ProvideData { trusted_host: false }
         | TaskAction::PublishTable { trusted_host: false, .. }
         | TaskAction::ProvideAgain => format!("data provide {contract} PATH"),

@@ -57,21 +57,12 @@ impl Owner<'_> {
         file: &str,
         change: impl FnOnce(&mut T),
     ) -> Result {
-        self.profile.map_or(Ok(()), |(profiles, name)| update_profile(profiles, name, file, change))
+        let Some((profiles, name)) = self.profile else { return Ok(()) };
+        // Concurrent commands would otherwise overwrite each other's entries. Some file systems do not support locks.
+        let directory = std::fs::File::open(profiles.directory().join(name));
+        let _ = directory.as_ref().map(std::fs::File::lock);
+        let mut value = profiles.recall(name, file)?.unwrap_or_default();
+        change(&mut value);
+        Ok(profiles.remember(name, file, &value)?)
     }
-}
-
-/// Changes a value that is stored in a profile.
-pub(super) fn update_profile<T: Serialize + DeserializeOwned + Default>(
-    profiles: &Profiles,
-    name: &str,
-    file: &str,
-    change: impl FnOnce(&mut T),
-) -> Result {
-    // Concurrent commands would otherwise overwrite each other's entries. Some file systems do not support locks.
-    let directory = std::fs::File::open(profiles.directory().join(name));
-    let _ = directory.as_ref().map(std::fs::File::lock);
-    let mut value = profiles.recall(name, file)?.unwrap_or_default();
-    change(&mut value);
-    Ok(profiles.remember(name, file, &value)?)
 }

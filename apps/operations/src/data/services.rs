@@ -7,7 +7,6 @@ mod granted_data;
 mod previous;
 mod stored_file;
 mod storing;
-mod uploads;
 
 use client::{ContractState, SecretOptions, Service};
 use crypto::{Zeroizing, dataset::GrantedFiles};
@@ -38,7 +37,6 @@ pub use granted_data::GrantedData;
 pub(super) use previous::forget_location;
 use previous::{Custody, Location, PreviousGrant, oldest_version};
 pub use stored_file::{LocationChoices, Placement};
-pub use uploads::UploadTarget;
 
 /// What an owner specifies about a grant, besides its key and files.
 #[derive(Debug)]
@@ -109,7 +107,7 @@ impl ServiceChoices {
         }
         let stored = self.location.stored_file(store, data, previous, owner).await?;
         let replaces_own_grant = match same_key {
-            Some(previous) if previous.transaction.is_some() && !previous.is_widened_unknowingly(data) => {
+            Some(previous) if previous.transaction.is_some() && !previous.is_widened_by(data.files) => {
                 last_change(data.contract, &previous.secret_id, service).await? == previous.transaction
             }
             _ => false,
@@ -179,8 +177,8 @@ impl ServiceChoices {
             Some(kek) if was_held => {
                 return Err(usage!(
                     "the service has held {key}, and its ledger keeps an encrypted copy, so {kek} could not control \
-                     access to the data. Moving the key needs a new key and re-encryption: generate a key with `cgs \
-                     data keygen`, encrypt the data with it, and grant the new key with --replace"
+                     access to the data. Moving the key needs a new key and re-encryption: run `cgs data provide` with \
+                     --replace"
                 ));
             }
             None if !was_held && !self.key.in_service && custody.was_in_key_service => {
@@ -326,24 +324,16 @@ impl ChosenServices {
                 key_service: self.grant.key.clone(),
                 location: self.location.clone(),
                 since: oldest_version(data.files),
-                key_path: data
-                    .key_path
-                    .and_then(|path| path.canonicalize().ok())
-                    .filter(|path| path.is_file() && path.to_str().is_some()),
             });
         }
         let note = |record: &mut KeyRecord| {
             record.set_custody(data.keys, is_wrapped);
-            record.set_granted(data.contract, data.name, data.files);
-            if let Some(input) = data.input {
-                record.set_granted_input(data.contract, data.name, data.keys, input);
-            }
             if let Some(grant) = &grant {
                 record.set_services(data.contract, data.name, serde_json::json!(grant));
             }
         };
         let in_record = data.key_path.map_or(Ok(()), |key| KeyRecord::update(key, note));
-        // For any other grant, a missing record only means that the next grant needs `--since` or `--replace`.
+        // Any other grant has no options to repeat.
         if let Some(grant) = grant
             && let Err(why) = grant.save_in_profile(data, owner).and(in_record)
         {

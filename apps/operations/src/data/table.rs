@@ -69,7 +69,7 @@ impl CheckedTable {
 }
 
 /// Converts a table to the text format that clean rooms read.
-pub fn write(
+fn write(
     description: &Table,
     leaves_out: bool,
     source: Source<'_>,

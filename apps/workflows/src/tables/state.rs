@@ -102,7 +102,8 @@ pub async fn consent_note(service: &Service, contract: &str, document: &str) -> 
         )),
         TableState::Withdrawn => Some(format!("the table {name} is withdrawn. {effect}")),
         TableState::KeyMissing => Some(format!(
-            "the table {name} is not available yet. {effect} To allow new queries, run: cgs data grant {contract} {}",
+            "the table {name} is not available yet. {effect} To allow new queries, run: cgs data provide \
+             {contract} PATH --name {}",
             crypto::shell_word(data_name(&table.first.table))
         )),
         TableState::Available => None,

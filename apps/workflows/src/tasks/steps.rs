@@ -181,7 +181,7 @@ fn data(progress: &Progress, names: &Names) -> Step {
     // A workload of the parties' own may not need every secret.
     let needs_every_owner = has_purpose || tables || !progress.has_run();
     if trusted_host && progress.is_accepted && needs_every_owner && !withholding.is_empty() {
-        let task = Task::for_each(TaskAction::AllowTrustedHost { tables, has_purpose }, &withholding, names);
+        let task = Task::for_each(TaskAction::AllowTrustedHost { tables }, &withholding, names);
         summary = format!("The trusted host cannot receive the data of {}", task.who);
         tasks.push(task);
     }

@@ -68,8 +68,6 @@ pub enum TaskAction {
     /// The policy admits only trusted hosts, and the owner has not allowed them to receive its data.
     AllowTrustedHost {
         tables: bool,
-        #[serde(skip)]
-        has_purpose: bool,
     },
     /// Sign a table, an analysis or a job of a replaced contract again.
     CarryOver {

@@ -254,9 +254,9 @@ fn data_grant_lists_remaining_steps() {
     let (_scratch, _node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
     person.run_json("contract create trial --file trial.json");
-    person.run_json("data keygen");
+    person.write_data_key("data.key");
     let missing = || {
-        let said = person.run_line("data grant trial patients").expect_exit(0);
+        let said = person.run_line("data grant trial patients --any").expect_exit(0);
         assert!(said.contains("_patients ENCRYPTED_FILE"), "{said}");
         assert_ne!(said.contains("can now decrypt"), said.contains("cannot use it yet"), "{said}");
         ["cannot use it yet", "contract propose trial", "policy propose trial"].map(|step| said.contains(step))
@@ -270,31 +270,22 @@ fn data_grant_lists_remaining_steps() {
 
 #[test]
 #[ignore = "slow"]
-fn data_grant_warns_about_unknown_file_name() {
+fn data_grant_needs_a_choice_of_files_and_replaces_it_only_on_request() {
     let (_scratch, _node, person) = with_contract();
     fs::write(person.directory.join("patients.csv"), "row\n").unwrap();
-    person.run_json("data keygen");
-    person.run_json("data encrypt patients.csv");
-    let typo = person.run_line("data grant trial patinets").expect_exit(0);
-    assert!(
-        typo.contains("warning: no file named \"patinets\"") && typo.contains("this machine: \"patients.csv\""),
-        "{typo}"
-    );
-    for line in ["data grant trial patients", "data grant trial other --any"] {
-        let said = person.run_line(line).expect_exit(0);
-        assert!(!said.contains("no file named"), "{line}: {said}");
-    }
+    person.write_data_key("data.key");
+    person.encrypt("data.key", "patients.csv", "patients.csv.age");
+    assert!(person.run_line("data grant trial cohort").expect_exit(2).contains("--only"));
 
-    // Repeating a grant keeps its restriction to a file that has another name, and moves on to the newest version.
-    let files = |options: &str| person.run_json(&format!("data grant trial cohort{options}"))["files"].clone();
-    let first = files(" --since patients.csv.age");
-    assert_eq!(files(""), first);
-    fs::remove_file(person.directory.join("patients.csv.age")).unwrap();
-    person.run_json("data encrypt patients.csv");
-    let second = files("");
+    let files = |options: &str| person.run_json(&format!("data grant trial cohort {options}"))["files"].clone();
+    let first = files("--since patients.csv.age");
+    assert_eq!(files("--since patients.csv.age"), first);
+    person.encrypt("data.key", "patients.csv", "patients.csv.age");
+    let second = files("--since patients.csv.age --replace");
     assert_eq!(second["name"], "patients.csv");
     assert!(second["since"].as_u64() > first["since"].as_u64(), "{second}");
-    assert_eq!(files(" --any"), "any");
+    assert!(person.run_line("data grant trial cohort --any").expect_exit(5).contains("--replace"));
+    assert_eq!(files("--any --replace"), "any");
 }
 
 /// Kills a child process on drop, so that it does not outlive the test.
@@ -312,9 +303,9 @@ impl Drop for ChildGuard {
 fn data_open_after_withdrawal_exits_with_4_and_names_member() {
     let (_scratch, node, person) = with_policy();
     fs::write(person.directory.join("patients.csv"), "row\n").unwrap();
-    for command in ["data keygen", "data encrypt patients.csv", "data grant trial patients"] {
-        person.run_json(command);
-    }
+    person.write_data_key("data.key");
+    person.encrypt("data.key", "patients.csv", "patients.csv.age");
+    person.run_json("data grant trial patients --only patients.csv.age");
     let evidence = genuine("caci/encryption/attestation.json");
     let mut command = person.command(&["sidecar", "--port", "0", "--contract", "trial", "--endpoint", &node.url]);
     command.args(["--service-cert", "node/service_cert.pem", "--attestation-report", &evidence]);

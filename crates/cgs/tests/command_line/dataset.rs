@@ -9,12 +9,14 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::support::TestUser;
+use crate::{
+    provide::Site,
+    support::{CGS, TestUser},
+};
 
 fn owner() -> (tempfile::TempDir, TestUser) {
     let scratch = tempfile::tempdir().unwrap();
     let person = TestUser::new(scratch.path(), "config");
-    person.run_line("data keygen").expect_exit(0);
     (scratch, person)
 }
 
@@ -39,23 +41,16 @@ fn age() -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow"]
 fn encrypted_directory_round_trips() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
-    assert_eq!(file("data.key").metadata().unwrap().permissions().mode() & 0o777, 0o600);
-    assert!(person.run_line("data keygen").expect_exit(1).contains("already exists"));
     write_folder(&file("patients"));
-    let said = person.run_line("data encrypt patients").expect_exit(0);
-    assert!(said.contains("encrypted patients.tar.age (400010 bytes") && said.contains("cgs data grant"), "{said}");
-    assert!(
-        person
-            .run_line("data encrypt patients")
-            .expect_exit(1)
-            .contains("patients.tar.age already exists. Move it away, or use --to FILE")
-    );
-    assert!(person.run_line("data decrypt patients.tar.age").expect_exit(1).contains("patients already exists"));
-    person.run_line("data decrypt patients.tar.age --to back").expect_exit(0);
+    let open = format!("CGS_WORK_DIR=. {CGS} data open ada/patients --to");
+    let script = format!("{open} back; {open} - > patients.tar; mkdir other; tar -xf patients.tar -C other");
+    person.cgs(&["dev", "--data", "ada/patients=patients", "--", "sh", "-ec", &script]).expect_exit(0);
     assert_same(&file("patients"), &file("back"));
+    assert_same(&file("patients"), &file("other/patients"));
     assert_eq!(file("back/run.sh").metadata().unwrap().permissions().mode() & 0o777, 0o700);
 }
 
@@ -65,7 +60,8 @@ fn encrypted_folder_can_be_read_with_age_and_tar() {
     let (_scratch, person) = owner();
     let file = |name: &str| person.directory.join(name);
     write_folder(&file("patients"));
-    person.run_line("data encrypt patients").expect_exit(0);
+    person.write_data_key("data.key");
+    person.encrypt("data.key", "patients", "patients.tar.age");
     let mut age = Command::new(age());
     let age = age.args(["-d", "-i", "data.key", "patients.tar.age"]).current_dir(&person.directory);
     let mut age = age.stdout(Stdio::piped()).spawn().unwrap();
@@ -77,45 +73,31 @@ fn encrypted_folder_can_be_read_with_age_and_tar() {
 }
 
 #[test]
-fn file_encryption_works_with_pipes_and_other_tools() {
-    let (_scratch, person) = owner();
-    let file = |name: &str| person.directory.join(name);
-    fs::write(file("a.csv"), "row\n".repeat(50_000)).unwrap();
-    let recipient = person.run_json("data keygen other.key")["recipient"].as_str().unwrap().to_owned();
-    person.run_line(&format!("data encrypt a.csv --recipient {recipient}")).expect_exit(0);
-    let pipe = |arguments: &[&str], from: &str, to: &str| {
-        let mut command = person.command(arguments);
-        command.stdin(fs::File::open(file(from)).unwrap()).stdout(fs::File::create(file(to)).unwrap());
-        assert!(command.status().unwrap().success(), "{arguments:?}");
-    };
-    pipe(&["data", "decrypt", "-", "--key", "other.key", "--to", "-"], "a.csv.age", "b.csv");
-    pipe(&["data", "encrypt", "-"], "b.csv", "b.csv.age");
-    person.run_line("data decrypt b.csv.age --to c.csv").expect_exit(0);
-    assert!(fs::read(file("a.csv")).unwrap() == fs::read(file("c.csv")).unwrap());
-}
-
-#[test]
 #[ignore = "needs age"]
-fn file_encrypted_by_age_can_be_decrypted() {
-    let (_scratch, person) = owner();
-    let file = |name: &str| person.directory.join(name);
-    fs::write(file("a.csv"), "row\n".repeat(50_000)).unwrap();
-    let key = person.run_json("data keygen other.key");
-    let recipient = key["recipient"].as_str().unwrap();
+fn file_encrypted_by_age_is_read_in_a_clean_room() {
+    let site = Site::new(&["trial"]);
+    let rows = "row\n".repeat(50_000);
+    site.write("a.csv", &rows);
+    site.owner.write_data_key("data.key");
     let mut command = Command::new(age());
-    command.current_dir(&person.directory).args(["-r", recipient, "-o", "d.csv.age", "a.csv"]);
+    command.current_dir(&site.owner.directory).args(["-e", "-i", "data.key", "-o", "store/a.csv.age", "a.csv"]);
     assert!(command.status().unwrap().success());
-    person.run_line("data decrypt d.csv.age --key other.key").expect_exit(0);
-    assert!(fs::read(file("a.csv")).unwrap() == fs::read(file("d.csv")).unwrap());
+    let grant = |files: &str| site.owner.run_line(&format!("data grant trial a --allow-trusted-host {files}"));
+    assert!(grant("--since store/a.csv.age").expect_exit(1).contains("--only"));
+    grant("--only store/a.csv.age").expect_exit(0);
+    assert!(site.read("trial", "a").unwrap().trim() == rows.trim());
 }
 
 #[test]
+#[ignore = "slow"]
 fn errors_are_explained_and_leave_no_files() {
-    let (_scratch, person) = owner();
+    let site = Site::new(&["trial"]);
+    let person = &site.owner;
     let file = |name: &str| person.directory.join(name);
     fs::write(file("a.csv"), "row\n".repeat(50_000)).unwrap();
-    person.run_line("data encrypt a.csv").expect_exit(0);
-    person.run_line("data keygen other.key").expect_exit(0);
+    person.write_data_key("data.key");
+    person.encrypt("data.key", "a.csv", "a.csv.age");
+    person.write_data_key("other.key");
     let whole = fs::read(file("a.csv.age")).unwrap();
     fs::write(file("short.age"), &whole[..100_000]).unwrap();
     fs::write(file("plain.age"), "row\n").unwrap();
@@ -126,45 +108,42 @@ fn errors_are_explained_and_leave_no_files() {
     let _socket = UnixListener::bind(file("odd/socket")).unwrap();
     fs::create_dir(file("loop")).unwrap();
     std::os::unix::fs::symlink(".", file("loop/again")).unwrap();
-    fs::create_dir(file("with-key")).unwrap();
-    fs::copy(file("data.key"), file("with-key/my.key")).unwrap();
+    site.write("nested/out/rows", "row\n");
     let before = fs::read_dir(&person.directory).unwrap().count();
     for (arguments, code, says) in [
-        ("decrypt a.csv.age --key other.key --to x", 13, "encrypted to a different key"),
-        ("decrypt short.age", 13, "damaged or truncated, starting at byte 65536"),
-        ("decrypt plain.age", 13, "not encrypted in the age format"),
-        ("decrypt a.csv", 2, "--to"),
-        ("decrypt none.age", 1, "No such file"),
-        ("encrypt a.csv --key none.key --to x", 1, "cgs data keygen none.key"),
-        ("encrypt a.csv --key password --to x", 2, "AGE-SECRET-KEY-1"),
-        ("decrypt a.csv.age --key a.csv.age --to x", 2, "expected an age key file, but a.csv.age is an encrypted file"),
-        ("encrypt a.csv --key binary --to x", 2, "expected an age key file"),
-        ("encrypt a.csv --recipient age1x --to x", 2, "62 characters"),
-        ("encrypt a.csv --to none/x", 1, "No such file"),
-        ("encrypt odd", 1, "--follow-links"),
-        ("encrypt odd --follow-links", 1, "a socket, pipe or device"),
-        ("encrypt loop --follow-links", 1, "one of its parent directories"),
-        ("encrypt with-key --key with-key/my.key", 1, "the key would be included"),
-        ("encrypt with-key --to with-key/x", 1, "the encrypted file would be included"),
+        ("grant trial a --only a.csv.age --key other.key", 13, "encrypted to a different key"),
+        ("grant trial a --only short.age", 13, "truncated"),
+        ("grant trial a --only plain.age", 13, "not encrypted in the age format"),
+        ("grant trial a --only none.age", 1, "No such file"),
+        ("grant trial a --only a.csv.age --key none.key", 1, "none.key does not exist"),
+        ("grant trial a --only a.csv.age --key password", 2, "AGE-SECRET-KEY-1"),
+        ("grant trial a --any --key a.csv.age", 2, "expected an age key file, but a.csv.age is an encrypted file"),
+        ("grant trial a --any --key binary", 2, "expected an age key file"),
+        ("provide trial odd", 1, "--follow-links"),
+        ("provide trial odd --follow-links", 1, "a socket, pipe or device"),
+        ("provide trial loop --follow-links", 1, "one of its parent directories"),
+        ("provide trial nested --to nested/out", 1, "the encrypted files would be included"),
     ] {
-        let said = person.run_line(&format!("data {arguments}")).expect_exit(code);
+        let said = person.run_line(&format!("data {arguments} --allow-trusted-host")).expect_exit(code);
         assert!(said.contains(says) && !said.contains("hunter2"), "{arguments}: {said}");
         assert_eq!(fs::read_dir(&person.directory).unwrap().count(), before, "{arguments}");
     }
-    assert!(!file("x").exists() && !file("odd.tar.age").exists());
+    assert!(site.objects("").is_empty());
     // Simulate a full disk.
-    let full = person
-        .command(&["data", "encrypt", "a.csv", "--to", "-"])
-        .stdout(fs::File::create("/dev/full").unwrap())
-        .output();
-    let said = String::from_utf8(full.unwrap().stderr).unwrap();
+    person.run_json("data provide trial a.csv --allow-trusted-host");
+    let said = site.run("trial", &format!("{CGS} data open member0/a --to - > /dev/full")).unwrap_err();
     assert!(said.contains("No space left") && said.contains("free some disk space"), "{said}");
 }
 
 #[test]
 #[ignore = "slow"]
 fn describe_requires_person_column_and_omits_rare_values() {
-    let (_scratch, person) = owner();
+    let site = Site::new(&[]);
+    let person = &site.owner;
+    let terms = "--party member0 --reviewer member0 --recipient member0 --budget 'privacy of people: rho 8'";
+    person.paste(&format!("cgs contract create study --file text.json {terms}")).expect_exit(0);
+    person.decide("contract propose study");
+    let provide = |file: &str| format!("data provide study {file} --description visits.json --publish-values");
     let file = |name: &str| person.directory.join(name);
     let row = |visit: usize| match visit % 60 {
         7 => format!("{visit},7,dolutegravir,2125000\n"),
@@ -172,15 +151,15 @@ fn describe_requires_person_column_and_omits_rare_values() {
     };
     let rows: String = (0..1800).map(row).collect();
     fs::write(file("visits.csv"), format!("visit_id,mrn,drug,amount\n{rows}")).unwrap();
-    let said = person.run_line("table describe visits.csv --data ada/visits").expect_exit(1);
+    let said = person.run_line("table describe visits.csv --data member0/visits").expect_exit(1);
     assert!(said.contains(r#""visit_id", "mrn""#) && said.contains("--person"), "{said}");
 
-    let description = person.run_json("table describe visits.csv --data ada/visits --person mrn");
+    let description = person.run_json("table describe visits.csv --data member0/visits --person mrn");
     let columns = &description["table"]["columns"];
     assert_eq!(columns["drug"]["choices"], serde_json::json!(["aspirin", "other"]));
     assert_eq!(columns["amount"]["most"], 500);
     fs::write(file("visits.json"), description.to_string()).unwrap();
-    for command in ["table describe visits.csv --person mrn", "data encrypt visits.csv --table visits.json"] {
+    for command in ["table describe visits.csv --person mrn", &provide("visits.csv")] {
         let said = person.run_line(command).expect_exit(0);
         for warning in [
             "1800 rows read and 0 dropped, which leaves 1800 rows for 60 people",
@@ -192,20 +171,20 @@ fn describe_requires_person_column_and_omits_rare_values() {
         }
     }
 
-    let report = person.run_json("data encrypt visits.csv --table visits.json --to again.age");
+    let report = person.run_json(&provide("visits.csv"))["table"]["report"].take();
     assert_eq!((&report["people"], &report["columns"][0]["folded"]), (&60.into(), &30.into()));
     fs::write(file("drugs.txt"), "aspirin\ninsulin\n").unwrap();
     let listed = person.run_json("table describe visits.csv --person mrn --choices drug=drugs.txt");
     assert_eq!(listed["table"]["columns"]["drug"]["choices"][1], "insulin");
 
-    // Encrypting a later file requires `--leave-out` if a drug that the table description does not list has replaced
+    // Providing a later file requires `--leave-out` if a drug that the table description does not list has replaced
     // the most common value.
     let rows = rows.replace("aspirin", "insulin");
     fs::write(file("later.csv"), format!("visit_id,mrn,drug,amount\n{rows}")).unwrap();
-    let encrypt = "data encrypt later.csv --table visits.json --to later.age";
-    let said = person.run_line(encrypt).expect_exit(1);
+    let before = site.objects("");
+    let said = person.run_line(&provide("later.csv")).expect_exit(1);
     assert!(said.contains("1800 values are not among") && said.contains("--leave-out"), "{said}");
-    assert!(!file("later.age").exists());
-    person.run_line(&format!("{encrypt} --leave-out")).expect_exit(0);
-    assert!(file("later.age").exists());
+    assert_eq!(site.objects(""), before);
+    person.run_line(&provide("later.csv --leave-out")).expect_exit(0);
+    assert_ne!(site.objects(""), before);
 }

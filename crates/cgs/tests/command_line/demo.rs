@@ -105,7 +105,7 @@ fn demo_build_runs_the_demo_and_its_suggestions() {
 #[test]
 #[ignore = "needs CGS_DEMO_BIN"]
 fn demo_build_refuses_what_it_omits() {
-    let scratch = tempfile::tempdir().unwrap();
+    let (scratch, _node, owner) = crate::support::open_service();
     let person = user_of_demo_build(scratch.path());
     let parquet = project().join("apps/tabular/tests/files/parquet/snappy.parquet");
     fs::create_dir(scratch.path().join("parts")).unwrap();
@@ -115,10 +115,8 @@ fn demo_build_refuses_what_it_omits() {
     fs::write(scratch.path().join("a.xlsx"), b"PK\x03\x04\x14\0").unwrap();
     let phones = "phone,visits\n+1 202 555 0100,1\n202 555 0101,2\n";
     fs::write(scratch.path().join("phones.csv"), phones).unwrap();
-    let describe_phones = "table describe phones.csv --data ada/phones --person phone";
+    let describe_phones = "table describe phones.csv --data member0/phones --person phone";
     person.write("phones.json", &person.run_line(describe_phones).json(0));
-    let recipient = crypto::age::Identity::generate().unwrap().recipient();
-    let encrypt = |source: &str| format!("data encrypt {source} --recipient {recipient} --to out.age");
 
     for (line, code, omitted) in [
         ("demo --keep", 1, "the web UI"),
@@ -128,15 +126,25 @@ fn demo_build_refuses_what_it_omits() {
         ("table describe a.xlsx", 1, "omits Excel"),
         ("result open study answer --export answer.xlsx", 2, "omits Excel"),
         (describe_phones, 1, "omits phone numbers"),
-        (&encrypt("phones.csv --table phones.json --leave-out"), 1, "omits phone numbers"),
     ] {
         let said = person.paste(&format!("./cgs {line}")).expect_exit(code);
         assert_in_order(&said, &[omitted, INSTALL_FULL]);
     }
-    assert!(!scratch.path().join("out.age").exists());
+
+    owner.write("text.json", &"Counts of people.".into());
+    let terms = "--party member0 --reviewer member0 --recipient member0 --budget 'privacy of people: rho 8'";
+    owner.paste(&format!("cgs contract create study --file text.json {terms}")).expect_exit(0);
+    owner.decide("contract propose study");
+    // A pasted command accepts no risks, so the first deposit is made here.
+    owner.run_line("secret put study password --value synthetic").expect_exit(0);
+    fs::create_dir(scratch.path().join("out")).unwrap();
+    let provide = |source: &str| owner.paste(&format!("./cgs data provide study {source} --to out"));
+    let said = provide("phones.csv --description phones.json --leave-out --publish-values").expect_exit(1);
+    assert_in_order(&said, &["omits phone numbers", INSTALL_FULL]);
+    assert_eq!(fs::read_dir(scratch.path().join("out")).unwrap().count(), 0);
 
     // Any file can be encrypted as it is, but the full build would have checked this file's columns.
-    let said = person.paste(&format!("./cgs {}", encrypt("a.dat"))).expect_exit(0);
+    let said = provide("a.dat --raw").expect_exit(0);
     assert_in_order(&said, &["warning: could not check the columns", "omits Parquet"]);
 }
 

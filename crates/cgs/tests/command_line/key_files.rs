@@ -60,7 +60,7 @@ fn private_keys_never_leave_their_files() {
 
     // A data key may be stored as a clean room secret but not as contract text. A member's key must never be sent at
     // all.
-    founder.run_line("data keygen data.key").expect_exit(0);
+    founder.write_data_key("data.key");
     let said = founder.run_line("contract create trial --text --file data.key").expect_exit(1);
     assert!(said.contains("a private key (age)"), "{said}");
     founder.write("contract.json", &serde_json::json!({"a": 1}));

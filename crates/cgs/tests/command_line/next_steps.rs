@@ -134,15 +134,13 @@ fn advice_lets_a_trusted_host_read_a_published_table() {
     for line in [
         "room keygen host.key",
         "contract propose trial --trusted-host host.key.pub --operator member0 --vote",
-        "data keygen",
-        "data encrypt patients.csv --table patients.json --contract trial --to patients.age",
-        "table publish trial patients.json --publish-values",
+        "data provide trial patients.csv --description patients.json --publish-values --no-trusted-host",
     ] {
         owner.run_line(line).expect_exit(0);
     }
     assert_next(&owner, "allowTrustedHost", "member0");
     let status = owner.run_json("status trial");
     let advice = status["next"]["command"].as_str().unwrap();
-    owner.paste(&advice.replace("TABLE", "patients").replace("KEY", "data.key")).expect_exit(0);
+    owner.paste(&advice.replace("PATH", "patients.csv")).expect_exit(0);
     assert_next(&owner, "runCleanRoom", "member0");
 }

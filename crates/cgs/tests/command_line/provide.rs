@@ -202,10 +202,9 @@ fn wrong_input_is_refused_and_changes_nothing() {
 fn grant_reports_a_missing_permission_and_refuses_a_truncated_file() {
     let site = Site::new(&["trial"]);
     site.write("rows.csv", &"row\n".repeat(50_000));
-    for line in ["data keygen", "data encrypt rows.csv"] {
-        site.owner.run_line(line).expect_exit(0);
-    }
-    let said = site.owner.run_line("data grant trial rows").expect_exit(0);
+    site.owner.write_data_key("data.key");
+    site.owner.encrypt("data.key", "rows.csv", "rows.csv.age");
+    let said = site.owner.run_line("data grant trial rows --only rows.csv.age").expect_exit(0);
     assert!(said.contains("--allow-trusted-host"), "{said}");
     fs::File::options().write(true).open(site.path("rows.csv.age")).unwrap().set_len(150_000).unwrap();
     site.owner.run_line("data grant trial rows --since rows.csv.age").expect_exit(13);

@@ -56,9 +56,9 @@ fn purpose_stays_with_a_contract_from_draft_to_replacement() {
     // A key alone is no table.
     founder.run_json("room keygen host.key");
     founder.run_json("policy propose study --trusted-host host.key.pub --operator member0 --vote");
-    founder.run_json("data keygen");
-    founder.run_json("data encrypt study.md --key data.key");
-    founder.run_json("data grant study study --key data.key --allow-trusted-host");
+    founder.write_data_key("data.key");
+    founder.encrypt("data.key", "study.md", "study.md.age");
+    founder.run_json("data grant study study --only study.md.age --allow-trusted-host");
     assert_prints(&founder, "data list study", "member0/study: file (md), 0.");
     assert!(founder.run_json("data list study")[0]["grantedAt"].is_i64());
     let status = founder.run_json("status study");

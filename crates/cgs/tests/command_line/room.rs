@@ -58,13 +58,10 @@ fn clean_room_starts_its_workload_once_nothing_is_missing() {
     person.decide("contract propose trial");
     for name in ["claims", "visits", "wards"] {
         fs::write(person.directory.join(name), format!("rows of {name}\n")).unwrap();
-        for line in [
-            format!("data keygen {name}.key"),
-            format!("data encrypt {name} --key {name}.key"),
-            format!("data grant trial {name} --key {name}.key"),
-        ] {
-            person.run_line(&line).expect_exit(0);
-        }
+        let key = format!("{name}.key");
+        person.write_data_key(&key);
+        person.encrypt(&key, name, &format!("{name}.age"));
+        person.run_line(&format!("data grant trial {name} --key {key} --since {name}.age")).expect_exit(0);
     }
     person.online("me", async |service| service.put_secret("trial", "password", "x").await);
     policy_and_consent_are_reported_together(&person);
@@ -120,7 +117,7 @@ fn trusted_host_needs_a_vote_and_the_owners_permission(person: &TestUser, skip: 
     let said = report(person, &line.replace("operator.key", "other.key"));
     assert!(said.contains("trusted-host-operator: expected") && !said.contains("nonce"), "{said}");
     assert_contains(&report(person, &line), &["✗ data member0/claims", "--allow-trusted-host"]);
-    let grant = "data grant trial claims --key claims.key --allow-trusted-host";
+    let grant = "data grant trial claims --key claims.key --since claims.age --allow-trusted-host";
     person.run_line(grant).expect_exit(0);
 }
 

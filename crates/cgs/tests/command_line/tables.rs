@@ -65,29 +65,22 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
         me.write("patients.json", &json!({ "table": table }));
         fs::write(me.directory.join("patients.csv"), rows(wards)).unwrap();
     };
-    let encrypt = |to: &str| {
-        let line = format!("data encrypt patients.csv --table patients.json --contract study --to {to}");
-        me.run_line(&line).expect_exit(0);
-    };
-    let publish = "table publish study patients.json --publish-values";
+    let publish = "data provide study patients.csv --description patients.json --publish-values";
     create("study", "");
-    me.run_line("data keygen").expect_exit(0);
     describe(&["heart"]);
-    encrypt("first.age");
     assert_eq!(me.run_json(publish)["document"], "study.patients");
 
     describe(&["lungs"]);
     assert!(me.run_line(publish).expect_exit(1).contains("must still list \"heart\""));
     describe(&["heart", "lungs"]);
-    assert!(me.run_line(publish).expect_exit(1).contains("First encrypt a file"));
-    encrypt("wider.age");
     // A contract with the table's ID must not reserve the IDs of the table's versions.
     let namesake = format!("contract create study.patients --file text.json --party {id} --budget other:1");
     me.run_line(&namesake).expect_exit(0);
     let wider = me.run_json(publish);
     assert_eq!(wider["document"], "study.patients.v2");
     let versions = digests(&me, "study");
-    assert_eq!(versions[1], wider["digest"]);
+    let signed = me.online("me", async |service| service.user_document("study.patients.v2").await);
+    assert_eq!(versions[1], workflows::tables::digest(&signed.data["table"]));
 
     let analysis = json!({"language": "people_3", "text": "people in patients", "amounts": {"privacy": 500}});
     me.write("wards.json", &json!({ "analysis": analysis }));
@@ -125,7 +118,6 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     assert_eq!(me.run_json("query run study-2 wards")["analysis"], "study-2.wards");
 
     // The file was encrypted for the replaced contract, so only the inherited grant covers it.
-    me.run_line("table publish study-2 patients.json").expect_exit(0);
     assert_eq!(key_transaction(&me, "study-2"), None);
 
     create("study-3", "--replaces study-2");

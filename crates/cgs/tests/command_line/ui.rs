@@ -227,10 +227,10 @@ fn inbox_lists_exposed_deposit_until_it_has_a_new_value() {
     let birch = me.welcome("birch");
     put(&birch, "old");
     put(&me, "own");
-    std::fs::write(birch.directory.join("weather.csv"), "day,rain\n").unwrap();
-    for line in ["data keygen", "data encrypt weather.csv", "data grant trial weather"] {
-        birch.run_line(line).expect_exit(0);
-    }
+    std::fs::write(birch.directory.join("weather.csv"), "day,rain\n1,0\n").unwrap();
+    birch.write_data_key("data.key");
+    birch.encrypt("data.key", "weather.csv", "weather.csv.age");
+    birch.run_line("data grant trial weather --only weather.csv.age").expect_exit(0);
     // With a second share holder, the founder can no longer decrypt new deposits alone.
     write_keys("cedar", &me.directory);
     me.run_line("member add cedar --cert cedar_cert.pem --encryption-key cedar_enc_pubk.pem --vote").expect_exit(0);
@@ -254,14 +254,11 @@ fn inbox_lists_exposed_deposit_until_it_has_a_new_value() {
     assert!(!exposed(&birch));
 
     // Follow the item's advice for a data key whose encrypted file still exists.
-    std::fs::create_dir(birch.directory.join("new")).unwrap();
-    birch.run_line("data keygen NEW_KEY").expect_exit(0);
-    birch.run_line("data encrypt weather.csv --key NEW_KEY --to new/weather.csv.age").expect_exit(0);
     let inbox = birch.inbox();
     let item = inbox.as_array().unwrap().iter().find(|item| item["id"] == "weather");
     let command = item.unwrap()["next"][0].as_str().unwrap();
-    let granted = birch.paste(&command.replace("NEW_FILE", "new/weather.csv.age")).expect_exit(0);
-    assert!(granted.contains("allowed files: the version of"), "{granted}");
+    let granted = birch.paste(&command.replace("PATH", "weather.csv")).expect_exit(0);
+    assert!(granted.contains("provided birch/weather"), "{granted}");
     assert!(!birch.run_line("status --verbose").expect_exit(0).contains("weather"));
 }
 

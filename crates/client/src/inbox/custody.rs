@@ -14,10 +14,8 @@ use crate::{ClientError, Member, Names, OutdatedTokenKeys, Result, Service, cust
 
 const REPLACE_DEPOSIT: &str = "A rekey cannot protect it, because old copies of the ledger stay readable. If the \
      contract no longer needs it, delete it with `cgs secret delete`. If it is a password or similar secret, store a \
-     new one with `cgs secret put --replace`, and revoke the old one. If it is a data key, first run `cgs data keygen \
-     NEW_KEY` and `cgs data encrypt PATH --key NEW_KEY --to NEW_FILE`, where NEW_FILE has the old file's name in \
-     another directory. Then repeat `cgs data grant` with `--key NEW_KEY --since NEW_FILE --replace`, and overwrite \
-     every copy of the old file.";
+     new one with `cgs secret put --replace`, and revoke the old one. If it is a data key, provide the data again \
+     with `cgs data provide --replace`, and delete every copy of the old encrypted file.";
 
 const CONFIRM_RECOVERY_KEY: &str = "Until you confirm it, the other members must assume that any member may hold it, \
      and their profiles can refuse deposits. Verify the service, and then run `cgs service acknowledge`. Add \

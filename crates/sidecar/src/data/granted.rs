@@ -34,8 +34,7 @@ fn check_table(grant: &TableGrant, label: Option<DataLabel>, file: &EncryptedFil
     };
     let message = format!(
         "{file} {found}, so it cannot be read as table {name:?} of contract {contract}. Provide the granted file. To \
-         use a new file, the owner must either encrypt it with --table and --contract {contract}, or grant it with \
-         `cgs data grant {contract} {name}`."
+         use a new file, the owner must run `cgs data provide {contract} PATH --name {name}`."
     );
     Err(SidecarError::input("DataExchanged", message))
 }
@@ -46,7 +45,7 @@ fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file
     if label.as_ref().is_some_and(|label| label.contract.is_some()) {
         let message = format!(
             "{file} was encrypted for a specific contract, but the grant is not bound to a contract. The owner must \
-             grant the table again with `cgs data grant CONTRACT NAME`."
+             provide the table again with `cgs data provide`."
         );
         return Err(SidecarError::input("DataExchanged", message));
     }
@@ -68,7 +67,7 @@ fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file
     };
     let message = format!(
         "{file} {found}. The owner granted {:?} dated {} or later. Provide a matching file, or ask the owner to \
-         grant this file with `cgs data grant CONTRACT NAME --since FILE`.",
+         grant this file with `cgs data grant CONTRACT NAME --only FILE`.",
         first.name,
         date(first.number)
     );

@@ -38,7 +38,7 @@ fn data_key_parses_from_key_file_or_base64() {
     }
     for other in ["hunter2", "", "aHVudGVyMg=="] {
         let said = data_keys(other).unwrap_err().to_string();
-        assert!(said.contains("cgs data keygen") && !said.contains("unter"), "{said}");
+        assert!(said.contains("not an age key") && !said.contains("unter"), "{said}");
     }
     assert_eq!(code(data_keys("cgs-key: {}\n")), "GrantNeedsKeyService");
 }
@@ -54,7 +54,7 @@ impl Store {
         Self { folder: tempfile::tempdir().unwrap(), key: Identity::generate().unwrap() }
     }
 
-    /// Encrypts `data` into the directory, as `cgs data encrypt` does.
+    /// Encrypts `data` into the directory, with a label.
     fn put(&self, name: &str, number: u64, data: &[u8]) -> PathBuf {
         let label = DataLabel::new(name, number);
         let mut file = Encryptor::labelled(&[self.key.recipient()], &label.to_bytes(), Vec::new()).unwrap();

@@ -22,7 +22,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_REDIRECTS: usize = 5;
 /// The extensions to try before `.age` for a grant that states no file name, since HTTP storage cannot be listed. They
-/// cover the output of `cgs data encrypt` and common table formats.
+/// cover archives of folders and common table formats.
 const EXTENSIONS: [&str; 6] = ["", ".tar", ".csv", ".parquet", ".json", ".csv.gz"];
 
 /// A base URL under which encrypted files are stored.

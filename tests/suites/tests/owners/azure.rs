@@ -7,7 +7,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 use simulated_guest::Claims;
-use suites::{Azurite, Result, run_accepting};
+use suites::{Azurite, Result, age_files, run_accepting};
 use test_support::azure::entra::start_app_service;
 use test_support::azure::federation::{CLIENT, Entra, PRINCIPAL, TENANT};
 use test_support::azure::key_vault::KeyVault;
@@ -114,11 +114,14 @@ async fn azure_owner_keeps_control_of_its_key_and_data() -> Result<()> {
     let host_data = hex::encode(Claims::default().host_data);
     tenant.use_store(&service, "cedar")?;
     tenant.configure(&service, &host_data)?;
-    fs::write(service.home("cedar").join("claims.csv"), DATA)?;
-    tenant.cgs(&service, "cedar", &["data", "keygen", "data.key"])?;
-    tenant.cgs(&service, "cedar", &["data", "encrypt", "claims.csv"])?;
-    tenant.cgs(&service, "cedar", &["data", "upload", "claims.csv.age"])?;
-    tenant.cgs_with_kek(&service, "cedar", &["data", "grant", CONTRACT, "claims", "--job-outputs"])?;
+    let home = service.home("cedar");
+    let file = "claims.csv.age";
+    fs::write(home.join("claims.csv"), DATA)?;
+    age_files::write_key(home.join("data.key"));
+    age_files::encrypt(home.join("data.key"), home.join("claims.csv"), home.join(file));
+    tenant.azurite.put_blob(&format!("records/{CONTRACT}/{file}"), fs::read(home.join(file))?).await?;
+    tenant.cgs_with_kek(&service, "cedar", &["data", "grant", CONTRACT, "claims", "--since", file, "--job-outputs"])?;
+    tenant.cgs_with_kek(&service, "cedar", &["data", "provide", CONTRACT, "claims.csv", "--name", "uploaded"])?;
     let skr = Skr::start(&tenant.vault, &host_data);
     let data_dir = service.directory.join("host-files");
     fs::create_dir_all(&data_dir)?;
@@ -141,9 +144,9 @@ async fn azure_owner_keeps_control_of_its_key_and_data() -> Result<()> {
     // The sidecar can read the object back, because it is a copy of the granted file.
     let copy = format!("cedar/claims?version=granted&file=job-outputs/{name}");
     assert_eq!(read(&room, &copy).await?, DATA);
+    assert_eq!(read(&room, "cedar/uploaded").await?, DATA);
 
     // Ada's grants name Cedar's application, file and KEK. The mock vault lets her wrap a key, which Azure would not.
-    let file = "claims.csv.age";
     for name in [file, "data.key"] {
         fs::copy(service.home("cedar").join(name), service.home("ada").join(name))?;
     }

@@ -78,9 +78,9 @@ async fn d193_clean_room_finds_each_version_that_the_azure_guide_uploads() -> Re
     // This grant states no file name, like those of version 0.3.
     let table = "claim,amount\n1,120\n";
     fs::write(home.join("claims.csv"), table)?;
-    service.run_line("ada", "data keygen data.key")?;
-    service.run_line("ada", "data encrypt claims.csv --to tables/claims.csv.age")?;
-    service.run_line("ada", &format!("data grant {CONTRACT} claims"))?;
+    suites::age_files::write_key(home.join("data.key"));
+    suites::age_files::encrypt(home.join("data.key"), home.join("claims.csv"), home.join("tables/claims.csv.age"));
+    service.run_line("ada", &format!("data grant {CONTRACT} claims --since tables/claims.csv.age"))?;
     upload_batch(&home.join("tables"), &upload_url).await?;
     assert_eq!(read(&room, "ada/claims").await?, table);
     Ok(())

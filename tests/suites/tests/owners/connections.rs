@@ -1,6 +1,5 @@
 //! The advice for connections that fail because of a server's TLS settings or this machine's proxy.
 
-use std::fs;
 use std::process::{Command, Stdio};
 
 use suites::{Result, reserve_port, run};
@@ -11,11 +10,9 @@ use super::service::Service;
 async fn tls_and_proxy_failures_are_explained() -> Result<()> {
     let service = Service::start("owners-connections").await?;
     let home = service.home("ada");
-    fs::write(home.join("rows.csv"), "1\n")?;
-    service.run_line("ada", "data keygen data.key")?;
-    service.run_line("ada", "data encrypt rows.csv")?;
+    suites::age_files::write_key(home.join("data.key"));
     let grant = |server: &str| {
-        let line = format!("data grant trial rows --vault https://{server} --vault-ca tls.crt --transit-key kek");
+        let line = format!("data grant trial rows --any --vault https://{server} --vault-ca tls.crt --transit-key kek");
         let mut command = service.command("ada");
         command.args(line.split(' ')).env("VAULT_TOKEN", "synthetic");
         command

@@ -106,12 +106,12 @@ async fn expired_storage_role(scene: &Scene) -> Result<()> {
 }
 
 async fn missing_object(scene: &Scene) -> Result<()> {
-    let Scene { service, birch, .. } = scene;
+    let birch = &scene.birch;
     birch.minio.mc(&["rm", &Owner::object("stays")])?;
     let refusal = refusal_with_one_record(scene, NAME).await?;
     refusal.assert_is("DataNotFound", READ, "birch", "Upload the file");
     assert!(refusal.status == 404 && refusal.message.contains("stays.csv.age"), "{refusal:?}");
-    birch.cgs(service, &["data", "upload", "stays.csv.age"]).map(drop)
+    birch.copy_to_store("stays")
 }
 
 /// A transit key is disabled by rotating it, and then refusing to decrypt with older versions.

@@ -80,8 +80,11 @@ async fn check_waits_without_another_charge(service: &Service, ada: &Owner) -> R
 
 fn upload_has_checksums_and_outlasts_an_outage(service: &Service, ada: &Owner) -> Result<()> {
     interrupt_store(ada, |request| request.method == "PUT");
-    ada.upload(service, "large", &ada.data.repeat(4))?;
+    // A file of this size is uploaded in several parts.
+    fs::write(ada.home.join("large.bin"), ada.data.repeat(4))?;
+    ada.cgs(service, &["data", "provide", "trial", "large.bin", "--allow-trusted-host"])?;
     let requests = ada.store_proxy.requests();
+    assert!(requests.iter().any(|request| request.target.contains("partNumber=2")));
     let mut uploads = requests.iter().filter(|request| request.method == "PUT");
     assert!(uploads.all(|request| request.header("x-amz-checksum-sha256").is_some()));
     Ok(())
@@ -103,9 +106,12 @@ fn upload_requests_encryption(service: &Service, ada: &Owner) -> Result<()> {
         let store = ["data", "store", &address, "--endpoint", &proxy.url, "--ca", text(&proxy.ca_file)];
         ada.cgs(service, &[&store, server].concat())?;
         let before = proxy.count();
-        assert!(ada.cgs(service, &["data", "upload", "large.csv.age"]).is_err());
-        let requests = proxy.requests();
-        let find = |method| requests[before..].iter().rev().find(|request| request.method == method).ok_or(method);
+        let provide =
+            ["data", "provide", "trial", "large.bin", "--name", "refused", "--replace", "--allow-trusted-host"];
+        assert!(ada.cgs(service, &provide).is_err());
+        let mut requests = proxy.requests().split_off(before);
+        requests.retain(|request| request.target.contains("upload"));
+        let find = |method| requests.iter().rev().find(|request| request.method == method).ok_or(method);
         assert_eq!(find("POST")?.header("x-amz-server-side-encryption"), Some(kind));
         assert_eq!(find("POST")?.header("x-amz-server-side-encryption-aws-kms-key-id"), has_key.then_some(value));
         for method in ["PUT", "DELETE"] {

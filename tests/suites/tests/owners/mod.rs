@@ -57,7 +57,6 @@ async fn owners_keep_control_of_their_keys_and_data() -> Result<()> {
     providing::folder_needs_one_release_and_is_fetched_once(&scene).await?;
     providing::key_reaches_the_service_only_by_choice(&scene)?;
     providing::refresh_follows_the_setup_and_checks_the_vault_role(&scene).await?;
-    providing::upload_for_another_key_leaves_the_granted_object(&scene).await?;
     granting::later_grants_keep_the_key_service_and_the_store(&scene).await?;
     granting::signed_url_is_not_saved_and_held_key_cannot_move(&scene).await?;
     granting::every_grant_of_a_file_reports_its_version(&scene).await?;

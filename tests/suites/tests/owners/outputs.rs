@@ -38,7 +38,7 @@ pub async fn job_outputs_reach_only_the_allowed_folder(scene: &Scene) -> Result<
 
     // The second grant keeps the permission, and both keep the version.
     for options in [&["--job-outputs"][..], &[]] {
-        ada.cgs(service, &[&["data", "grant", CONTRACT, "patients"], options].concat())?;
+        ada.cgs(service, &[&["data", "grant", CONTRACT, "patients", "--since", "patients.csv.age"], options].concat())?;
     }
     assert!(scene.read("ada/patients?version=granted").await? == ada.data);
     assert_eq!(code(&folder(birch), b"output").await?, "OutputStoreChanged");
@@ -63,10 +63,10 @@ pub async fn job_outputs_reach_only_the_allowed_folder(scene: &Scene) -> Result<
     service.cgs("birch", &["consent", "withdraw", CONTRACT])?;
     assert_eq!(code(&location, b"output").await?, "ContractDisabled");
     service.cgs("birch", &["consent", "give", CONTRACT])?;
-    ada.cgs(service, &["data", "grant", CONTRACT, "patients", "--no-job-outputs"])?;
+    ada.cgs(service, &["data", "grant", CONTRACT, "patients", "--since", "patients.csv.age", "--no-job-outputs"])?;
     assert_eq!(code(&location, b"output").await?, "OutputsNotAllowed");
 
-    birch.cgs(service, &["data", "grant", CONTRACT, "patients", "--job-outputs"])?;
+    birch.cgs(service, &["data", "grant", CONTRACT, "patients", "--since", "patients.csv.age", "--job-outputs"])?;
     let refused = store_output(room, "birch/patients", &folder(birch), b"output").await?;
     let message = refused["error"]["message"].as_str().unwrap_or_default();
     assert_eq!(refused["error"]["code"], "OwnerServiceRefused");

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use suites::{Api, Minio, Result, Vault, run, run_accepting};
+use suites::{Api, Minio, Result, Vault, age_files, run, run_accepting};
 
 use super::proxy::{Proxy, Request};
 use super::service::{CONTRACT, Service};
@@ -54,7 +54,7 @@ impl Owner {
         let script = owner.cgs(service, &owner.setup_arguments(permissions))?;
         owner.run_script(&script)?;
         owner.wait_for_sts().await?;
-        owner.cgs(service, &["data", "keygen", "data.key"])?;
+        age_files::write_key(owner.home.join("data.key"));
         owner.publish(service, "patients", &owner.data)?;
         Ok(owner)
     }
@@ -141,23 +141,39 @@ impl Owner {
 
     /// Encrypts, uploads and grants `data` under `name`.
     pub fn publish(&self, service: &Service, name: &str, data: &str) -> Result<()> {
-        self.upload(service, name, data)?;
+        self.upload(name, data, "data.key")?;
         self.grant(service, name, &self.vault_proxy, &[])
     }
 
-    /// Encrypts `data` as `NAME.csv.age`, and uploads it.
-    pub fn upload(&self, service: &Service, name: &str, data: &str) -> Result<()> {
-        let (plain, encrypted) = (format!("{name}.csv"), format!("{name}.csv.age"));
-        fs::write(self.home.join(&plain), data)?;
-        let _ = fs::remove_file(self.home.join(&encrypted));
-        self.cgs(service, &["data", "encrypt", &plain])?;
-        self.cgs(service, &["data", "upload", &encrypted]).map(drop)
+    /// Encrypts `data` as `NAME.csv.age`.
+    pub fn encrypt(&self, name: &str, data: &str, key: &str) -> Result<()> {
+        let plain = self.home.join(format!("{name}.csv"));
+        fs::write(&plain, data)?;
+        age_files::encrypt(self.home.join(key), plain, self.home.join(format!("{name}.csv.age")));
+        Ok(())
     }
 
-    /// Grants `name` with a key that the vault behind `vault` wraps.
+    /// Copies `NAME.csv.age` to the bucket.
+    pub fn copy_to_store(&self, name: &str) -> Result<()> {
+        let file = self.home.join(format!("{name}.csv.age"));
+        self.minio.mc(&["cp", "--quiet", text(&file), &Self::object(name)]).map(drop)
+    }
+
+    /// Encrypts `data` as `NAME.csv.age`, and copies it to the bucket.
+    pub fn upload(&self, name: &str, data: &str, key: &str) -> Result<()> {
+        self.encrypt(name, data, key)?;
+        self.copy_to_store(name)
+    }
+
+    /// Grants `name` with a key that the vault behind `vault` wraps. Unless `more` has `--only`, the grant covers
+    /// `NAME.csv.age` and its later versions.
     pub fn grant(&self, service: &Service, name: &str, vault: &Proxy, more: &[&str]) -> Result<()> {
-        let arguments = [&["data", "grant", CONTRACT, name][..], &vault_options(vault), more];
-        self.cgs(service, &arguments.concat()).map(drop)
+        let file = format!("{name}.csv.age");
+        let mut arguments = [&["data", "grant", CONTRACT, name][..], &vault_options(vault), more].concat();
+        if !more.contains(&"--only") {
+            arguments.extend(["--since", &file]);
+        }
+        self.cgs(service, &arguments).map(drop)
     }
 
     /// Returns the path by which `mc` refers to the encrypted file of `name`.

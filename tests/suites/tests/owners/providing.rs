@@ -1,4 +1,4 @@
-//! `cgs data provide` and `cgs data upload` with an owner's Vault and MinIO.
+//! `cgs data provide` with an owner's Vault and MinIO.
 
 use std::fs;
 
@@ -124,18 +124,4 @@ pub async fn refresh_follows_the_setup_and_checks_the_vault_role(scene: &Scene) 
     birch.write_vault_role(service, &[]).await?;
     assert_eq!(scene.read("birch/referrers").await?, "two");
     birch.cgs(service, &["data", "remove", CONTRACT, "referrers"]).map(drop)
-}
-
-pub async fn upload_for_another_key_leaves_the_granted_object(scene: &Scene) -> Result<()> {
-    let Scene { service, birch, .. } = scene;
-    birch.publish(service, "referrals", "granted")?;
-    fs::write(birch.home.join("referrals.csv"), "for another key")?;
-    fs::remove_file(birch.home.join("referrals.csv.age"))?;
-    birch.cgs(service, &["data", "keygen", "referrals.key"])?;
-    birch.cgs(service, &["data", "encrypt", "referrals.csv", "--key", "referrals.key"])?;
-    birch.cgs(service, &["data", "upload", "referrals.csv.age"])?;
-    assert_eq!(scene.read("birch/referrals").await?, "granted");
-    birch.grant(service, "referrals", &birch.vault_proxy, &["--key", "referrals.key", "--replace"])?;
-    assert_eq!(scene.read("birch/referrals").await?, "for another key");
-    birch.cgs(service, &["secret", "delete", CONTRACT, "referrals"]).map(drop)
 }

@@ -98,7 +98,7 @@ pub async fn store_cannot_exchange_or_roll_back_a_file(scene: &Scene) -> Result<
     birch.publish(service, "claims", "old claims\n")?;
     let old = birch.home.join("old.age");
     fs::copy(birch.home.join("claims.csv.age"), &old)?;
-    birch.upload(service, "claims", "new claims\n")?;
+    birch.upload("claims", "new claims\n", "data.key")?;
     assert_eq!(scene.read("birch/claims").await?, "new claims\n");
 
     birch.grant(service, "claims", &birch.vault_proxy, &["--replace"])?;
@@ -113,11 +113,8 @@ pub async fn store_cannot_exchange_or_roll_back_a_file(scene: &Scene) -> Result<
 /// Interrupts a download halfway, and refuses its session from then on.
 pub async fn session_that_expires_during_a_read_is_renewed_without_a_charge(scene: &Scene) -> Result<()> {
     let Scene { service, ada, .. } = scene;
-    // A file of this size is uploaded in several parts.
     let data = ada.data.repeat(4);
     ada.publish(service, "visits", &data)?;
-    let uploads = ada.store_proxy.requests();
-    assert!(uploads.iter().any(|request| request.target.contains("partNumber=2")));
     let (releases, charged) = (service.releases().await?.len(), service.charged().await?);
     let requests = ada.store_proxy.count();
     let half = data.len() / 2;

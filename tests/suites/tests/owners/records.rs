@@ -12,7 +12,7 @@ use super::service::CONTRACT;
 pub fn recovery_shares_reveal_no_data_key(scene: &Scene) -> Result<()> {
     let Scene { service, ada, birch, .. } = scene;
     // Cedar gives its key to the service, which shows that the search can find a key.
-    service.cgs("cedar", &["data", "keygen", "data.key"])?;
+    suites::age_files::write_key(service.home("cedar").join("data.key"));
     service.cgs("cedar", &["data", "grant", CONTRACT, "wards", "--any"])?;
     let held = data_key_in(&service.home("cedar").join("data.key"))?;
     assert!(service.decrypted_ledger()?.contains(&held));

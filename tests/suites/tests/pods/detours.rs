@@ -151,13 +151,13 @@ fn encrypt_and_grant_data(group: &Group, home: &Path) -> Result<()> {
     let (_, node) = group.nodes.first().ok_or("no node")?;
     node.log_in(&profiles, "owner", group.consortium.first(), &[])?.expect_success("cgs login")?;
     let key = home.join("data.key").display().to_string();
-    cgs(&profiles, &["data", "keygen", &key])?.expect_success("keygen")?;
+    suites::age_files::write_key(&key);
     for name in ["patients", "others"] {
         let plain = home.join(name).display().to_string();
         fs::write(&plain, name)?;
         let to = store.join(format!("{name}.age")).display().to_string();
-        cgs(&profiles, &["data", "encrypt", &plain, "--key", &key, "--to", &to])?.expect_success("encrypt")?;
-        cgs(&profiles, &["data", "grant", "c", name, "--key", &key])?.expect_success("grant")?;
+        suites::age_files::encrypt(&key, &plain, &to);
+        cgs(&profiles, &["data", "grant", "c", name, "--key", &key, "--since", &to])?.expect_success("grant")?;
     }
     Ok(())
 }

@@ -32,13 +32,11 @@ fn encrypted_data(world: &World) -> Result<String> {
     let member = world.consortium.first();
     world.node.log_in(&profiles, "owner", member, &[])?.expect_success("cgs login")?;
     let key = path("data.key");
-    for arguments in [
-        vec!["data", "keygen", &key],
-        vec!["data", "encrypt", &path("patients"), "--key", &key, "--to", &path("store/patients.tar.age")],
-        vec!["data", "grant", "c", "patients", "--key", &key],
-    ] {
-        cgs(&profiles, &arguments)?.expect_success(&arguments.join(" "))?;
-    }
+    let encrypted = path("store/patients.tar.age");
+    suites::age_files::write_key(&key);
+    suites::age_files::encrypt(&key, path("patients"), &encrypted);
+    let grant = ["data", "grant", "c", "patients", "--key", &key, "--since", &encrypted];
+    cgs(&profiles, &grant)?.expect_success("cgs data grant")?;
     Ok(path("store"))
 }
 

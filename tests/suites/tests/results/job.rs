@@ -74,8 +74,8 @@ fn approve_job(stage: &ResultsFixture) -> Result<Value> {
     let key = stage.path("data.key");
     let rows = stage.write("vitals.csv", "pulse\n61\n")?;
     let encrypted = format!("{rows}.age");
-    stage.run("hospital", &["data", "keygen", &key])?;
-    stage.run("hospital", &["data", "encrypt", &rows, "--key", &key])?;
+    suites::age_files::write_key(&key);
+    suites::age_files::encrypt(&key, &rows, &encrypted);
     let grant = ["data", "grant", CONTRACT, "vitals", "--key", &key, "--only", &encrypted];
     stage.run("hospital", &grant)?;
     let script = stage.write("score.py", SCRIPT)?;

@@ -4,7 +4,7 @@
 use std::{fs, path::Path, process::Command};
 
 use serde_json::{Value, json};
-use suites::{Result, World, action, cgs, run};
+use suites::{Result, World, action, age_files, cgs, run};
 
 use crate::sidecar::place::Sidecar;
 
@@ -27,11 +27,11 @@ async fn clean_room_opens_member_data_by_name() -> Result<()> {
     fs::write(home.join("patients/readme"), "é")?;
     world.node.log_in(&profiles, "owner", &world.consortium.members[0], &[])?.expect_success("cgs login")?;
 
-    run_json(&profiles, &["data", "keygen", &key])?;
+    age_files::write_key(&key);
     fs::create_dir(home.join("store"))?;
     let encrypted = path("store/patients.tar.age");
-    run_json(&profiles, &["data", "encrypt", &folder, "--key", &key, "--to", &encrypted])?;
-    let grant = ["data", "grant", "c", "patients", "--key", &key];
+    age_files::encrypt(&key, &folder, &encrypted);
+    let grant = ["data", "grant", "c", "patients", "--key", &key, "--since", &encrypted];
     let granted = run_json(&profiles, &grant)?;
     let id = granted["secretId"].as_str().ok_or("no id")?;
     run_json(&profiles, &grant)?;
@@ -39,8 +39,8 @@ async fn clean_room_opens_member_data_by_name() -> Result<()> {
     // `--replace`.
     run_json(&profiles, &["secret", "put", "c", "encoded", "--file", &key, "--base64"])?;
     let other = path("other.key");
-    run_json(&profiles, &["data", "keygen", &other])?;
-    let refused = cgs(&profiles, &["data", "grant", "c", "patients", "--key", &other])?;
+    age_files::write_key(&other);
+    let refused = cgs(&profiles, &["data", "grant", "c", "patients", "--key", &other, "--any"])?;
     assert!(refused.code == 5 && refused.stderr.contains("--replace"), "{refused:?}");
 
     let sidecar = Sidecar::start(&world.node, "sidecar", &["--contract", "c", "--data-dir", &path("store")])?;
@@ -102,19 +102,18 @@ async fn d52_sidecar_serves_granted_version_in_ranges_or_explains_mismatch() -> 
     let owner = &world.consortium.members[0];
     world.node.log_in(&profiles, "owner", owner, &[])?.expect_success("cgs login")?;
     let key = path("data.key");
-    run_json(&profiles, &["data", "keygen", &key])?;
+    age_files::write_key(&key);
     let encrypt = |name: &str, data: &str| -> Result<String> {
         let to = path(&format!("store/{name}.age"));
         fs::write(home.join("plain"), data)?;
-        let _ = fs::remove_file(&to);
-        run_json(&profiles, &["data", "encrypt", &path("plain"), "--key", &key, "--to", &to])?;
+        age_files::encrypt(&key, path("plain"), &to);
         Ok(to)
     };
     let grant =
         |name: &str, more: &[&str]| run_json(&profiles, &[&["data", "grant", "c", name, "--key", &key], more].concat());
     let adults = encrypt("adults", &"adult;36\n".repeat(100_000))?;
     let children = encrypt("children", "child;6\n")?;
-    assert_eq!(grant("adults", &[])?["files"]["name"], "adults");
+    assert_eq!(grant("adults", &["--since", &adults])?["files"]["name"], "adults");
     grant("children", &["--only", &children])?;
     let sidecar = Sidecar::start(&world.node, "sidecar", &["--contract", "c", "--data-dir", &path("store")])?;
     let data = format!("/data/{}", owner.id);
@@ -138,7 +137,7 @@ async fn d52_sidecar_serves_granted_version_in_ranges_or_explains_mismatch() -> 
     let last_year = fs::read(&adults)?;
     encrypt("adults", "adult;37\n")?;
     assert_eq!(sidecar.curl(&[&format!("{data}/adults")])?.body, "adult;37\n");
-    grant("adults", &[])?;
+    grant("adults", &["--since", &adults, "--replace"])?;
     fs::write(&adults, last_year)?;
     let refused = |name: &str| -> Result<String> {
         let refused = sidecar.curl(&[&format!("{data}/{name}")])?.json(400)?;
@@ -160,7 +159,7 @@ async fn d52_sidecar_serves_granted_version_in_ranges_or_explains_mismatch() -> 
     let refused = cgs(Path::new("none"), &open)?;
     assert!(refused.code != 0 && refused.stdout.is_empty() && refused.stderr.contains("children"), "{refused:?}");
     // With `--any`, the owner grants any file that the key decrypts, as older software versions did.
-    grant("adults", &["--any"])?;
+    grant("adults", &["--any", "--replace"])?;
     assert_eq!(sidecar.curl(&[&format!("{data}/adults")])?.body, "child;6\n");
     Ok(())
 }
@@ -186,30 +185,35 @@ async fn accept_contracts(world: &World, ids: &[&str]) -> Result<()> {
 #[tokio::test]
 async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
     let world = World::start("sidecar-tables").await?;
-    accept_contracts(&world, &["study", "other"]).await?;
+    accept_contracts(&world, &["study"]).await?;
     let home = world.node.directory().join("owner");
     fs::create_dir_all(home.join("store"))?;
     let path = |name: &str| home.join(name).display().to_string();
     let profiles = home.join("profiles");
     let owner = &world.consortium.members[0];
     world.node.log_in(&profiles, "owner", owner, &[])?.expect_success("cgs login")?;
-    let (key, copy, table) = (path("data.key"), path("copy.key"), path("patients.json"));
-    run_json(&profiles, &["data", "keygen", &key])?;
-    // Simulate another machine by copying only the data key file, without the record that `cgs data` keeps next to it.
-    fs::copy(&key, &copy)?;
-    for (file, rows) in [(&table, "one"), (&path("changed.json"), "several")] {
-        let description = json!({"table": {
-            "data": format!("{}/patients", owner.id), "budget": "privacy of people",
-            "person": {"column": "id", "kind": "id"}, "rows": rows, "columns": {},
-        }});
-        fs::write(file, description.to_string())?;
-    }
+    let (key, table, rows) = (path("data.key"), path("patients.json"), path("rows.csv"));
+    let description = json!({"table": {
+        "data": format!("{}/patients", owner.id), "budget": "privacy of people",
+        "person": {"column": "id", "kind": "id"}, "rows": "one", "columns": {},
+    }});
+    fs::write(&table, description.to_string())?;
+    fs::write(&rows, "id\nprovided\n")?;
+    let provide = ["data", "provide", "study", &rows, "--description", &table, "--to", &path("")];
+    let signed = cgs(&profiles, &provide)?;
+    assert!(signed.code == 0 && signed.stderr.contains("can never be changed or removed"), "{signed:?}");
+
     // Each file has a single row, whose person ID is the file name.
-    let encrypt = |name: &str, table: &str, key: &str, more: &[&str]| {
-        let (rows, to) = (path("rows.csv"), path(name));
-        fs::write(&rows, format!("id\n{name}\n"))?;
-        let words = ["data", "encrypt", &rows, "--table", table, "--key", key, "--to", &to];
-        run_json(&profiles, &[&words, more].concat())
+    age_files::write_key(&key);
+    let encrypt = |name: &str, description: Option<&str>, contract: Option<&str>| {
+        let mut label = age_files::next_label("patients");
+        label.description = description.map(str::to_owned);
+        label.contract = contract.map(str::to_owned);
+        age_files::encrypt_labelled(&key, &label, format!("id\n{name}\n").as_bytes(), path(name));
+    };
+    let grant = |name: &str| {
+        let since = ["--since", &path(name), "--replace", "--output", "json"];
+        cgs(&profiles, &[&["data", "grant", "study", "patients", "--key", &key][..], &since].concat())
     };
     let sidecar = Sidecar::start(&world.node, "sidecar", &["--contract", "study", "--data-dir", &path("store")])?;
     let readable = |names: &[&'static str]| -> Result<Vec<&'static str>> {
@@ -226,40 +230,28 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
         Ok(read)
     };
 
-    // If the owner signs the table description before encrypting any file on this machine, the contract cannot read the
-    // table yet. It is granted only the next file that is encrypted on this machine.
-    encrypt("elsewhere", &table, &copy, &[])?;
-    let signed = cgs(&profiles, &["table", "publish", "study", &table, "--key", &key, "--publish-values"])?;
-    let is_told =
-        signed.stderr.contains("cannot read patients yet") && signed.stderr.contains("can never be changed or removed");
-    assert!(signed.code == 0 && is_told, "{signed:?}");
-    encrypt("first", &table, &key, &[])?;
-    encrypt("unsigned", &table, &key, &[])?;
-    encrypt("foreign", &table, &copy, &["--contract", "other"])?;
-    encrypt("changed", &path("changed.json"), &copy, &["--contract", "study"])?;
-    encrypt("nightly", &table, &copy, &["--contract", "study"])?;
-    let files = ["elsewhere", "first", "unsigned", "foreign", "changed", "nightly"];
+    encrypt("plain", None, None);
+    let granted: Value = serde_json::from_str(&grant("plain")?.expect_success("cgs data grant")?)?;
+    let digest = Some(granted["files"]["description"].as_str().ok_or("the grant is not for a table")?);
+    for name in ["earlier", "first", "unsigned"] {
+        encrypt(name, digest, None);
+    }
+    encrypt("foreign", digest, Some("other"));
+    encrypt("changed", Some("another description"), Some("study"));
+    encrypt("nightly", digest, Some("study"));
+    let files = ["earlier", "first", "unsigned", "foreign", "changed", "nightly"];
+    grant("first")?.expect_success("cgs data grant")?;
     assert_eq!(readable(&files)?, ["first", "nightly"]);
 
-    // If the newest encrypted file is granted to another contract, `cgs data grant` grants it to this contract only
-    // when the owner specifies the file explicitly.
-    run_json(&profiles, &["table", "publish", "other", &table, "--key", &key, "--publish-values"])?;
-    let grant = ["data", "grant", "study", "patients", "--key", &key];
-    let refused = cgs(&profiles, &grant)?;
-    assert!(refused.code == 1 && refused.stderr.contains("granted to the contract other"), "{refused:?}");
-    let refused = cgs(&profiles, &[&grant[..], &["--since", &path("foreign")]].concat())?;
-    assert!(refused.code == 1 && refused.stderr.contains("for a different contract"), "{refused:?}");
-    run_json(&profiles, &[&grant[..], &["--since", &path("unsigned")]].concat())?;
+    for (name, why) in [("foreign", "for a different contract"), ("changed", "with a different description")] {
+        let refused = grant(name)?;
+        assert!(refused.code == 1 && refused.stderr.contains(why), "{refused:?}");
+    }
+    grant("unsigned")?.expect_success("cgs data grant")?;
     assert_eq!(readable(&files)?, ["unsigned", "nightly"]);
 
-    // Two contracts use the table, so a new file that specifies no contract is ambiguous.
-    encrypt("ambiguous", &table, &key, &[])?;
-    let refused = cgs(&profiles, &grant)?;
-    assert!(refused.code == 1 && refused.stderr.contains("either study or other"), "{refused:?}");
-    encrypt("refreshed", &table, &key, &["--contract", "study"])?;
-    encrypt("mistyped", &table, &key, &["--contract", "stduy"])?;
-    let granted = cgs(&profiles, &grant)?;
-    assert!(granted.code == 0 && granted.stderr.contains("is not the newest version"), "{granted:?}");
-    assert_eq!(readable(&["unsigned", "nightly", "ambiguous", "refreshed"])?, ["refreshed"]);
+    encrypt("refreshed", digest, Some("study"));
+    grant("refreshed")?.expect_success("cgs data grant")?;
+    assert_eq!(readable(&["unsigned", "nightly", "refreshed"])?, ["refreshed"]);
     Ok(())
 }

@@ -39,14 +39,12 @@ pub(crate) struct GrantArgs {
 
 /// The files that the key opens.
 #[derive(Debug, clap::Args)]
-#[group(multiple = false)]
+#[group(required = true, multiple = false)]
 struct FilesOption {
     /// Allow only this encrypted file, so that clean rooms reject all others
     #[arg(long, value_name = "FILE")]
     only: Option<PathBuf>,
-    /// Allow this encrypted file and later versions with the same name, and reject all other files. Later versions of a
-    /// table must be encrypted with --contract [default: the newest file encrypted on this machine; if several
-    /// contracts use the table, that file must have been encrypted with --contract]
+    /// Allow this file, which cgs must have encrypted, and later versions with the same name and key
     #[arg(long, value_name = "FILE")]
     since: Option<PathBuf>,
     /// Allow any file encrypted to this key, even one that someone else created
@@ -59,8 +57,10 @@ impl FilesOption {
         match (&self.only, &self.since) {
             (Some(only), _) => FileChoice::Only(only.clone()),
             (_, Some(since)) => FileChoice::Since(since.clone()),
-            _ if self.any => FileChoice::Any,
-            _ => FileChoice::Newest,
+            (None, None) => {
+                debug_assert!(self.any, "the group is required");
+                FileChoice::Any
+            }
         }
     }
 }
@@ -71,7 +71,7 @@ pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) 
 
 async fn grant(args: &GrantArgs, session: &Session, context: &Context) -> Result {
     let GrantArgs { contract, name, .. } = args;
-    let (keys, key_file) = args.key.read_with_text(context)?;
+    let (keys, key_file) = args.key.read(context)?;
     let request = KeyRequest {
         contract,
         name,
@@ -79,7 +79,6 @@ async fn grant(args: &GrantArgs, session: &Session, context: &Context) -> Result
         keys: keys.into(),
         key_file,
         files: args.files.choice(),
-        object_stem: args.services.object_stem(),
         is_replacing: args.replace,
     };
     let choices = args.services.choices(contract, session, context).await?;
@@ -126,20 +125,20 @@ fn describe_files(files: &GrantedFiles) -> (Value, String) {
             (json!({ "only": root }), text)
         }
         GrantedFiles::Since { first, .. } => {
-            let text = format!("the version of {:?} that you encrypted most recently, and later versions", first.name);
+            let text =
+                format!("the version of {:?} encrypted at {}, and later versions", first.name, file_time(first.number));
             (json!({ "name": first.name, "since": first.number }), text)
         }
         GrantedFiles::Table(TableGrant { name, since, contract, description }) => {
             let text = format!(
-                "the version of the table {name:?} encrypted at {}, and later versions encrypted with --contract \
-                 {contract}",
+                "the version of the table {name:?} encrypted at {}, and later versions for {contract}",
                 file_time(*since)
             );
             (json!({ "name": name, "since": since, "contract": contract, "description": description }), text)
         }
         _ => {
             let text = "any file encrypted with this key. The storage provider could swap one file for another; use \
-                --since FILE to prevent this";
+                --only FILE to prevent this";
             (json!("any"), text.to_owned())
         }
     }

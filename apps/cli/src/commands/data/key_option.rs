@@ -14,7 +14,7 @@ use toolkit::{
 
 use crate::context::Context;
 
-pub(super) const DEFAULT_KEY_FILE: &str = "data.key";
+const DEFAULT_KEY_FILE: &str = "data.key";
 
 /// Magic bytes at the start of an age-encrypted file.
 const AGE_START: &[u8; 19] = b"age-encryption.org/";
@@ -22,29 +22,21 @@ const AGE_START: &[u8; 19] = b"age-encryption.org/";
 /// The option for a key file.
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyOption {
-    /// Key file created by `cgs data keygen` or `age-keygen`
+    /// Key file created by `age-keygen`
     #[arg(long, value_name = "FILE", default_value = DEFAULT_KEY_FILE)]
     pub(super) key: PathBuf,
 }
 
 impl KeyOption {
-    pub(super) fn read(&self, context: &Context) -> Result<Vec<Identity>> {
-        self.read_with_text(context).map(|(keys, _)| keys)
-    }
-
     /// Reads the key file, and returns its keys and its raw contents.
-    pub(super) fn read_with_text(&self, context: &Context) -> Result<(Vec<Identity>, Zeroizing<String>)> {
+    pub(super) fn read(&self, context: &Context) -> Result<(Vec<Identity>, Zeroizing<String>)> {
         let file = self.key.display();
         let text = files::text(&self.key).map(Zeroizing::new).map_err(|why| {
             if self.key.exists() {
                 let is_readable = self.key.is_file() && std::fs::File::open(&self.key).is_ok();
                 return if is_readable { self.not_a_key("it is binary or too large") } else { why };
             }
-            let word = shell_path(&self.key);
-            usage!(
-                "the key file {file} does not exist. Specify your key with --key, or generate one: cgs data keygen \
-                 {word}"
-            )
+            usage!("the key file {file} does not exist. Specify your key with --key")
         })?;
         let keys = read_key_file(&text).map_err(|why| self.not_a_key(why))?;
         let mode = self.key.metadata().map_or(0, |found| found.permissions().mode());

@@ -1,6 +1,7 @@
 //! `cgs data provide`.
 
 mod jobs;
+mod publication;
 mod queries;
 
 use std::path::{Path, PathBuf};

@@ -97,7 +97,7 @@ fn show_removal(contract: &str, name: &str, is_table: bool, deleted: Deleted, co
     let done = match is_table {
         true if count == 0 => format!(
             "withdrew the table {name} from {contract} and deleted its key, but not any files that were encrypted \
-             elsewhere or with `cgs data encrypt`"
+             elsewhere"
         ),
         true => format!("withdrew the table {name} from {contract} (encrypted files deleted: {count})"),
         false => format!("removed {name} from {contract} (encrypted files deleted: {count})"),

@@ -10,7 +10,7 @@ use workflows::owner_store::{OwnerTokenError, require_owner_tokens};
 use super::kek_options::{KekOptions, invalid, read_ca};
 use crate::context::{Context, Session};
 
-/// The options of `cgs data grant` and `cgs table publish` that concern the owner's services.
+/// The options of `cgs data grant` that concern the owner's services.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct ServiceOptions {
     #[command(flatten)]
@@ -43,11 +43,6 @@ impl ServiceOptions {
             location: self.location.choices()?,
             key: self.key.choices(contract, session, context).await?,
         })
-    }
-
-    /// Returns the name that the object selected with `--object` had when it was encrypted, unless it was renamed.
-    pub(super) fn object_stem(&self) -> Option<&str> {
-        self.location.object.as_deref()?.rsplit('/').next()?.strip_suffix(".age")
     }
 }
 

@@ -1,23 +1,14 @@
-//! The profile's store: `cgs data store` selects it, and `cgs data upload` copies encrypted files to it.
+//! `cgs data store`, which selects the profile's store.
 
 use std::path::{Path, PathBuf};
 
-use crypto::shell_path;
-use locks::Mutex;
-use operations::data::services::UploadTarget;
 use owner_services::{Store, StoreOptions};
-use process::signals::stop_requested;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, argument, usage},
-    output::ProgressLine,
-};
+use toolkit::error::{CliError, Result, argument};
 use workflows::owner_store::ProfileStore;
 
 use super::{kek_options::read_ca, setup::minio_role};
 use crate::context::Context;
-
-const KEEP_APART: &str = "To keep contracts' data apart, use `cgs data provide`";
 
 /// Arguments of `cgs data store`.
 #[derive(Debug, clap::Args)]
@@ -64,24 +55,6 @@ struct ServerOptions {
     ca: Option<PathBuf>,
 }
 
-/// Arguments of `cgs data upload`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct UploadArgs {
-    /// File written by `cgs data encrypt`
-    file: PathBuf,
-    /// Name of the object in the store [default: the file's name]
-    #[arg(long, value_name = "NAME")]
-    object: Option<String>,
-}
-
-/// Returns the selected profile's store.
-pub(super) fn current(context: &Context) -> Result<Option<ProfileStore>> {
-    let (profiles, profile) = (context.profiles()?, context.profile()?);
-    // Fail for a misspelt profile, which would otherwise appear to have no store.
-    profiles.load(&profile)?;
-    Ok(ProfileStore::load(profiles, &profile)?)
-}
-
 pub(super) fn run(args: &StoreArgs, context: &Context) -> Result {
     let (profiles, profile) = (context.profiles()?, context.profile()?);
     profiles.load(&profile)?;
@@ -105,7 +78,7 @@ pub(super) fn run(args: &StoreArgs, context: &Context) -> Result {
         ProfileStore::Remote(_) => "next, to let a contract's clean rooms read it: cgs data setup CONTRACT",
         ProfileStore::Folder(_) => {
             "Grants do not name a directory, so the clean room's host must pass it with --data-dir\n\
-             next: cgs data upload FILE.age"
+             next: cgs data provide CONTRACT PATH"
         }
     };
     context.show(&describe(Some(&store)), || {
@@ -176,76 +149,5 @@ impl ServerOptions {
             ));
         }
         Ok(ProfileStore::Folder(path.canonicalize().map_err(CliError::file(path))?))
-    }
-}
-
-pub(super) async fn upload(args: &UploadArgs, context: &Context) -> Result {
-    let file = &args.file;
-    let store = current(context)?.ok_or_else(|| {
-        CliError::Usage(context.complete("your profile has no store. To set one, run: cgs data store LOCATION"))
-    })?;
-    let name = args.object.as_deref().or_else(|| file.file_name()?.to_str());
-    let name = name.ok_or_else(|| argument!("{} has no usable file name. Pass --object NAME", shell_path(file)))?;
-    let total = file.metadata().map_err(CliError::file(file))?.len();
-    let profile = context.profile()?;
-    let target = match &store {
-        ProfileStore::Remote(store) => Some(UploadTarget::choose(store, name, context.profiles()?, &profile)?),
-        ProfileStore::Folder(folder) => {
-            check_replacement(&folder.join(name))?;
-            None
-        }
-    };
-    let object = target.as_ref().map_or(name, |target| &target.object);
-    if let Some(target) = &target {
-        announce(target, context);
-    }
-    let line = Mutex::new(ProgressLine::for_bytes(total));
-    let progress = |sent| {
-        let mut line = line.lock();
-        line.show_bytes(sent);
-    };
-    let uploaded = tokio::select! {
-        uploaded = store.upload(object, file, progress) => uploaded.map_err(|why| usage!("{why}")),
-        stopped = stop_requested() => Err(stopped.map_or_else(CliError::Io, |()| CliError::Interrupted)),
-    };
-    line.into_inner().end();
-    let size = uploaded?;
-    if let Some(target) = &target {
-        target.record(context.profiles()?, &profile)?;
-    }
-    let name = object;
-    let value = json!({ "file": file, "store": store.to_string(), "object": name, "size": size });
-    context.show(&value, || {
-        let object = match (&store, &args.object) {
-            (ProfileStore::Remote(_), Some(name)) => format!(" --object {}", crypto::shell_word(name)),
-            _ => String::new(),
-        };
-        let next = context.complete(&format!(
-            "next: cgs data grant CONTRACT NAME --key KEY_FILE{object}\n\
-             or, for a new table: cgs table publish CONTRACT DESCRIPTION --key KEY_FILE{object}"
-        ));
-        format!("uploaded {name} to {store}, and checked that all {size} bytes arrived\n{next}")
-    })
-}
-
-/// Grants do not name a directory, so any existing file in one may be some contract's data.
-fn check_replacement(target: &Path) -> Result {
-    if target.exists() {
-        return Err(CliError::Conflict(format!(
-            "nothing was uploaded, because {} already exists, and clean rooms may be reading it. To replace it, delete \
-             it first. {KEEP_APART}",
-            shell_path(target)
-        )));
-    }
-    Ok(())
-}
-
-/// Says how an upload affects the existing grants.
-fn announce(target: &UploadTarget, context: &Context) {
-    if !target.kept.is_empty() {
-        context.note(format!(
-            "note: clean rooms keep reading the earlier file of {} until you grant this one",
-            target.kept.join(", ")
-        ));
     }
 }

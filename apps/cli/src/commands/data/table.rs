@@ -191,7 +191,7 @@ fn dry_run(
         Recorded::Pipe(Some(bytes)) => convert(bytes.as_slice().into()),
         Recorded::Pipe(None) => {
             return Ok(Err(format!(
-                "{from} is too large to read twice. Specify a file instead, or read the report that `cgs data encrypt` \
+                "{from} is too large to read twice. Specify a file instead, or read the report that `cgs data provide` \
                  prints"
             )));
         }
@@ -233,23 +233,13 @@ pub(super) fn print_report(report: &ConversionSummary, context: &Context) {
     context.warn_each(&report.warnings);
 }
 
-pub(super) fn open_folder(path: &Path, from: &IoLocation) -> Result<PartFolder> {
+fn open_folder(path: &Path, from: &IoLocation) -> Result<PartFolder> {
     PartFolder::open(path).map_err(|why| to_cli_error(why, from, from))
 }
 
 pub(super) fn read(file: &Path) -> Result<Table> {
     let document: Value = files::json(file)?;
     Table::from_document(&document).map_err(|why| usage!("{}: {why}", file.display()))
-}
-
-/// Summarises how many rows were written and how many invalid values were omitted.
-pub(super) fn summarise_counts(converted: &ConversionSummary) -> String {
-    let mut text = format!("{} rows", converted.rows);
-    if converted.left_out > 0 {
-        let values = if converted.left_out == 1 { "value" } else { "values" };
-        text += &format!(", with {} invalid {values} left out", converted.left_out);
-    }
-    text
 }
 
 /// Returns an import report as JSON.

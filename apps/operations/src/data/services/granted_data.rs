@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use crypto::{
     Zeroizing,
     age::Identity,
-    dataset::{GrantedFiles, InputVersion, TableGrant},
+    dataset::{GrantedFiles, InputVersion},
 };
 use protocol::imported_tables::SharedColumn;
 
@@ -67,9 +67,5 @@ impl<'a> GrantedData<'a> {
 
     pub(super) fn key_name(&self) -> String {
         self.key_path.map_or_else(|| "the key".to_owned(), |path| path.display().to_string())
-    }
-
-    pub(in crate::data) fn lacks_file(&self) -> bool {
-        matches!(self.files, GrantedFiles::Table(table) if table.since == TableGrant::NO_FILE)
     }
 }

@@ -3,10 +3,7 @@
 //! They are saved twice. The copy in the profile survives a change of key file, and the copy next to the key file
 //! survives a change of profile. Neither contains a key that can be used without the key service, or a signed URL.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crypto::dataset::GrantedFiles;
 use owner_services::{KeyService, StoredFile};
@@ -20,7 +17,7 @@ use crate::data::{
     record::{fingerprints, grant_id},
 };
 
-pub(super) const PROFILE_FILE: &str = "grants.json";
+const PROFILE_FILE: &str = "grants.json";
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -34,9 +31,6 @@ pub(super) struct PreviousGrant {
     pub(super) location: Location,
     /// The result of [`oldest_version`] for the granted files.
     pub(super) since: Option<u64>,
-    /// The owner's key file, which shows whether a later file is a version of the same data.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) key_path: Option<PathBuf>,
 }
 
 /// Where the grants that the profile or the key's record remembers have put a key.
@@ -99,10 +93,9 @@ impl PreviousGrant {
         })
     }
 
-    /// Returns whether the new grant allows older files than this one, without the key's record knowing of this one.
-    pub(super) fn is_widened_unknowingly(&self, data: &GrantedData<'_>) -> bool {
-        let recorded = data.record.granted(data.contract, data.name);
-        oldest_version(data.files) < self.since && recorded.as_ref().and_then(oldest_version) != self.since
+    /// Returns whether `files` includes older files than this grant allows.
+    pub(super) fn is_widened_by(&self, files: &GrantedFiles) -> bool {
+        oldest_version(files) < self.since
     }
 
     pub(super) fn save_in_profile(&self, data: &GrantedData<'_>, owner: &Owner<'_>) -> Result {
@@ -113,7 +106,7 @@ impl PreviousGrant {
 }
 
 /// The grants in a profile, by [`grant_id`]. They stay unparsed, because a later cgs version may have written some.
-pub(super) type SavedGrants = BTreeMap<String, Value>;
+type SavedGrants = BTreeMap<String, Value>;
 
 fn grants_in_profile(owner: &Owner<'_>) -> Result<SavedGrants> {
     owner.recall(PROFILE_FILE)

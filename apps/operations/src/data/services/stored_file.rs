@@ -14,7 +14,6 @@ use workflows::owner_store::ProfileStore;
 use super::{
     granted_data::GrantedData,
     previous::{Location, PreviousGrant, oldest_version},
-    uploads::latest_upload,
 };
 use crate::data::{owner::Owner, record::file_time};
 
@@ -118,19 +117,10 @@ impl LocationChoices {
         if let Placement::Upload(Some(upload)) = &self.placement {
             return Ok(upload.file.clone());
         }
-        let mut names = Vec::new();
-        for name in self.candidates(data, previous) {
-            names.extend(latest_upload(store, &name, owner)?);
-            names.push(name);
-        }
+        let names = self.candidates(data, previous);
         let mut mismatch = None;
         for file in names.iter().cloned() {
-            let found = store.read_start(&file, START_BYTES).await?;
-            // A table can be published before its first file is encrypted.
-            if data.lacks_file() {
-                return Ok(file);
-            }
-            let Some((size, start)) = found else {
+            let Some((size, start)) = store.read_start(&file, START_BYTES).await? else {
                 continue;
             };
             match find_mismatch(data, size, &start)? {
@@ -140,7 +130,7 @@ impl LocationChoices {
         }
         let problem = mismatch.unwrap_or_else(|| format!("{store} has no object {}", names.join(" or ")));
         let fix = if store.can_upload() {
-            "Upload the granted file with `cgs data upload FILE`, or select another object with --object NAME"
+            "Copy the granted file there, or select another object with --object NAME"
         } else {
             "Publish the granted file there, or correct --url"
         };
@@ -161,8 +151,7 @@ impl LocationChoices {
             Some(Location::Stored(stored)) => Some(stored.file.clone()),
             _ => None,
         };
-        let newest = data.record.newest(data.name).map(|label| label.name);
-        let encrypted = format!("{}.age", newest.as_deref().unwrap_or(data.name));
+        let encrypted = format!("{}.age", data.name);
         selected.into_iter().chain(granted).chain([encrypted]).unique().collect()
     }
 

@@ -8,8 +8,8 @@ use toolkit::error::{CliError, Result};
 use super::granted_data::GrantedData;
 use crate::data::secret::store_with;
 
-/// Stores the grant `text`. An existing grant of the same key is replaced, whereas a grant of a different key is
-/// replaced only with `--replace`.
+/// Stores the grant `text`. An existing grant of the same key is replaced if it allows the same files or any file.
+/// Any other grant is replaced only with `--replace`.
 pub(super) async fn store(
     data: &GrantedData<'_>,
     text: &str,
@@ -24,19 +24,8 @@ pub(super) async fn store(
         settled => return settled,
     };
     // The service never reveals a secret, but it does report whether a value equals the stored value. Use that to
-    // detect a grant of this key for other files.
-    let previous = data.record.granted(contract, name);
-    let previous = previous.map(|files| (files, data.record.granted_input(contract, name)));
-    let mut candidates = Vec::new();
-    for (files, input) in previous.iter().chain(data.record.inherited()) {
-        let plain = DataGrant::write(key_file, files);
-        candidates.extend(input.as_ref().and_then(|input| Grant::with_input(&plain, files, input)));
-        candidates.push(plain);
-    }
-    candidates.push(DataGrant::write(key_file, &GrantedFiles::Any));
-    // An older cgs version may have made the same grant, without the file's version.
-    candidates.push(grant.write(key_file, data.files)?);
-    for earlier in candidates {
+    // detect a grant of this key. An older cgs version may have made the same grant, without the file's version.
+    for earlier in [DataGrant::write(key_file, &GrantedFiles::Any), grant.write(key_file, data.files)?] {
         match store_with(contract, name, &earlier, options.replace(false), service).await {
             Err(CliError::Conflict(_)) => {}
             Err(why) => return Err(why),

@@ -9,34 +9,25 @@ const KEY_VAULT: &str = "--key-vault https://ada.vault.azure.net/keys/kek --tena
 
 #[test]
 #[ignore = "slow"]
-fn only_encrypted_files_are_uploaded_and_grants_omit_a_folder() {
+fn grants_omit_a_folder_and_keep_the_permission_for_trusted_hosts() {
     let (_scratch, _node, person) = with_contract();
-    let file = |name: &str| person.directory.join(name);
-    fs::create_dir(file("share")).unwrap();
-    fs::write(file("patients.csv"), "id\n1\n").unwrap();
-    fs::write(file("forged.age"), "age-encryption.org/v1\nid\n1\n").unwrap();
-    person.run_json("data keygen");
+    fs::create_dir(person.directory.join("share")).unwrap();
+    fs::write(person.directory.join("patients.csv"), "id\n1\n").unwrap();
+    person.write_data_key("data.key");
     person.run_json("data store share");
-    let encrypted = person.run_line("data encrypt patients.csv").expect_exit(0);
-    assert!(encrypted.contains("cgs data upload patients.csv.age"), "{encrypted}");
-    for refused in ["patients.csv", "forged.age", "data.key", "patients.csv.age --object ../outside"] {
-        person.run_line(&format!("data upload {refused}")).expect_exit(1);
-    }
-    assert_eq!(fs::read_dir(file("share")).unwrap().count(), 0);
-    person.run_json("data upload patients.csv.age");
-    assert_eq!(fs::read(file("share/patients.csv.age")).unwrap(), fs::read(file("patients.csv.age")).unwrap());
+    let encrypt = || person.encrypt("data.key", "patients.csv", "share/patients.csv.age");
+    let grant = "data grant trial patients --since share/patients.csv.age";
 
-    let granted = person.run_json("data grant trial patients --allow-trusted-host");
+    encrypt();
+    let granted = person.run_json(&format!("{grant} --allow-trusted-host"));
     assert_eq!((granted.get("store"), &granted["allowsTrustedHost"]), (None, &json!(true)));
-    person.run_json("data encrypt patients.csv --to share/patients.tsv.age");
+    encrypt();
     let allowed = || person.online("me", async |service| service.trusted_host_secrets("trial").await);
-    person.run_json("data grant trial patients");
+    person.run_json(grant);
     assert_eq!(allowed(), [granted["secretId"].as_str().unwrap()]);
-    person.run_json("data grant trial patients --no-trusted-host");
+    person.run_json(&format!("{grant} --no-trusted-host"));
     assert!(allowed().is_empty());
-    person.run_line("data upload patients.csv.age").expect_exit(5);
     assert_eq!(person.run_json("data store --remove")["store"], Value::Null);
-    person.run_line("data upload patients.csv.age").expect_exit(1);
 }
 
 /// `cgs data setup` contacts none of the servers in these addresses.

@@ -414,10 +414,8 @@ there_are_data() {
 
 data_are_stored() {
     there_are_data
-    cgs data keygen data.key
-    cgs data encrypt patients --key data.key
-    cgs data grant trial patients --key data.key
-    rm -r data.key patients
+    cgs data provide trial patients --to .
+    rm -r patients
 }
 
 # Cedar has joined without a key for a recovery share.

@@ -33,7 +33,8 @@ impl Consortium {
         });
         birch.write("visits.json", &json!({ "table": table }));
         birch.write("secret.json", &json!({ "purpose": SECRET }));
-        succeed(birch, &["data keygen"]);
+        fs::write(file("visits.csv"), "email,ward\np@mail.example,heart\n").unwrap();
+        birch.write_data_key("data.key");
         let key_file = fs::read_to_string(file("data.key")).unwrap();
         let key = key_file.lines().find(|line| line.starts_with("AGE-SECRET-KEY")).unwrap();
         let sealed = "--file text.json --sealed --party member0 --party birch";
@@ -44,8 +45,8 @@ impl Consortium {
         [
             ("cgs secret put study plain --file secret.json", SECRET),
             ("cgs secret put study encoded --file secret.json --base64", SECRET),
-            ("cgs data grant study patients", key),
-            ("cgs table publish study visits.json --publish-values", key),
+            ("cgs data grant study patients --any", key),
+            ("cgs data provide study visits.csv --description visits.json --publish-values", "AGE-SECRET-KEY-1"),
             (&update, SECRET),
             ("EDITOR='cp secret.json' cgs contract edit minutes", SECRET),
         ]

@@ -32,7 +32,7 @@ use client::{
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::{node::NodeProcess, review::approval, risks::suggested_options};
+use test_support::{age_files, node::NodeProcess, review::approval, risks::suggested_options};
 
 pub const CGS: &str = env!("CARGO_BIN_EXE_cgs");
 /// Replaces the system's root certificates, which a minimal system lacks. No test server has this certificate.
@@ -169,6 +169,16 @@ impl TestUser {
     #[track_caller]
     pub fn run_json(&self, line: &str) -> Value {
         self.run_line(&format!("{line} --output json")).json(0)
+    }
+
+    /// Writes a new age key.
+    pub fn write_data_key(&self, name: &str) {
+        age_files::write_key(self.directory.join(name));
+    }
+
+    /// Encrypts a file or a folder to the key in the file `key`.
+    pub fn encrypt(&self, key: &str, source: &str, to: &str) {
+        age_files::encrypt(self.directory.join(key), self.directory.join(source), self.directory.join(to));
     }
 
     /// Saves and selects a member profile for a service that is not running. `cgs login` refuses to save such a

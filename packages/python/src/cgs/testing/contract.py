@@ -37,7 +37,7 @@ def member_id(name: str) -> str:
 
 
 def encrypted_name(name: str, content: Content) -> str:
-    """Returns the name that `cgs data encrypt` gives to the file."""
+    """Returns the name of the encrypted file."""
     return f"{name}.tar.age" if not isinstance(content, bytes) and Path(content).is_dir() else f"{name}.age"
 
 

@@ -14,12 +14,12 @@ use toolkit::{
 };
 use workflows::tables::{TableState, inherited_table};
 
-use super::{ProvideArgs, ask_about_hidden};
+use super::{
+    ProvideArgs, ask_about_hidden,
+    publication::{announce, column_lines},
+};
 use crate::{
-    commands::data::{
-        publish::{announce, column_lines},
-        table::{print_report, read},
-    },
+    commands::data::table::{print_report, read},
     context::{Context, Session},
 };
 

@@ -184,10 +184,8 @@ fn d210_script_confirms_each_new_list_and_an_amendment_adds_no_column() {
     let mut description = site.owner.run_json("table describe visits.csv --data member0/visits --contract study");
     description["table"]["columns"].as_object_mut().unwrap().remove("ward").unwrap();
     site.owner.write("visits.json", &description);
-    site.owner.run_line("data keygen").expect_exit(0);
     assert_refused("data provide study visits.csv");
     assert_refused("data provide study visits.csv --description visits.json");
-    assert_refused("table publish study visits.json");
     assert_eq!(site.owner.run_json("table list study"), json!([]));
 
     site.owner

@@ -126,12 +126,11 @@ fn check_column_warning(site: &Site, browser: Option<&Client>) {
         browser.upload(url, &[token, host, ("accept-columns", "yes"), ("file", &file)]);
     } else {
         site.write("export/rows.csv", content);
-        site.owner.run_line("data keygen").expect_exit(0);
         let refused = site.owner.run_line("data provide second export/rows.csv --allow-trusted-host");
         assert!(refused.code == 1 && refused.err.contains(warning) && refused.err.contains("--raw"), "{}", refused.err);
         assert!(site.read("second", "rows").is_err());
-        for line in ["data encrypt export", "data provide second export/rows.csv --allow-trusted-host --raw"] {
-            let output = site.owner.run_line(line);
+        for source in ["export --name folder", "export/rows.csv"] {
+            let output = site.owner.run_line(&format!("data provide second {source} --allow-trusted-host --raw"));
             assert!(output.code == 0 && output.err.contains(warning), "{}", output.err);
         }
     }
@@ -164,9 +163,9 @@ fn profile_records_a_bare_key_however_it_was_stored() {
         let profiles = client::Profiles::in_directory(site.owner.profiles.clone());
         profiles.has_deposited_key("me", &fs::read_to_string(site.path(file)).unwrap()).unwrap()
     };
-    for line in ["data keygen web.key", "data keygen put.key", "secret put first put --file put.key --base64"] {
-        site.owner.run_line(line).expect_exit(0);
-    }
+    site.owner.write_data_key("web.key");
+    site.owner.write_data_key("put.key");
+    site.owner.run_line("secret put first put --file put.key --base64").expect_exit(0);
     assert!(is_held("put.key"));
 
     let server = Server::start(Interface::WebUi, &site.owner, "me");

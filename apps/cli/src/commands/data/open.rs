@@ -1,16 +1,12 @@
-//! Decrypts data with the owner's key file or with the key that the service stores.
+//! `cgs data open`, which decrypts data in a clean room.
 
 use std::{
-    fs::File,
     io::{self, Cursor, Read},
     path::{Path, PathBuf},
 };
 
 use client::ClientError;
-use crypto::{
-    Zeroizing,
-    age::{Decryptor, Identity},
-};
+use crypto::Zeroizing;
 use operations::{
     data::{
         copy::{IoLocation, Progress},
@@ -22,12 +18,11 @@ use process::environment::variable;
 use protocol::owner_access::code::NEEDS_KEY_SERVICE;
 use serde_json::json;
 use toolkit::{
-    error::{CliError, Result, argument, bail},
+    error::{CliError, Result, bail},
     members::MemberDirectory,
     new_file::{InterruptibleWork, directory, is_in_memory, refuse_existing},
 };
 
-use super::key_option::KeyOption;
 use crate::{
     commands::{result::ask_sidecar, room::WORK_DIR_VARIABLE},
     context::Context,
@@ -36,23 +31,10 @@ use crate::{
 /// Number of leading decrypted bytes needed to distinguish a folder archive from a file.
 const SNIFF_BYTES: u64 = 1024;
 
-/// Arguments of `cgs data decrypt`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct DecryptArgs {
-    /// File to decrypt; use `-` to read from standard input
-    file: PathBuf,
-    #[command(flatten)]
-    pub(super) key: KeyOption,
-    /// Output file or directory, which must not already exist; use `-` for standard output [default: the input name
-    /// without .age]
-    #[arg(long, value_name = "PATH")]
-    pub(super) to: Option<PathBuf>,
-}
-
 /// Arguments of `cgs data open`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct OpenArgs {
-    /// Data to open, as OWNER/NAME or the ID printed by `cgs data grant`
+    /// Data to open, as OWNER/NAME or the ID of its secret
     pub(super) name: String,
     /// File to decrypt; use `-` to read from standard input [default: the file that the sidecar finds]
     file: Option<PathBuf>,
@@ -65,27 +47,7 @@ pub(crate) struct OpenArgs {
     sidecar: String,
 }
 
-pub(super) async fn decrypt(args: DecryptArgs, context: &Context) -> Result {
-    let keys = args.key.read(context)?;
-    let to = match args.to {
-        Some(to) => to,
-        None => default_output_path(&args.file)?,
-    };
-    let from = IoLocation::from_path(&args.file, "standard input");
-    let target = IoLocation::from_path(&to, "standard output");
-    let done = InterruptibleWork::run(move |work| match &from {
-        IoLocation::Stream(_) => decrypt_to(&keys, io::stdin().lock(), (None, &from), &target, work),
-        IoLocation::File(path) => {
-            let source = File::open(path).map_err(from.error_mapper())?;
-            let length = source.metadata().ok().filter(std::fs::Metadata::is_file).map(|found| found.len());
-            decrypt_to(&keys, source, (length, &from), &target, work)
-        }
-    })
-    .await?;
-    show(done, context)
-}
-
-pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
+pub(super) async fn run(args: OpenArgs, context: &Context) -> Result {
     let OpenArgs { name, file, to, sidecar } = &args;
     if to != Path::new("-") {
         refuse_existing(to)?;
@@ -158,18 +120,6 @@ fn encode_segment(segment: &str) -> String {
     segment.bytes().map(|byte| if keep(byte) { char::from(byte).into() } else { format!("%{byte:02X}") }).collect()
 }
 
-/// Derives the default output path by removing the `.age` extension.
-fn default_output_path(file: &Path) -> Result<PathBuf> {
-    let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    match name.strip_suffix(".age") {
-        Some(plain) if !plain.is_empty() && plain != ".tar" => Ok(file.with_file_name(plain)),
-        _ => Err(argument!(
-            "cannot derive an output name from {}, which is not of the form NAME.age. Specify one with --to PATH",
-            file.display()
-        )),
-    }
-}
-
 /// Prints where the decrypted data was written. Prints nothing if it went to standard output.
 fn show(done: Option<(PathBuf, u64)>, context: &Context) -> Result {
     let Some((to, size)) = done else { return Ok(()) };
@@ -179,20 +129,8 @@ fn show(done: Option<(PathBuf, u64)>, context: &Context) -> Result {
     })
 }
 
-/// Decrypts `source` to `to`. Returns the path written and the data size in bytes, or `None` for standard output.
-fn decrypt_to(
-    keys: &[Identity],
-    source: impl Read,
-    (length, from): (Option<u64>, &IoLocation),
-    to: &IoLocation,
-    work: &InterruptibleWork,
-) -> Result<Option<(PathBuf, u64)>> {
-    let content = Decryptor::new(keys, source).map_err(|why| from.error_mapper()(why.into()))?;
-    let total = length.and_then(|length| content.content_length(length));
-    write_plaintext((content, total), from, to, work)
-}
-
-/// Writes decrypted data, whose length may be known in advance. The return value is the same as for [`decrypt_to`].
+/// Writes decrypted data, whose length may be known in advance. Returns the path written and the data size in
+/// bytes, or `None` for standard output.
 fn write_plaintext(
     (mut content, total): (impl Read, Option<u64>),
     from: &IoLocation,
