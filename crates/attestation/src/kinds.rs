@@ -35,9 +35,6 @@ use serde_json::{Map, Value};
 use strict_input::json::from_unique_json;
 
 use crate::{Bound, Check, Claims, Rejection, Result, Trail, Verifier, snp, tdx::Collateral, uvm};
-use container::Caci;
-use machine::Cvm;
-use process::Virtual;
 use software::SoftwareClaims;
 use workload_claims::WorkloadClaims;
 

@@ -135,7 +135,7 @@ mod tests {
             let key = std::fs::read_to_string(outside_samples::evidence(&format!("{folder}/pub_key.pem"))).unwrap();
             assert_eq!(canned.public_key_pem(), key);
             let document = canned.evidence(key.as_bytes(), None).await.unwrap();
-            let proven = attestation::Verifier::new(0).verify(&document, &mut attestation::Trail::new()).unwrap();
+            let proven = attestation::Verifier::new(0).verify(&*document, &mut attestation::Trail::new()).unwrap();
             assert_eq!(proven.bound.check_key(key.as_bytes()), Ok(()));
             let error = canned.evidence(b"another", None).await.unwrap_err();
             assert!(matches!(error, EvidenceError::OtherKey { .. }), "{error}");

@@ -157,7 +157,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let room = room(Credentials::canned(&evidence_file()).unwrap());
-        tokio::spawn(crate::serve(listener, room, std::future::pending()));
+        tokio::spawn(crate::serve(listener, room, Vec::new(), Callers::OwnUser, std::future::pending()));
         let get = async |path: &str, headers: &str| {
             let mut client = TcpStream::connect(address).await.unwrap();
             let request = format!("GET {path} HTTP/1.1\r\n{headers}\r\nconnection: close\r\n\r\n");

@@ -22,7 +22,7 @@ async fn sidecar(service: &MockServer, keys: &Keys) -> SocketAddr {
     let room = CleanRoom::new(link, credentials).of_contract("trial").unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    tokio::spawn(serve(listener, room, Vec::new(), sidecar::Callers::OwnUser, std::future::pending()));
+    tokio::spawn(serve(listener, room, Vec::new(), sidecar::callers::Callers::OwnUser, std::future::pending()));
     address
 }
 

@@ -1,6 +1,6 @@
 //! Fuzz target for evidence documents.
 
-use attestation::EvidenceKind;
+use attestation::{EvidenceKind, ParsedEvidence};
 
 use super::{check, container_evidence, cvm_evidence, verify, without_signature};
 

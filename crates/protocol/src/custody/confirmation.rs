@@ -110,7 +110,7 @@ impl Risk {
 
     /// Returns the risk with this [name](Self::name).
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::all().find(|risk| risk.name() == name)
+        Self::ALL.into_iter().find(|risk| risk.name() == name)
     }
 }
 

@@ -29,7 +29,7 @@ class RowsError(Exception):
 
 
 class Rows:
-    """Rows as `cgs data encrypt --table` writes them: tabs between fields, and names in the first line."""
+    """Rows as `cgs data provide` writes them: tabs between fields, and names in the first line."""
 
     def __init__(self, source: BinaryIO, block_bytes: int = CHUNK) -> None:
         """Reads the first line."""

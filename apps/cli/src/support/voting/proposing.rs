@@ -88,10 +88,9 @@ pub(crate) async fn print_findings(actions: &[Action], session: &Session, contex
 }
 
 /// Submits one proposal of a plan. The actions are not checked here, because the plan has already checked them.
-pub(crate) async fn submit_planned(session: &Session, context: &Context, actions: &[Action]) -> Result<Proposal> {
+pub(crate) async fn submit_planned(session: &Session, actions: &[Action]) -> Result<Proposal> {
     let private = PrivateActions::new(&Box::pin(as_whole_policy(actions, session)).await?)?;
-    let made = session.propose_privately(&private).await?;
-    Ok(made)
+    Ok(session.propose_privately(&private).await?)
 }
 
 /// Like [`propose`], but leaves personal data in plaintext if `publishing` requests that.

@@ -323,7 +323,7 @@ mod tests {
         for file in files {
             assert!(chosen.add("a.json", file.to_string().as_bytes()).is_ok(), "{file}");
         }
-        let actions = chosen.actions("trial", present.as_object().unwrap().clone(), true);
+        let actions = chosen.actions("trial", present.as_object().unwrap().clone());
         let arguments = actions.into_iter().filter_map(|action| action.args);
         arguments
             .filter(|arguments| arguments.get("claims").is_some())
