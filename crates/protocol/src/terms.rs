@@ -202,6 +202,15 @@ pub struct Budget {
     pub only_approved: bool,
 }
 
+/// Returns the rho that covers any charges that add up to `epsilon`.
+///
+/// An epsilon-differentially private answer satisfies zCDP with rho = epsilon² / 2 (Bun and Steinke, 2016), and also
+/// with rho = epsilon, which bounds the Rényi divergence of every order. Each bound is at least as large for a sum as
+/// for its parts together, so the individual charges are not needed.
+pub fn as_rho(epsilon: Amount) -> Amount {
+    epsilon.min(epsilon.half_square())
+}
+
 /// The unit of a budget's amounts.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -1,7 +1,7 @@
 //! Describes budgets and charges in plain language.
 
 use client::{BudgetStatus, Charge, Names, Service};
-use protocol::terms::{Budget, BudgetUnit, Terms};
+use protocol::terms::{Budget, BudgetUnit, Terms, as_rho};
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
 use strict_input::{amount::Amount, json::unquoted};
@@ -94,6 +94,10 @@ fn renewed_budgets(terms: &Terms, previous: &[PreviousSpending]) -> Vec<Phrase> 
     let renewed = |budget: &Budget| {
         let phrase = Phrase::default().name(&budget.name);
         match previous.iter().find(|previous| previous.name == budget.name) {
+            Some(previous) if previous.unit.is_none() && budget.unit == Some(BudgetUnit::Rho) => {
+                let phrase = phrase.text(" carries over, with ").amount(as_rho(previous.spent), budget.unit.as_ref());
+                phrase.text(" already spent, converted from epsilon ").amount(previous.spent, None)
+            }
             Some(previous) => {
                 let phrase = phrase.text(" carries over, with ");
                 phrase.amount(previous.spent, previous.unit.as_ref()).text(" already spent")
@@ -218,6 +222,16 @@ mod tests {
         });
         let said = charge(&serde_json::from_value(record).unwrap(), &[status]);
         assert_eq!(said.to_string(), "rho 0.02 of privacy (0.98 left)");
+    }
+
+    #[test]
+    fn budget_that_moves_to_rho_shows_the_converted_spending() {
+        let terms = Terms::from_json_lossy(&json!({"budgets": [{"name": "privacy", "most": 1000, "unit": "rho"}]}));
+        let previous = PreviousSpending { name: "privacy".into(), unit: None, spent: Amount::from_thousandths(1000) };
+        assert_eq!(
+            renewed_budgets(&terms, &[previous])[0].to_string(),
+            "privacy carries over, with rho 0.5 already spent, converted from epsilon 1"
+        );
     }
 
     #[test]

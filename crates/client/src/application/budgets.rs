@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::terms::{BudgetUnit, as_rho};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use strict_input::amount::Amount;
@@ -141,6 +142,12 @@ impl BudgetStatus {
 }
 
 impl BudgetStatus {
+    /// Compares the spending with that under a `later` contract, which may have moved the budget from epsilon to rho.
+    pub(super) fn has_spent_more_than(&self, later: &Self) -> bool {
+        let has_moved = self.unit.is_none() && later.unit.as_deref() == Some(BudgetUnit::Rho.name());
+        later.spent() < if has_moved { as_rho(self.spent()) } else { self.spent() }
+    }
+
     pub(super) fn spent(&self) -> Amount {
         let most = Amount::from_record(self.most, self.exact_most.as_deref());
         most.minus(Amount::from_record(self.left, self.exact_left.as_deref()))
@@ -175,5 +182,21 @@ impl Service {
         let path = format!("{}/charges?limit={count}", path::contract(contract)?);
         let page = Pages::new(self, path, CHARGES).next().await?;
         Ok(page.unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spending_in_epsilon_is_compared_as_rho() {
+        let status = |spent: u64, unit: Option<&str>| -> BudgetStatus {
+            let status = serde_json::json!({"name": "privacy", "most": 8000, "left": 8000 - spent, "unit": unit});
+            serde_json::from_value(status).unwrap()
+        };
+        assert!(status(1000, None).has_spent_more_than(&status(600, None)));
+        assert!(!status(1000, None).has_spent_more_than(&status(600, Some("rho"))));
+        assert!(status(1000, None).has_spent_more_than(&status(400, Some("rho"))));
     }
 }

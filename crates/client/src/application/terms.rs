@@ -188,7 +188,7 @@ impl Service {
             for budget in status.budgets {
                 // Use the highest amount that any contract in the chain of replacements reports, because a later
                 // contract with a smaller budget reports only part of the total spent.
-                if budgets.get(&budget.name).is_none_or(|later| later.spent() < budget.spent()) {
+                if budgets.get(&budget.name).is_none_or(|later| budget.has_spent_more_than(later)) {
                     budgets.insert(budget.name.clone(), budget);
                 }
             }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::{LEVEL_9, codes};
+use protocol::{LEVEL_9, codes, terms::as_rho};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -180,15 +180,6 @@ pub(super) fn unit_change(budget: &Budget, replaced: &[(String, EffectiveTerms)]
 
 fn moves_to_rho(previous: &Budget, budget: &Budget) -> bool {
     previous.unit.is_none() && budget.unit == Some(BudgetUnit::Rho)
-}
-
-/// Returns the rho that covers any charges that add up to `epsilon`.
-///
-/// An epsilon-differentially private answer satisfies zCDP with rho = epsilon² / 2 (Bun and Steinke, 2016), and also
-/// with rho = epsilon, which bounds the Rényi divergence of every order. Each bound is at least as large for a sum as
-/// for its parts together, so the individual charges are not needed.
-fn as_rho(epsilon: Amount) -> Amount {
-    epsilon.min(epsilon.half_square())
 }
 
 /// Looks up a budget by name.
