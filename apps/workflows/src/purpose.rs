@@ -6,7 +6,7 @@
 mod marker;
 
 use client::{ClientError, Service, sealed_commitment};
-use protocol::terms::Terms;
+use protocol::terms::{Budget, BudgetUnit, Terms};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -28,7 +28,7 @@ pub enum MissingTerm {
     Results,
     /// A budget that queries can charge.
     Budget,
-    /// The unit of a budget, because queries charge only rho.
+    /// The unit rho, which queries charge, on at least one budget and on the one that tables use by default.
     Unit,
 }
 
@@ -76,7 +76,10 @@ impl Purpose {
         if self == Self::Queries && terms.budgets.is_empty() {
             return Err(MissingTerm::Budget);
         }
-        if self == Self::Queries && terms.budgets.iter().any(|budget| budget.unit.is_none()) {
+        let is_in_rho = |budget: &Budget| budget.unit == Some(BudgetUnit::Rho);
+        let has_rho =
+            terms.budgets.iter().any(is_in_rho) && terms.budget(crate::tables::DEFAULT_BUDGET).is_none_or(is_in_rho);
+        if self == Self::Queries && !has_rho {
             return Err(MissingTerm::Unit);
         }
         Ok(())
@@ -127,7 +130,14 @@ mod tests {
         let results = json!({"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "ada", "idType": "member"}]});
         let budgets = json!([{"name": "people", "most": 1000, "unit": "rho"}]);
         let in_epsilon = json!([{"name": "people", "most": 1000}]);
+        let beside = |name: &str| json!([budgets[0], {"name": name, "most": 1000}]);
         for (terms, jobs, queries) in [
+            (Some(json!({ "results": results, "budgets": beside("money") })), Ok(()), Ok(())),
+            (
+                Some(json!({ "results": results, "budgets": beside("privacy of people") })),
+                Ok(()),
+                Err(MissingTerm::Unit),
+            ),
             (None, Err(MissingTerm::Results), Err(MissingTerm::Results)),
             (Some(json!({ "budgets": budgets })), Err(MissingTerm::Results), Err(MissingTerm::Results)),
             (Some(json!({ "results": results })), Ok(()), Err(MissingTerm::Budget)),

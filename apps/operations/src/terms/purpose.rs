@@ -50,8 +50,8 @@ impl PurposeChoice {
 /// Makes `terms` suit the purpose. If that adds the default budget, returns a note that says so.
 ///
 /// # Errors
-/// Fails if the terms lack reviewers and recipients, which only their author can choose, or if a budget for queries
-/// has no unit.
+/// Fails if the terms lack reviewers and recipients, which only their author can choose, or if the budget for queries
+/// is not in rho.
 pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>) -> Result<Option<String>> {
     match purpose.check_terms(terms.as_ref()) {
         Ok(()) if purpose == Purpose::Jobs && terms.iter().any(|terms| !terms.list(key::BUDGETS).is_empty()) => {
@@ -66,8 +66,9 @@ pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>) -> Result<Opt
              and --recipient, or pass --for none if the contract is not for {purpose}"
         )),
         Err(MissingTerm::Unit) => Err(argument!(
-            "queries charge rho, so each budget of a contract for queries needs that unit, as in --budget \"privacy \
-             of people: rho 1\". To move a replaced contract's budget to rho, keep its name"
+            "queries charge rho, so a contract for queries needs a budget in that unit, and \"privacy of people\" must \
+             have it, as in --budget \"privacy of people: rho 1\". To move a replaced contract's budget to rho, keep \
+             its name"
         )),
         Err(MissingTerm::Budget) => {
             let budget = default_budget::with_total(default_budget::TOTAL);

@@ -237,7 +237,7 @@ impl TermFields {
         let new = Value::from(new);
         match self.purpose.map(|purpose| purpose.check_terms(Some(&new))) {
             Some(Err(MissingTerm::Results)) => Err("Select who approves results and who receives them.".into()),
-            Some(Err(MissingTerm::Unit)) => Err("Each budget of a contract for queries must be in rho.".into()),
+            Some(Err(MissingTerm::Unit)) => Err("The privacy budget of a contract for queries must be in rho.".into()),
             Some(Err(MissingTerm::Budget)) => Err("A contract for queries needs a privacy budget.".into()),
             _ => Ok(new),
         }
