@@ -22,6 +22,11 @@ const FIELDS = [
 export const NAME = /^[A-Za-z_][A-Za-z0-9_]{0,63}$/;
 const DIGEST = /^[0-9a-f]{64}$/;
 const TITLE = /^[^\p{Cc}\u2028\u2029]{1,100}$/u;
+/** The languages that no longer run, each with the start of its cure. */
+const RETIRED = new Map([
+  ["people_1", "Replace the contract with one whose budget is in rho, and propose"],
+  ["people_2", "Propose"],
+]);
 const MOST_TABLES = 32;
 const MOST_ASKERS = 100;
 /** Characters of a value that an error shows. */
@@ -45,7 +50,7 @@ export function runOf(contract: Contract, id: string, given: unknown, asker?: st
   }
   checkAsker(analysis, asker);
   const parameters = checked((analysis["parameters"] ?? {}) as Ranges, (given ?? {}) as Fields);
-  checkUnits(contract, analysis, 403);
+  checkLanguage(contract, analysis, 403);
   const amounts = exactly(Object.entries((analysis["amounts"] ?? {}) as Readonly<Record<string, Written>>));
   const digest = createHash("sha256").update(JSON.stringify({ analysis })).digest("hex");
   const { language, text, smallestGroup } = analysis;
@@ -78,8 +83,16 @@ function checkAsker(analysis: Fields, asker: string | undefined): void {
   }
 }
 
-/** Refuses an analysis in the language of the query engine if it charges a budget with the wrong unit. */
-function checkUnits(contract: Contract, { language, amounts }: Fields, status: number): void {
+/** Refuses an analysis whose language is retired, or does not suit the unit of a budget that it charges. */
+function checkLanguage(contract: Contract, { language, amounts }: Fields, status: number): void {
+  const start = RETIRED.get(String(language));
+  if (start !== undefined) {
+    const cure = `${start} the query again in SQL or in people_3`;
+    const message = `The language ${String(language)} is no longer supported. ${cure}.`;
+    throw status === 400
+      ? new Refusal(status, "InvalidAnalysis", `data.analysis: ${message}`)
+      : new Refusal(status, "AnalysisEnded", message);
+  }
   const charged = Object.keys((amounts ?? {}) as Fields).filter((name) => contract.budgets.has(name));
   for (const name of charged.sort()) {
     if (language === "people_3" && contract.budgetUnits.get(name) !== "rho") {
@@ -157,7 +170,7 @@ export function check(contract: Contract, analysis: Fields, approvers: readonly 
   if (fault !== undefined) {
     refuse(`data.analysis: ${fault}.`);
   }
-  checkUnits(contract, analysis, 400);
+  checkLanguage(contract, analysis, 400);
   const amounts = Object.keys((analysis["amounts"] ?? {}) as Fields);
   const missing = contract.budgetMissing(amounts);
   if (missing !== undefined) {

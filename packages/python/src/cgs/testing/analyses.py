@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 FIELDS = ("title", "language", "text", "tables", "parameters", "smallestGroup", "amounts", "askers", "until", "job")
 JOB_LANGUAGES = ("job_1", "job_2", "job_3")
+RETIRED = {"people_1": "Replace the contract with one whose budget is in rho, and propose", "people_2": "Propose"}
+"""The languages that no longer run, each with the start of its cure."""
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}")
 DAY = "%Y-%m-%d"
 MOMENT = "%Y-%m-%dT%H:%M:%SZ"
@@ -40,7 +42,7 @@ class Run:
             raise RefusalError(403, "UserDocumentNotAccepted", message)
         check_asker(analysis, asker)
         parameters = checked(analysis.get("parameters") or {}, given)
-        check_units(contract, analysis, 403)
+        check_language(contract, analysis, 403)
         self.language: str = analysis.get("language", "")
         document = json.dumps({"analysis": analysis}, separators=(",", ":"), ensure_ascii=False)
         digest = hashlib.sha256(document.encode()).hexdigest()
@@ -73,10 +75,16 @@ def check_asker(analysis: Mapping[str, Any], asker: str | None) -> None:
         raise RefusalError(403, "QuestionNeeded", message)
 
 
-def check_units(contract: Contract, analysis: Mapping[str, Any], status: int) -> None:
-    """Refuses an analysis in the language of the query engine if it charges a budget with the wrong unit."""
+def check_language(contract: Contract, analysis: Mapping[str, Any], status: int) -> None:
+    """Refuses an analysis whose language is retired, or does not suit the unit of a budget that it charges."""
+    if (language := analysis.get("language", "")) in RETIRED:
+        cure = f"{RETIRED[language]} the query again in SQL or in people_3"
+        message = f"The language {language} is no longer supported. {cure}."
+        if status == 400:
+            raise RefusalError(status, "InvalidAnalysis", f"data.analysis: {message}")
+        raise RefusalError(status, "AnalysisEnded", message)
     for name in sorted(contract.budgets.keys() & (analysis.get("amounts") or {})):
-        if analysis.get("language") == "people_3" and contract.budget_units.get(name) != "rho":
+        if language == "people_3" and contract.budget_units.get(name) != "rho":
             message = (
                 f"Budget '{name}' is not measured in rho, which people_3 charges. Replace the contract with one that "
                 "measures it in rho."
@@ -127,7 +135,7 @@ def check(contract: Contract, analysis: Mapping[str, Any], approvers: Collection
     why = next(faults(analysis), None)
     if why is not None:
         raise RefusalError(400, "InvalidAnalysis", f"data.analysis: {why}.")
-    check_units(contract, analysis, 400)
+    check_language(contract, analysis, 400)
     missing = contract.budget_missing(analysis.get("amounts") or {})
     if missing is not None:
         raise RefusalError(400, "InvalidAnalysis", f"data.analysis.amounts: {missing}")
