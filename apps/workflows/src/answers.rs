@@ -141,7 +141,10 @@ pub fn explain_start_failure(code: &str) -> String {
              trusted host, a table's owner may instead not have allowed trusted hosts."
         }
         "TableNotAccepted" => "The analysis uses a table whose owner has not published a table description.",
-        "AnalysisNotUnderstood" => "The clean room could not parse the analysis. Create and approve a new analysis.",
+        "AnalysisNotUnderstood" => {
+            "The clean room could not parse the analysis, or its language is no longer supported. Propose the query \
+             again with `cgs query propose`."
+        }
         "BudgetNotCharged" => {
             "The analysis does not charge the privacy budget of every table that it reads. Create and approve an \
              analysis that does."

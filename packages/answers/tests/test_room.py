@@ -110,6 +110,17 @@ def test_what_cannot_be_begun_is_free(changes: dict[str, Any], code: str, tmp_pa
         assert [str(budget.left) for budget in CleanRoom().budgets()] == ["20.000", "0.010"]
 
 
+@pytest.mark.parametrize("language", ["people_1", "people_2"])
+def test_a_waiting_question_in_a_retired_language_fails_for_free(language: str, tmp_path: Path) -> None:
+    with contract() as fake:
+        id = fake.ask("wards")
+        # Such a question can no longer be asked.
+        fake._contract.analyses["wards"]["language"] = fake._questions.asked[id].run.language = language
+        run(tmp_path)
+        assert (fake.failures, fake.answers, fake.releases) == ({id: "AnalysisNotUnderstood"}, {}, [])
+        assert CleanRoom().budgets()[0].left == 40
+
+
 def test_a_question_in_another_language_is_left_to_other_workloads(tmp_path: Path) -> None:
     with contract(analyses={"wards": {**ANALYSIS, "language": "sql"}}) as fake:
         id = fake.ask("wards")

@@ -42,6 +42,8 @@ WORK_PER_SECOND = 5
 MOST_FIXED_SECONDS = 60
 MOST_ATTEMPTS = 5
 """How often a question is computed if the room is stopped meanwhile, or its data are interrupted."""
+RETIRED_LANGUAGES = ("people_1", "people_2")
+"""The engine takes their waiting questions only to fail them, because no workload can begin them."""
 WAITING_EVENT = "answers-waiting"
 """ID of the event that tells the parties that questions are waiting for an owner's services or a release limit."""
 LIMIT_REACHED = "LimitReached"
@@ -74,7 +76,7 @@ class Room:
         # During the first question, the import could make the work overrun the release time.
         load_opendp()
         self._announce()
-        for question in self._room.questions(wait=wait, languages=[LANGUAGE]):
+        for question in self._room.questions(wait=wait, languages=[LANGUAGE, *RETIRED_LANGUAGES]):
             if not self._folder.is_dir():
                 raise SystemExit(f"{self._folder} was deleted. Start the query engine again")
             try:
