@@ -114,7 +114,10 @@ pub fn explain_start_failure(code: &str) -> String {
              the job or an input, the contract's reviewers have changed, no runs are left, or the runner is on a \
              trusted host that an input's owner has not allowed."
         }
-        "AnalysisNotUnderstood" => "The runner could not verify the job's document. Propose and approve the job again.",
+        "AnalysisNotUnderstood" => {
+            "The runner could not verify the job's document, or its SQL reads a raw file as a view, which needs an \
+             import with `cgs data provide --table`. Propose and approve the job again."
+        }
         _ => return format!("The runner could not start the run: {code}."),
     };
     why.to_owned()

@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any
 from cgs import NotFound
 from cgs.waiting import document_consent
 
+from .inside.cgs_script_text import needs_view
 from .job import InvalidJobError, Job
+from .model import PYTHON_KINDS
 
 if TYPE_CHECKING:
     from cgs import CleanRoom, Question
@@ -45,6 +47,7 @@ def approved_job(room: CleanRoom, question: Question) -> Job:
         job.check_parameters(question.parameters)
     except InvalidJobError as why:
         raise RefusalError(NOT_UNDERSTOOD, f"{question.analysis}: {why}") from None
+    check_views(job)
     signers = set(document.get("signedBy") or ())
     for one in job.inputs:
         if one.owner not in signers:
@@ -53,6 +56,14 @@ def approved_job(room: CleanRoom, question: Question) -> Job:
     if not consent:
         raise RefusalError(CONSENT_MISSING, f"{question.analysis}: {consent.reason}")
     return job
+
+
+def check_views(job: Job) -> None:
+    """Refuses an SQL job that needs the view of a raw file, so that it does not spend a run (D227)."""
+    script = job.script
+    for name in (one.identifier for one in job.inputs):
+        if script.kind not in PYTHON_KINDS and name not in script.tables and needs_view(script.text, name):
+            raise RefusalError(NOT_UNDERSTOOD, f"the script reads the raw file {name} as a view")
 
 
 def document_digest(data: object) -> str:

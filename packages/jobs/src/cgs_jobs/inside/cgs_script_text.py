@@ -2,6 +2,7 @@
 
 import re
 from functools import cache
+from itertools import pairwise
 
 _TOKEN = re.compile(r"""--[^\n]*|/\*.*?\*/|("[^"]*"|`[^`]*`|'[^']*'|\w+)""", re.DOTALL)
 
@@ -20,6 +21,15 @@ def refers_to(script: str, name: str) -> bool:
     """Returns whether the name occurs as an identifier, and not only in a string, a number or a comment."""
     name = name.lower()
     return not _tokens(script).isdisjoint([f'"{name}"', f"`{name}`", *([name] if name.isidentifier() else [])])
+
+
+def needs_view(script: str, name: str) -> bool:
+    """Returns whether the script selects from the name, and reads no file from which it could define that name."""
+    script = script.lower()
+    if re.search(r"inputs|\bread_|_scan\b", script):
+        return False
+    tokens = [token.strip('"`') for token in _TOKEN.findall(script) if token]
+    return any(before in ("from", "join") and token == name.lower() for before, token in pairwise(tokens))
 
 
 @cache
