@@ -115,6 +115,22 @@ def test_unapproved_run_fails_without_being_counted(setup, change, code, release
     assert (setup.fake.releases, setup.contract.charges, setup.fake.answers) == (releases, [], {})
 
 
+@pytest.mark.parametrize(
+    ("script", "is_refused"),
+    [
+        ('SELECT count(*) FROM "Patients"', True),
+        ("CREATE VIEW patients AS FROM 'inputs/patients.csv'; FROM patients", False),
+        ("SELECT 1 AS patients -- FROM patients", False),
+    ],
+)
+def test_sql_that_needs_the_view_of_a_raw_file_is_not_counted(setup, script: str, is_refused: bool) -> None:
+    setup.approve(script)["job"]["kind"] = "sql"
+    run = setup.fake.ask(NAME)
+    setup.serve()
+    assert setup.fake.failures == ({run: "AnalysisNotUnderstood"} if is_refused else {})
+    assert bool(setup.contract.charges) != is_refused
+
+
 def test_manifest_lists_the_later_version_that_was_read(setup):
     setup.approve()["job"]["inputs"]["patients"]["laterVersions"] = True
     setup.replace_patients(b"later rows")
