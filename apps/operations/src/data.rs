@@ -20,5 +20,5 @@ pub mod setups;
 pub mod table;
 pub mod trusted_hosts;
 
-pub use original::Original;
+pub use original::{Original, TableEncoding};
 pub use owner::{AgentFiles, Owner};

@@ -17,7 +17,7 @@ use self::{
     report::{ConversionReport, Outcome},
 };
 use crate::{
-    Column, ConversionSummary, FileError, NumberForm, Reason, Rows, Source, Table, TableWarning,
+    Column, ConversionSummary, FileError, FileNote, NumberForm, Reason, Rows, Source, Table, TableWarning,
     file::{Row, TableFile, positions},
     key::KeyCensus,
     misfits::Misfits,
@@ -94,6 +94,8 @@ fn write_table(
     table.person.kind.check_supported()?;
     let fields = Field::all(table)?;
     let headers: Vec<&str> = fields.iter().map(|field| field.header).collect();
+    let is_encoding_guessed = source.is_encoding_guessed;
+    let mut undescribed_encoding = None;
     let mut file = TableFile::open_described(source, table)?;
     let positions = positions(&file.headers, &headers);
     let fields: Vec<(usize, Field<'_>)> = positions.into_iter().flatten().zip(fields).collect();
@@ -113,6 +115,13 @@ fn write_table(
     let mut outcomes = Vec::new();
     let mut report = ConversionReport::new(table);
     while let Some(row) = file.next_row()? {
+        if let Some(encoding) = row.chosen_encoding.filter(|_| table.encoding.is_none()) {
+            undescribed_encoding = Some(FileNote::UndescribedEncoding { encoding });
+            let person = fields.first().and_then(|(at, _)| row.field(*at));
+            if is_encoding_guessed && person.is_some_and(|person| !person.is_ascii()) {
+                return Err(FileError::GuessedEncoding(encoding));
+            }
+        }
         line.clear();
         outcomes.clear();
         let before = misfits.total;
@@ -150,7 +159,7 @@ fn write_table(
     target.flush().map_err(FileError::Write)?;
     converted.checksum = target.get_ref().crc().sum();
     let notes = file.notes(|at| fields.iter().any(|(used, _)| *used == at));
-    converted.warnings.extend(notes.into_iter().map(TableWarning::File));
+    converted.warnings.extend(notes.into_iter().chain(undescribed_encoding).map(TableWarning::File));
     converted.warnings.extend(keys.notes().into_iter().map(TableWarning::Key));
     report.complete(&mut converted);
     file.locate(&mut misfits, &mut converted.warnings);

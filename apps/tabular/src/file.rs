@@ -30,6 +30,7 @@ use std::{
 #[cfg(feature = "formats")]
 pub(crate) use self::parquet::stored::{StoredColumn, StoredFile, StoredKind};
 pub use self::{
+    earlier_reading::Letters,
     error::{FileError, FileFormat, FolderProblem},
     folder::PartFolder,
     hidden::{HiddenCells, HiddenChoice},
@@ -179,6 +180,7 @@ impl<'a> TableFile<'a> {
             utf8: std::str::from_utf8(self.reader.record.fields.as_slice()).unwrap_or_default(),
             slots: &self.slots,
             width: self.reader.format.is_none().then_some(self.reader.headers.len()),
+            chosen_encoding: self.reader.chosen_encoding(),
         }))
     }
 
@@ -260,6 +262,8 @@ pub(crate) struct Row<'a> {
     /// The number of fields in the header row of a text file. Other formats fix each cell's column, so their rows
     /// cannot be too short or too long.
     width: Option<usize>,
+    /// The name of a text file's encoding, unless it is UTF-8 or from a byte order mark.
+    pub(crate) chosen_encoding: Option<&'static str>,
 }
 
 impl<'a> Row<'a> {

@@ -61,7 +61,7 @@ pub use description::{
 };
 pub use encoding::UnknownEncoding;
 pub use file::{
-    CellChange, FileError, FileFormat, FileNote, FolderProblem, HiddenCells, HiddenChoice, PartFolder, Source,
+    CellChange, FileError, FileFormat, FileNote, FolderProblem, HiddenCells, HiddenChoice, Letters, PartFolder, Source,
     TypeReading,
 };
 pub use formats::{DateForm, NumberForm};

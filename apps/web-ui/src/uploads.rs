@@ -16,7 +16,7 @@ use client::Precondition;
 use crypto::age::Decryptor;
 use http::StatusCode;
 use locks::Mutex;
-use operations::data::Original;
+use operations::data::{Original, TableEncoding};
 use tabular::{ContractKey, ConversionSummary, FileError, Guess, HiddenChoice, Source};
 
 use self::sealed::{PREFIX, SealedContent, SealedFile, SealedPart};
@@ -105,7 +105,7 @@ pub(crate) struct PendingUpload {
     /// The owner's earlier decision about the hidden cells of the table that the file replaces.
     pub(crate) earlier_hidden: OnceLock<Option<HiddenChoice>>,
     /// The encoding that the profile remembers for that table.
-    pub(crate) earlier_encoding: OnceLock<Option<String>>,
+    pub(crate) earlier_encoding: OnceLock<TableEncoding>,
     attempt: Mutex<Attempt>,
     /// The file's inferred structure, computed with the most recently selected person column.
     pub(crate) guess: Mutex<Option<InferredStructure>>,
@@ -233,11 +233,12 @@ impl PendingUpload {
 
     /// Returns the uploaded file or folder as the source of a table.
     pub(crate) fn table_source(&self) -> Result<Source<'static>, FileError> {
-        Ok(self.content.table_source()?.with_hidden(self.hidden()).with_encoding(self.encoding()))
+        Ok(self.content.table_source()?.with_hidden(self.hidden()).with_encoding(self.encoding().name()))
     }
 
-    fn encoding(&self) -> Option<String> {
-        self.fields.encoding.clone().or_else(|| self.earlier_encoding.get()?.clone())
+    fn encoding(&self) -> TableEncoding {
+        let chosen = self.fields.encoding.clone().map(TableEncoding::Chosen);
+        chosen.or_else(|| self.earlier_encoding.get().cloned()).unwrap_or(TableEncoding::Utf8)
     }
 
     fn hidden(&self) -> Option<HiddenChoice> {

@@ -7,12 +7,39 @@ use std::{
     sync::Arc,
 };
 
+use serde::{Deserialize, Serialize};
 use tabular::{FileError, HiddenCells, HiddenChoice, PartFolder, Source, typed};
 use toolkit::error::{CliError, Result, argument};
 
 use super::{copy::IoLocation, folder::Folder};
 
 type Opener = Arc<dyn Fn() -> Result<Source<'static>, FileError> + Send + Sync>;
+
+/// What is known about the encoding of a table whose description or schema names none (D229).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum TableEncoding {
+    /// Version 0.4 or earlier provided the table without recording an encoding, and no file has shown one since.
+    #[default]
+    Undecided,
+    /// Windows-1252, because that is how version 0.4 would have read one of the table's files.
+    Guessed,
+    /// UTF-8, as for every new table.
+    Utf8,
+    /// The encoding that the owner has chosen, by its name.
+    Chosen(String),
+}
+
+impl TableEncoding {
+    /// Returns the name of the encoding, or `None` for the default.
+    pub fn name(&self) -> Option<String> {
+        match self {
+            Self::Undecided | Self::Utf8 => None,
+            Self::Guessed => Some("windows-1252".to_owned()),
+            Self::Chosen(name) => Some(name.clone()),
+        }
+    }
+}
 
 /// A file, a folder of parts or an upload that can be opened repeatedly.
 #[derive(Clone)]
@@ -25,8 +52,8 @@ pub struct Original {
     pub has_quotes: bool,
     /// The decision about the hidden cells of a table for queries.
     pub hidden: Option<HiddenChoice>,
-    /// The encoding of a table for queries whose description names none.
-    pub encoding: Option<String>,
+    /// The encoding of a table whose description or schema names none.
+    pub encoding: TableEncoding,
     location: Location,
 }
 
@@ -57,7 +84,7 @@ impl Original {
             size: Some(size),
             has_quotes: true,
             hidden: None,
-            encoding: None,
+            encoding: TableEncoding::Utf8,
             location: Location::Path { path: path.to_owned(), follows_links },
         })
     }
@@ -72,7 +99,7 @@ impl Original {
             size: None,
             has_quotes: true,
             hidden: None,
-            encoding: None,
+            encoding: TableEncoding::Utf8,
             location: Location::Upload(Arc::new(open)),
         }
     }
@@ -101,7 +128,8 @@ impl Original {
             Location::Path { path, .. } => File::open(path).map(Source::file).map_err(FileError::Read),
             Location::Upload(open) => open(),
         };
-        Ok(source?.with_quotes(self.has_quotes).with_hidden(self.hidden).with_encoding(self.encoding.clone()))
+        let source = source?.with_quotes(self.has_quotes).with_hidden(self.hidden);
+        Ok(source.with_encoding(self.encoding.name()).with_guessed_encoding(self.encoding == TableEncoding::Guessed))
     }
 
     pub(super) fn input(&self) -> typed::Input {

@@ -352,9 +352,10 @@ impl<'a> NextVersion<'a> {
             shares_key: self.kept_key.is_some(),
             has_key_service: self.services.grant.key.is_some(),
         });
-        let chosen = match content {
-            Content::Table(table) => table.original().encoding.as_deref(),
-            _ => None,
+        let encoding = match content {
+            Content::Table(table) => table.original().encoding.clone(),
+            Content::Imported(table) => table.original.encoding.clone(),
+            Content::Raw(_) => super::TableEncoding::Utf8,
         };
         ProvidedData {
             name: self.request.name.to_owned(),
@@ -364,7 +365,7 @@ impl<'a> NextVersion<'a> {
             number: self.label.number,
             table,
             import: content.import_record(),
-            encoding: Some(chosen.unwrap_or(version::DEFAULT_ENCODING).to_owned()),
+            encoding,
             source: content.file_name(),
             transaction: None,
             root: None,

@@ -27,6 +27,8 @@ const HEADER_SEARCH_BYTES: u64 = 256 << 10;
 /// Number of lines that the search covers even if they are longer than [`HEADER_SEARCH_BYTES`].
 const MIN_SEARCHED_LINES: usize = 4;
 const BUFFER: usize = 64 << 10;
+/// A file is UTF-8 if it has more than this many of its characters beyond ASCII for each invalid sequence.
+const LETTERS_PER_FAULT: usize = 10;
 
 /// Field separators in order of preference. The comma comes last, because it also occurs within text and numbers.
 const SEPARATORS: [u8; 4] = [b'\t', b';', b'|', b','];
@@ -35,8 +37,8 @@ const SEPARATORS: [u8; 4] = [b'\t', b';', b'|', b','];
 #[derive(Clone, Copy)]
 struct Decoding {
     encoding: &'static Encoding,
-    /// Whether a replacement character shows that the owner has chosen the wrong encoding.
-    refuses_replacements: bool,
+    /// Whether the encoding is neither UTF-8 nor from a byte order mark. A replacement character then shows it wrong.
+    is_chosen: bool,
 }
 
 impl Decoding {
@@ -46,7 +48,7 @@ impl Decoding {
         let mut last_line = first_line;
         for (text, line) in text.split(|byte| *byte == b'\n').zip(first_line..) {
             let is_decoded = std::str::from_utf8(text)
-                .is_ok_and(|text| !self.refuses_replacements || !text.contains(char::REPLACEMENT_CHARACTER));
+                .is_ok_and(|text| !self.is_chosen || !text.contains(char::REPLACEMENT_CHARACTER));
             // A longer line may have been cut within a character, and is refused for its length.
             if !is_decoded && (text.len() as u64) < MAX_ROW_BYTES {
                 return Err(FileError::Undecodable { line, encoding: self.encoding.name() });
@@ -65,7 +67,6 @@ pub(super) struct DelimitedText<'a> {
     separators: Vec<u8>,
     has_quotes: bool,
     decoding: Decoding,
-    pub(super) note: Option<FileNote>,
 }
 
 impl<'a> DelimitedText<'a> {
@@ -82,8 +83,12 @@ impl<'a> DelimitedText<'a> {
         let marked = Encoding::for_bom(&first).map(|(marked, _)| marked);
         let encoding = marked.or(chosen).unwrap_or(UTF_8);
         let is_chosen = marked.is_none() && encoding != UTF_8;
-        let decoding = Decoding { encoding, refuses_replacements: is_chosen };
-        let note = (is_chosen && resembles_utf8(&first)).then(|| FileNote::ProbablyUtf8 { encoding: encoding.name() });
+        let decoding = Decoding { encoding, is_chosen };
+        let source: Box<dyn Read + 'a> = if is_chosen && encoding.is_ascii_compatible() {
+            Box::new(Utf8Guard { source, encoding, pending: Vec::new(), letters: 0, faults: 0 })
+        } else {
+            Box::new(source)
+        };
         let text = DecodeReaderBytesBuilder::new()
             .encoding((encoding != UTF_8).then_some(encoding))
             .utf8_passthru(true)
@@ -119,7 +124,6 @@ impl<'a> DelimitedText<'a> {
             separators: named.map_or(SEPARATORS.to_vec(), |separator| vec![separator]),
             has_quotes,
             decoding,
-            note,
         })
     }
 
@@ -168,10 +172,36 @@ fn read_beginning(text: &mut impl BufRead) -> io::Result<Vec<u8>> {
     Ok(beginning)
 }
 
-/// Returns whether the start of a file is valid UTF-8 with characters beyond ASCII, which is rare in other encodings.
-fn resembles_utf8(start: &[u8]) -> bool {
-    // The last character can be cut off.
-    !start.is_ascii() && std::str::from_utf8(start).err().is_none_or(|why| why.error_len().is_none())
+/// A reader that fails at the end of a file that is UTF-8, which another encoding would garble without an error.
+struct Utf8Guard<R> {
+    source: R,
+    encoding: &'static Encoding,
+    /// The start of a character that the next read may complete.
+    pending: Vec<u8>,
+    /// The number of valid characters beyond ASCII.
+    letters: usize,
+    /// The number of invalid sequences.
+    faults: usize,
+}
+
+impl<R: Read> Read for Utf8Guard<R> {
+    fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
+        let read = self.source.read(target)?;
+        self.pending.extend_from_slice(target.get(..read).unwrap_or_default());
+        let mut invalid = 0;
+        for chunk in self.pending.utf8_chunks() {
+            // A sequence is only a fault once more bytes follow it.
+            self.faults += usize::from(invalid > 0);
+            self.letters += chunk.valid().chars().filter(|c| !c.is_ascii()).count();
+            invalid = chunk.invalid().len();
+        }
+        self.pending.drain(..self.pending.len() - invalid);
+        let faults = self.faults + usize::from(invalid > 0);
+        if read == 0 && !target.is_empty() && self.letters > faults.saturating_mul(LETTERS_PER_FAULT) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, FileError::UnexpectedUtf8(self.encoding.name())));
+        }
+        Ok(read)
+    }
 }
 
 /// The records of a text file.
@@ -193,6 +223,11 @@ impl<'a> Records<'a> {
     /// Reads backslashes as escapes where the text fits both conventions.
     pub(super) fn expect_escapes(&mut self) {
         self.0.get_mut().expects_escapes = true;
+    }
+
+    /// Returns the name of the encoding, unless it is UTF-8 or from a byte order mark.
+    pub(super) fn chosen_encoding(&self) -> Option<&'static str> {
+        self.1.is_chosen.then_some(self.1.encoding.name())
     }
 
     /// Returns the line after the latest record.

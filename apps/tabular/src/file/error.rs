@@ -82,6 +82,18 @@ pub enum FileError {
         /// The name of that encoding.
         encoding: &'static str,
     },
+    /// A text file is UTF-8, but is read in another encoding. Holds the name of that encoding.
+    #[error(
+        "the file seems to be UTF-8, but the table's encoding is {0}. Save the file with a byte order mark (in Excel, \
+         choose \"CSV UTF-8\"), or specify utf-8 with --encoding"
+    )]
+    UnexpectedUtf8(&'static str),
+    /// A person's ID depends on an encoding that nobody has stated.
+    #[error(
+        "a person's ID has characters beyond ASCII, and would no longer match if the file is not in {0}. Save the file \
+         with a byte order mark (in Excel, choose \"CSV UTF-8\"), or specify its encoding with --encoding"
+    )]
+    GuessedEncoding(&'static str),
     /// The columns are aligned with spaces, which cannot be distinguished from spaces within a value.
     #[error(
         "the file seems to separate its columns with spaces. Export it with commas, semicolons or tabs between the \

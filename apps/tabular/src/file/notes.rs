@@ -30,12 +30,9 @@ pub enum FileNote {
         if *choice == HiddenChoice::Omit { "left out" } else { "read like the others" }
     )]
     Hidden { cells: HiddenCells, choice: HiddenChoice },
-    /// The file was decoded with the table's `encoding`, although it seems to be UTF-8.
-    #[display(
-        "The file is read as {encoding}, which is the table's encoding, but it seems to be UTF-8. If so, its accented \
-         letters are misread. Save it as {encoding}, or as UTF-8 with a byte order mark."
-    )]
-    ProbablyUtf8 { encoding: &'static str },
+    /// The file was decoded with an `encoding` that the description does not state.
+    #[display("The file is read as {encoding}. If that is wrong, provide it again and specify its encoding.")]
+    UndescribedEncoding { encoding: &'static str },
     /// Some `rows` repeat the header row, and are skipped.
     #[display("{rows} the header row and will be omitted.", rows = pluralise(*rows, "row repeats", "rows repeat"))]
     RepeatedHeaders { rows: u64 },

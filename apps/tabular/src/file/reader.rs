@@ -161,15 +161,14 @@ impl<'a> FileReader<'a> {
         previous: Option<&FileReader<'_>>,
     ) -> Result<Self, FileError> {
         let (preamble, rows) = match start.rows {
-            RowSource::Text(mut text) => {
-                let preamble = Preamble { notes: Vec::from_iter(text.note.take()), ..Preamble::default() };
+            RowSource::Text(text) => {
                 let mut records = Box::new(text.into_records(layout.separator, start.is_exact));
                 let previous = previous.map(|previous| &previous.rows);
                 let follows_escapes = matches!(previous, Some(RowSource::Text(previous)) if previous.uses_escapes());
                 if start.expects_escapes || follows_escapes {
                     records.expect_escapes();
                 }
-                (preamble, RowSource::Text(records))
+                (Preamble::default(), RowSource::Text(records))
             }
             RowSource::Typed(mut worker, first) => (mem::take(&mut *worker.preamble), RowSource::Typed(worker, first)),
         };
@@ -244,6 +243,14 @@ impl<'a> FileReader<'a> {
     /// Returns the column and line of a stray quotation mark that seems to have joined several rows.
     pub(crate) fn swallowed_rows(&self) -> Option<(usize, u64)> {
         self.swallowed_rows.filter(|_| !self.has_multiline_values)
+    }
+
+    /// Returns the name of a text file's encoding, unless it is UTF-8 or from a byte order mark.
+    pub(super) fn chosen_encoding(&self) -> Option<&'static str> {
+        match &self.rows {
+            RowSource::Text(records) => records.chosen_encoding(),
+            RowSource::Typed(..) => None,
+        }
     }
 
     /// Returns the number of cells in column `at` that are covered by a merged cell above them.

@@ -36,6 +36,7 @@ pub struct Source<'a> {
     pub(super) progress: Option<Progress<'a>>,
     pub(crate) sheet: Option<String>,
     pub(crate) encoding: Option<String>,
+    pub(crate) is_encoding_guessed: bool,
     pub(super) has_quotes: bool,
     pub(super) hidden: Option<HiddenChoice>,
     /// Receives the bytes of a stream as they are read. Only an [exact](Self::exact) source has one.
@@ -63,7 +64,16 @@ impl<'a, R: Read + 'a> From<R> for Source<'a> {
 
 impl<'a> Source<'a> {
     fn new(input: Input<'a>) -> Self {
-        Self { input, progress: None, sheet: None, encoding: None, has_quotes: true, hidden: None, checksum: None }
+        Self {
+            input,
+            progress: None,
+            sheet: None,
+            encoding: None,
+            is_encoding_guessed: false,
+            has_quotes: true,
+            hidden: None,
+            checksum: None,
+        }
     }
 
     /// Creates a source that reads a Parquet file in place, so that the file can have any size.
@@ -104,6 +114,13 @@ impl<'a> Source<'a> {
     #[must_use]
     pub fn with_encoding(mut self, encoding: Option<String>) -> Self {
         self.encoding = encoding.or(self.encoding.take());
+        self
+    }
+
+    /// Says whether the encoding is only a guess, on which a conversion does not let a person's ID depend.
+    #[must_use]
+    pub fn with_guessed_encoding(mut self, is_guessed: bool) -> Self {
+        self.is_encoding_guessed = is_guessed;
         self
     }
 

@@ -77,9 +77,6 @@ pub enum ImportError {
     SeveralSheets(Vec<String>),
     #[error("{}", FileError::HiddenCells(.0.clone()))]
     HiddenCells(HiddenCells),
-    /// The file seems to be UTF-8, unlike the previous one. Holds the agreed encoding.
-    #[error("the table was imported as {0}, but this file seems to be UTF-8. Confirm its encoding with --encoding")]
-    OtherEncoding(&'static str),
     /// A row has a value beyond the last column. Holds its line.
     #[error(
         "line {0} has more fields than the header row. Name every column, and enclose a value that contains the \

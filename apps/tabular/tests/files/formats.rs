@@ -8,8 +8,8 @@ use std::{
 use flate2::{Compression, write::GzEncoder};
 use serde_json::{Value, json};
 use tabular::{
-    CellChange, FileError, FileFormat, FileNote, KeyNote, LeftOut, Reason, Source, Table, TableWarning, convert,
-    convert_leaving_out, guess,
+    CellChange, FileError, FileFormat, FileNote, KeyNote, LeftOut, Letters, Reason, Source, Table, TableWarning,
+    convert, convert_leaving_out, guess,
 };
 use zip::{CompressionMethod, ZipWriter, write::SimpleFileOptions};
 
@@ -398,26 +398,46 @@ fn other_encodings_are_refused_unless_chosen() {
     let right = ("ann@ada.example\tŁódź\n".to_owned(), Vec::new());
     assert_eq!(read(&table, file.as_slice()), right);
     assert_eq!(read(&table, "\u{feff}email,city\nann@ada.example,Łódź\n".as_bytes()), right);
-    let unmarked = convert_leaving_out(&table, "email,city\nann@ada.example,Łódź\n".as_bytes(), Vec::new());
-    let doubt = FileNote::ProbablyUtf8 { encoding: "windows-1250" };
-    assert!(unmarked.unwrap().warnings.contains(&TableWarning::File(doubt)));
+    // UTF-8 is refused wherever its letters are, and despite a stray byte.
+    let letters = "ann@ada.example,Łódź\n";
+    let late = format!("email,city\n{}{letters}", "ann@ada.example,\n".repeat(20_000)).into_bytes();
+    let stray = [format!("email,city\n{}", letters.repeat(9)).as_bytes(), b"bo@ada.example,\xa3\n"].concat();
+    for unmarked in [format!("email,city\n{letters}").into_bytes(), late, stray] {
+        let refused = convert_leaving_out(&table, unmarked.as_slice(), Vec::new());
+        assert!(matches!(refused, Err(FileError::UnexpectedUtf8("windows-1250"))));
+    }
     table.encoding = Some("polish".into());
     assert_eq!(table.check().unwrap_err().field, "table.encoding");
 }
 
 #[test]
 fn only_western_text_keeps_the_reading_of_earlier_versions() {
-    let is_kept = |file: &[u8]| Source::from(file).was_read_as_windows_1252().unwrap();
-    assert!(is_kept(b"city\nK\xf6ln\nBonn\n") && is_kept(&gzip(b"city\nK\xf6ln\n")));
-    for other in [
-        &b"city\nBonn\n"[..],
-        b"city\nK\xc3\xb6ln\n",
-        b"city\nK\xf6ln\nK\xc3\xb6ln\n",
-        b"city\n\xca\xe8\xe5\xe2\n",
-        b"\xff\xfea\0",
+    for (file, expected) in [
+        (&b"city\nK\xf6ln\nBonn\n"[..], Letters::Western),
+        (gzip(b"city\nK\xf6ln\n").as_slice(), Letters::Western),
+        (b"city\nBonn\n", Letters::Neutral),
+        (b"\xff\xfea\0", Letters::Neutral),
+        (b"city\nK\xc3\xb6ln\n", Letters::Other),
+        (b"city\nK\xf6ln\nK\xc3\xb6ln\n", Letters::Other),
+        (b"city\n\xca\xe8\xe5\xe2\n", Letters::Other),
     ] {
-        assert!(!is_kept(other), "{other:?}");
+        assert_eq!(Source::from(file).letters().unwrap(), expected, "{file:?}");
     }
+}
+
+#[test]
+fn guessed_encoding_is_reported_and_never_decides_a_persons_id() {
+    let table = described("id", "id", &json!({ "city": { "type": "text", "choices": ["Köln"] } }));
+    let convert_with = |file: &[u8], is_guessed: bool| {
+        let source = Source::from(file).with_encoding(Some("windows-1252".into())).with_guessed_encoding(is_guessed);
+        convert(&table, source, Vec::new())
+    };
+    let note = TableWarning::File(FileNote::UndescribedEncoding { encoding: "windows-1252" });
+    assert!(convert_with(b"id,city\nann,K\xf6ln\n", true).unwrap().warnings.contains(&note));
+    let accented = b"id,city\nj\xf6rg,K\xf6ln\n";
+    assert!(matches!(convert_with(accented, true), Err(FileError::GuessedEncoding(_))));
+    convert_with(accented, false).unwrap();
+    assert!(!convert_with("\u{feff}id,city\njörg,Köln\n".as_bytes(), true).unwrap().warnings.contains(&note));
 }
 
 #[test]

@@ -303,7 +303,10 @@ fn doubtful_rows_and_encodings_are_refused() {
     assert_eq!(undecodable(cyrillic, &encoding("utf-8")), Some(2));
     let first = plan(&upload(cyrillic), &encoding("windows-1251")).unwrap();
     assert_eq!(import(cyrillic, &after(&first, "")), "a integer, b text / 1|Киев");
-    assert!(matches!(refusal("a,b\n1,Киев\n", &after(&first, "")), ImportError::OtherEncoding(_)));
+    let late = format!("a,b\n{}1,Киев\n", "1,Kyiv\n".repeat(50_000));
+    for file in ["a,b\n1,Киев\n", late.as_str()] {
+        assert!(matches!(refusal(file, &after(&first, "")), ImportError::File(tabular::FileError::UnexpectedUtf8(_))));
+    }
 
     let totals = "ward,beds\nnorth,1\nsouth,2\nTotal:,3\n";
     let question = questions(refusal(totals, &none)).remove(0);

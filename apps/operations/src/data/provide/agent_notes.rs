@@ -18,7 +18,7 @@ use super::{
     journal::{self, Journal},
     version::{ProvidedData, TableFile},
 };
-use crate::data::{AgentFiles, Owner};
+use crate::data::{AgentFiles, Owner, TableEncoding};
 
 /// The web UI's folder within a profile's directory.
 const DEFAULT_FOLDER: &str = "agent/page-files";
@@ -116,7 +116,7 @@ impl<'a> OldTable<'a> {
                 has_key_service: false,
             }),
             import: None,
-            encoding: None,
+            encoding: TableEncoding::Undecided,
             source: String::new(),
             root: None,
             transaction: note.key.map(|key| key.transaction),

@@ -18,7 +18,7 @@ use super::{
     version::{ImportRecord, ProvidedData, RecordedData},
 };
 use crate::data::{
-    Original,
+    Original, TableEncoding,
     import::{ImportedTable, columns_of, schema_of},
     owner::Owner,
     table::{described_headers, latest_description, own_table},
@@ -212,14 +212,19 @@ impl CurrentData {
 
     /// Reads a table for jobs with the types of the current version, without storing anything. The inner error is a problem
     /// that the owner can settle.
-    pub async fn inspect(&self, original: Original, options: Options) -> Result<Result<ImportedTable, ImportError>> {
+    pub async fn inspect(
+        &self,
+        mut original: Original,
+        options: Options,
+    ) -> Result<Result<ImportedTable, ImportError>> {
         // The importer trusts agreed names, but the previous import may only have assumed them.
         let is_doubtful = options.header.is_none() && self.import().is_some_and(|import| import.is_header_doubtful);
         let described = self.earlier_table.as_ref().map(|table| described_headers(table).map(str::to_owned).collect());
         let mut options =
             Options { agreed: self.agreed_schema(), excluded: self.exclusions.clone(), described, ..options };
         if options.encoding.is_none() && self.import().is_some_and(|import| import.schema.encoding().is_none()) {
-            options.encoding = self.encoding_of(&original).await?;
+            original.encoding = self.encoding_of(&original).await?;
+            options.encoding = original.encoding.name();
         }
         let mut inspected = ImportedTable::inspect(original, options).await?;
         if let Ok(table) = &mut inspected {
@@ -228,11 +233,11 @@ impl CurrentData {
         Ok(inspected)
     }
 
-    /// Returns the encoding that this machine remembers for `next`, the table's next file, unless that is UTF-8.
-    pub async fn encoding_of(&self, next: &Original) -> Result<Option<String>> {
+    /// Returns the encoding that this machine remembers for `next`, the table's next file.
+    pub async fn encoding_of(&self, next: &Original) -> Result<TableEncoding> {
         match &self.recorded {
             Some(recorded) => recorded.encoding_of(next).await,
-            None => Ok(None),
+            None => Ok(TableEncoding::Utf8),
         }
     }
 

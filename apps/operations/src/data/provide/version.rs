@@ -4,15 +4,12 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 use crypto::age::Recipient;
 use serde::{Deserialize, Serialize};
-use tabular::typed::Schema;
+use tabular::{Letters, typed::Schema};
 use toolkit::{error::Result, new_file::InterruptibleWork};
 use workflows::owner_store::ProfileStore;
 
 use super::delivery::is_outbox;
-use crate::data::{Original, owner::Owner, table::with_progress};
-
-/// What a record states as the encoding of a table for which none has been chosen.
-pub(super) const DEFAULT_ENCODING: &str = "utf-8";
+use crate::data::{Original, TableEncoding, owner::Owner, table::with_progress};
 
 /// What the owner's machine has recorded about a data set.
 #[derive(Debug, Default)]
@@ -43,8 +40,8 @@ pub struct ProvidedData {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<ImportRecord>,
     /// The encoding of a table whose description or schema names none. Records of 0.4 and earlier lack it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) encoding: Option<String>,
+    #[serde(default)]
+    pub(super) encoding: TableEncoding,
     /// The name of the owner's file or folder.
     pub(super) source: String,
     /// The transaction that stored the grant.
@@ -80,21 +77,26 @@ pub struct ImportRecord {
 }
 
 impl ProvidedData {
-    /// Returns the encoding of `next`, the table's next file, unless that is UTF-8. If the record states none, the file
-    /// settles it (D229).
-    pub async fn encoding_of(&self, next: &Original) -> Result<Option<String>> {
+    /// Returns the encoding of `next`, the table's next file. If the record states none, the file can settle it (D229).
+    pub async fn encoding_of(&self, next: &Original) -> Result<TableEncoding> {
         if let Some(chosen) = self.import.as_ref().and_then(|import| import.schema.encoding()) {
-            return Ok(Some(chosen.to_owned()));
+            return Ok(TableEncoding::Chosen(chosen.to_owned()));
         }
-        if self.encoding.is_some() || (self.table.is_none() && self.import.is_none()) {
-            return Ok(self.encoding.clone().filter(|encoding| encoding != DEFAULT_ENCODING));
+        if self.table.is_none() && self.import.is_none() {
+            return Ok(TableEncoding::Utf8);
+        }
+        if self.encoding != TableEncoding::Undecided {
+            return Ok(self.encoding.clone());
         }
         let next = next.clone();
         InterruptibleWork::run(move |work| {
-            let found =
-                next.open().and_then(|source| with_progress(source, work, |source| source.was_read_as_windows_1252()));
-            // The import reports why the file cannot be read.
-            Ok(matches!(found, Ok(true)).then(|| "windows-1252".to_owned()))
+            let found = next.open().and_then(|source| with_progress(source, work, |source| source.letters()));
+            Ok(match found {
+                Ok(Letters::Western) => TableEncoding::Guessed,
+                Ok(Letters::Other) => TableEncoding::Utf8,
+                // The import reports why the file cannot be read.
+                Ok(Letters::Neutral) | Err(_) => TableEncoding::Undecided,
+            })
         })
         .await
     }

@@ -14,7 +14,7 @@ use crate::{
     wording::format_names,
 };
 
-/// Fails if the sheet or the encoding is a guess that could lose data.
+/// Fails if the sheet is a guess that could lose data.
 pub(super) fn check_source(notes: &[FileNote], options: &Options) -> Result<(), ImportError> {
     let has_sheet = options.sheet.is_some() || options.agreed.as_ref().is_some_and(|agreed| agreed.sheet.is_some());
     notes.iter().try_for_each(|note| match note {
@@ -25,7 +25,6 @@ pub(super) fn check_source(notes: &[FileNote], options: &Options) -> Result<(), 
             let (chosen, found) = (described.clone(), vec![read.clone()]);
             Err(FileError::UnknownSheet { chosen, found }.into())
         }
-        FileNote::ProbablyUtf8 { encoding } if options.encoding.is_none() => Err(ImportError::OtherEncoding(encoding)),
         _ => Ok(()),
     })
 }

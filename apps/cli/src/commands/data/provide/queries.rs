@@ -74,9 +74,6 @@ pub(super) async fn check(
     }
     if args.encoding.is_none() && given.as_ref().or(published).is_some_and(|table| table.encoding.is_none()) {
         original.encoding = current.encoding_of(&original).await?;
-        if let Some(encoding) = &original.encoding {
-            context.note(format!("note: the file is read as {encoding}. To change that, pass --encoding"));
-        }
     }
     original.hidden = args.hidden_cells.or(current.exclusions.hidden);
     let sheet = args.sheet.clone().or_else(|| given.as_ref().or(published)?.sheet.clone());

@@ -96,16 +96,24 @@ fn d229_only_a_table_of_an_older_profile_is_read_as_windows_1252_unasked() {
         site.write("towns.csv", &text);
         site.owner.run_json(&format!("{refresh}{first}"));
         let western: Vec<u8> = text.chars().map(|c| u8::try_from(c).unwrap()).collect();
-        fs::write(site.path("towns.csv"), western).unwrap();
+        fs::write(site.path("towns.csv"), &western).unwrap();
         let said = site.owner.run_line(&refresh).expect_exit(1);
         assert!(said.contains("line 2") && said.contains("--encoding"), "{said}");
 
         edit_record(&site, |record| {
             record["granted"].as_object_mut().unwrap().remove("encoding").unwrap();
         });
-        // The first refresh settles the encoding, and the second relies on its record.
+        // A file in ASCII leaves the encoding open.
+        site.write("towns.csv", &text.replace("Köln", "Bonn"));
+        let leave_out = if first.is_empty() { "" } else { " --leave-out" };
+        site.owner.run_json(&format!("{refresh}{leave_out}"));
+        // The next one settles it, and later ones rely on the record.
+        fs::write(site.path("towns.csv"), &western).unwrap();
         site.owner.run_json(&refresh);
         site.owner.run_json(&refresh);
+        site.write("towns.csv", &text);
+        let said = site.owner.run_line(&refresh).expect_exit(1);
+        assert!(said.contains("seems to be UTF-8") && said.contains("--encoding"), "{said}");
     }
 }
 
