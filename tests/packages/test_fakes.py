@@ -123,6 +123,8 @@ for wrong in (
     {"until": "2025-01-01"},
     {"title": "two\\nlines"},
     {"tables": {"patients": "AB" * 32}},
+    {"language": "people_1"},
+    {"language": "people_2"},
     {"language": "people_3"},
 ):
     say(lambda: ada.propose_analysis("trial", "wrong", {**analysis, **wrong}))
