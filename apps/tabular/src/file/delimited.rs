@@ -87,7 +87,7 @@ impl<'a> DelimitedText<'a> {
         let source: Box<dyn Read + 'a> = if is_chosen && encoding.is_ascii_compatible() {
             Box::new(Utf8Guard { source, encoding, pending: Vec::new(), letters: 0, faults: 0 })
         } else {
-            Box::new(source)
+            source
         };
         let text = DecodeReaderBytesBuilder::new()
             .encoding((encoding != UTF_8).then_some(encoding))
