@@ -241,7 +241,7 @@ async fn create_profile(
     let replaced_policy = policy_before_replacement(args, context)?;
     if let Some(before) = before {
         earlier_programs = context.profiles()?.trusted_programs(&args.name)?;
-        profile.nodes = updated_node_policy(args, profile.nodes, before.nodes, context)?;
+        profile.nodes = updated_node_policy(profile.nodes, before.nodes, context);
         if profile.member_key_file.is_none() && profile.token_file.is_none() {
             profile.member_certificate_file = before.member_certificate_file;
             profile.member_key_file = before.member_key_file;

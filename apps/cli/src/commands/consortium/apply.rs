@@ -135,7 +135,7 @@ impl Proposer for CommandProposer<'_> {
     }
 
     async fn propose(&self, actions: &[Action]) -> Result<Proposal> {
-        voting::submit_planned(self.session, self.context, actions).await
+        voting::submit_planned(self.session, actions).await
     }
 
     async fn outcome(&self, proposal: Proposal) -> Result<ProposalOutcome> {
