@@ -10,10 +10,7 @@ use std::{borrow::Borrow, cmp::Reverse, collections::BTreeMap};
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
 use client::{Change, ChangeKind, CleanRoomResult, ResultState, ResultTerms, TxId};
-use protocol::{
-    Principal, PrincipalKind,
-    terms::{TermsDocument, key},
-};
+use protocol::{Principal, PrincipalKind, terms::key};
 use serde::Deserialize;
 use workflows::jobs::output::{ReaderGroup, describe_reason_readers};
 

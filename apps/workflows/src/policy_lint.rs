@@ -349,7 +349,7 @@ pub fn digest(text: &str) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use attestation::{Document, Trail, Verifier};
+    use attestation::{EvidenceKind, Trail, Verifier};
     use client::Action;
     use serde_json::json;
 
@@ -366,8 +366,8 @@ mod tests {
         let has_form = |claim: &str| ClaimForm::of(claim).is_some_and(|form| form != ClaimForm::Text);
         for file in ["caci/encryption/attestation.json", "simulated/cvm/encryption/attestation.json"] {
             let evidence = std::fs::read(outside_samples::evidence(file)).unwrap();
-            let evidence = Document::from_json(&evidence).unwrap();
-            let claims = Verifier::new(0).verify(&evidence, &mut Trail::new()).unwrap().claims;
+            let evidence = EvidenceKind::parse_any(&evidence).unwrap();
+            let claims = Verifier::new(0).verify(&*evidence, &mut Trail::new()).unwrap().claims;
             assert!(claims.keys().filter(|claim| has_form(claim)).count() > 5, "{file}");
             for (claim, value) in claims {
                 let mistakes = check_claim(&claim, &json!([value]));

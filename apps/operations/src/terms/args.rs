@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use client::{Identity, Names, Service};
 use protocol::{
     Principal, PrincipalKind, ResultTerms,
-    terms::{Terms, TermsDocument, member_list_pointers},
+    terms::{Terms, member_list_pointers},
 };
 use serde_json::{Value, json};
 use toolkit::{

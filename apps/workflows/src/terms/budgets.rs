@@ -1,8 +1,7 @@
 //! Describes budgets and charges in plain language.
 
 use client::{BudgetStatus, Charge, Names, Service};
-use protocol::terms::{Budget, BudgetUnit, Terms, as_rho};
-use serde::Deserialize as _;
+use protocol::terms::{Budget, BudgetUnit, Terms, TermsDocument, as_rho};
 use serde_json::{Map, Value};
 use strict_input::{amount::Amount, json::unquoted};
 
@@ -69,10 +68,10 @@ struct PreviousSpending {
 /// # Errors
 /// Fails if the terms of a replaced contract cannot be fetched.
 pub async fn fetch_renewed_budgets(service: &Service, terms: &Value) -> client::Result<Vec<Phrase>> {
-    let Ok(request) = client::Terms::deserialize(terms) else {
+    let Some(terms) = TermsDocument::read(terms) else {
         return Ok(Vec::new());
     };
-    let Some(budgets) = service.budgets_before(&request).await? else {
+    let Some(budgets) = service.budgets_before(&terms.known).await? else {
         return Ok(Vec::new());
     };
     let spending = |budget: &BudgetStatus| PreviousSpending {
@@ -82,7 +81,7 @@ pub async fn fetch_renewed_budgets(service: &Service, terms: &Value) -> client::
             .minus(Amount::from_record(budget.left, budget.exact_left.as_deref())),
     };
     let previous: Vec<_> = budgets.iter().map(spending).collect();
-    Ok(renewed_budgets(&Terms::from_json_lossy(terms), &previous))
+    Ok(renewed_budgets(&terms.known, &previous))
 }
 
 /// Describes whether each budget carries over its previous spending or starts from zero. Names must match exactly, so a

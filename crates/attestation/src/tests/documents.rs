@@ -6,7 +6,9 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::samples::{CANNED, bytes};
-use crate::{Bound, Caci, Check, Claims, Cvm, EvidenceKind, ParsedEvidence, Platform, Proven, RunsAsVirtual, Trail, Verifier};
+use crate::{
+    Bound, Caci, Check, Claims, Cvm, EvidenceKind, ParsedEvidence, Platform, Proven, RunsAsVirtual, Trail, Verifier,
+};
 
 /// A genuine document with its verified contents.
 struct GenuineDocument {

@@ -77,7 +77,7 @@ fn d38_certificates_are_renewed_by_vote() {
     let stand_in = Certificate::from_pem(foreseen["after"].as_str().unwrap()).unwrap();
     assert!(stand_in.verify_issued_by(&service).is_err(), "a certificate that was not voted on must not exist");
     assert!(founder.run_line(&format!("proposal show {id}")).expect_exit(0).contains("is a placeholder"));
-    founder.approve(&id).expect_exit(0);
+    founder.approve(id).expect_exit(0);
     let made = &founder.run_json("node list")[0]["certificate"];
     let made = Certificate::from_pem(made.as_str().unwrap()).unwrap();
     made.verify_issued_by(&service).unwrap();
@@ -101,7 +101,7 @@ fn renewed_certificate_identifies_same_service() {
     let id = proposed["proposal"]["proposalId"].as_str().unwrap();
     let effect = &founder.run_json(&format!("proposal show {id}"))["effect"];
     assert!(effect["failure"].is_null() && effect["writes"][0]["table"] == "public:ccf.gov.service.info", "{effect:#}");
-    founder.approve(&id).expect_exit(0);
+    founder.approve(id).expect_exit(0);
     let renewed =
         format!("login me --url {} --service-cert", founder.run_json("service info")["url"].as_str().unwrap());
     let pin = || std::fs::read(founder.profiles.join("me/pin.json")).unwrap();

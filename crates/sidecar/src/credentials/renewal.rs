@@ -139,7 +139,7 @@ mod tests {
     };
 
     use ::evidence::{EvidenceError, Obtaining};
-    use attestation::{Document, Virtual};
+    use attestation::Virtual;
     use serde_json::Value;
 
     use super::*;
@@ -160,7 +160,7 @@ mod tests {
             let firmware = self.firmware.load(Ordering::Relaxed);
             let evidence = Virtual { measurement: firmware.to_string(), host_data: [0; 32], report_data: Vec::new() };
             let failed = || EvidenceError::NotFound("none".into());
-            let answer = if firmware == BROKEN { Err(failed()) } else { Ok(Document::Virtual(evidence)) };
+            let answer = if firmware == BROKEN { Err(failed()) } else { Ok(Box::new(evidence) as _) };
             Box::pin(std::future::ready(answer))
         }
     }

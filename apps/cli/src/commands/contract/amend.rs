@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use client::{Action, ContractState};
 use itertools::Itertools;
-use protocol::terms::{Terms, TermsDocument};
+use protocol::terms::Terms;
 use serde_json::Value;
 use toolkit::{
     error::{CliError, Result, argument, bail},

@@ -193,7 +193,7 @@ fn claims_from_evidence(file: &Path, beside: &SupportingFiles, operation: Operat
 
 #[cfg(test)]
 mod tests {
-    use ::attestation::{Document, policy::Policy};
+    use ::attestation::{EvidenceKind, policy::Policy};
     use serde_json::json;
     use workflows::{policy_change::container_policy_warning, policy_lint::HOST_DATA};
 
@@ -230,8 +230,8 @@ mod tests {
             Ok::<_, CliError>(wanted.change.with_default_claims().claims)
         };
         let genuine = std::fs::read("../../tests/data/attestation/caci/encryption/attestation.json").unwrap();
-        let genuine = Document::from_json(&genuine).unwrap();
-        let genuine = Verifier::new(0).verify(&genuine, &mut Trail::new()).unwrap().claims;
+        let genuine = EvidenceKind::parse_any(&genuine).unwrap();
+        let genuine = Verifier::new(0).verify(&*genuine, &mut Trail::new()).unwrap().claims;
         let proposed = of(genuine[HOST_DATA].as_str(), None).unwrap();
         assert_eq!(container_policy_warning(&proposed), None);
         assert!(Policy::from_json(&proposed).unwrap().is_met(&genuine));

@@ -165,12 +165,11 @@ fn accepted(id: &str, args: &Value, part: &str) -> CurrentText {
 
 fn extend(contract: &mut CurrentContract, args: &Value) {
     let terms = contract.status.as_mut().unwrap().terms.as_mut().unwrap();
-    if let Some(until) = args["validUntil"].as_str() {
-        terms.valid_until = Some(until.to_owned());
+    let mut extended = json!(terms);
+    for name in ["validUntil", "limits"].into_iter().filter(|name| !args[name].is_null()) {
+        extended[name] = args[name].clone();
     }
-    if !args["limits"].is_null() {
-        terms.limits = record(args["limits"].clone());
-    }
+    *terms = record(extended);
 }
 
 fn step<'a>(plan: &'a Plan, name: &str) -> &'a Step {
