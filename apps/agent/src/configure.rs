@@ -146,6 +146,17 @@ enum ParsedIdentity {
 }
 
 impl ParsedIdentity {
+    fn is_stored_as(&self, stored: &StoredCaller) -> bool {
+        match (self, stored) {
+            (Self::Keys(keys), StoredCaller::Member { certificate, signing_cert_id: None, .. }) => {
+                std::fs::read_to_string(certificate).is_ok_and(|pem| pem == keys.0.to_pem())
+            }
+            (Self::InVault(id), StoredCaller::Member { signing_cert_id, .. }) => signing_cert_id.as_ref() == Some(id),
+            (Self::User(mode), StoredCaller::User { auth_mode }) => mode == auth_mode,
+            _ => false,
+        }
+    }
+
     fn is_caller_of(&self, workspace: &Workspace) -> bool {
         match self {
             Self::Keys(keys) => workspace.member().is_some_and(|member| member.certificate == keys.0.to_pem()),
@@ -193,13 +204,15 @@ impl Inner {
             }
             return Err(self.already_configured());
         }
-        // After a reboot, the key can be unreadable, but the stored service is still the agent's.
-        let kept = self.home.workspace()?.and_then(|stored| Some((stored.service?, stored.discovery)));
-        if let Some((name, discovery)) = &kept {
-            let link = ServiceLink::new(&self.home.services(), name, Owner::Agent, discovery.clone())?;
-            if !target.as_ref().map_or(Ok(false), |target| target.is_service_of(&link))? {
+        // After a reboot, the key can be unreadable, but the stored identity and service are still the agent's.
+        let mut kept = None;
+        if let Some(StoredWorkspace { caller, service: Some(name), discovery }) = self.home.workspace()? {
+            let link = ServiceLink::new(&self.home.services(), &name, Owner::Agent, discovery.clone())?;
+            let is_same_service = target.as_ref().map_or(Ok(false), |target| target.is_service_of(&link))?;
+            if !is_same_service || !identity.is_stored_as(&caller) {
                 return Err(self.already_configured());
             }
+            kept = Some((name, discovery));
         }
         let (service, discovery) = match (kept, target) {
             (Some((name, discovery)), _) => (Some(name), discovery),

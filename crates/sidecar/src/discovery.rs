@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use attestation::{Claims, Platform, Trail, Verifier, policy::Policy, uvm};
+use attestation::{Caci, Claims, Platform, Trail, Verifier, policy::Policy, uvm};
 use base64::prelude::*;
 use client::ClientError;
 use crypto::Certificate;
@@ -130,7 +130,8 @@ impl Discovery {
 /// Checks that the attestation report comes from the expected software and binds `payload`.
 fn check_report(report: Value, payload: &[u8], host_data: &[String]) -> Result<(), String> {
     let document = Platform::SnpCaci.kind().parse(report).map_err(|why| why.to_string())?;
-    let proven = Verifier::new(1).verify(&*document, &mut Trail::new()).map_err(|why| why.to_string())?;
+    let document: Caci = document.downcast().ok_or("the report is not the evidence of a container alone")?;
+    let proven = Verifier::new(1).verify(&document, &mut Trail::new()).map_err(|why| why.to_string())?;
     check_claims(&proven.claims, host_data)?;
     // The attestation report binds the payload in the same way as a public key: its report data holds the payload's
     // SHA-256 digest.

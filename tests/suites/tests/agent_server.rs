@@ -127,13 +127,18 @@ async fn uploaded_identity_survives_restart_and_is_stored_encrypted() -> Result<
     let agent = start()?;
     agent.ask("GET", "/show", None)?.expect_status(500)?;
     agent.wait_for_log("configure the agent again")?;
-    let service = format!("ServiceCertPemFile=@{}", stage.node.service_certificate().display());
-    let elsewhere = ["--form", "AuthMode=LocalIdp", "--form", "CcfEndpoint=https://127.0.0.1:1", "--form", &service];
-    let refused = agent.curl("/configure", &elsewhere)?.expect_status(400)?;
+    let elsewhere = [
+        format!("SigningCertPemFile=@{}", member.certificate_file.display()),
+        format!("SigningKeyPemFile=@{}", member.key_file.display()),
+        format!("ServiceCertPemFile=@{}", stage.node.service_certificate().display()),
+        "CcfEndpoint=https://127.0.0.1:1".to_owned(),
+    ];
+    let form: Vec<&str> = elsewhere.iter().flat_map(|field| ["--form", field]).collect();
+    let refused = agent.curl("/configure", &form)?.expect_status(400)?;
     assert!(body_text(&refused).starts_with("This agent already has a service"), "{refused:?}");
-    let other = &stage.consortium.members[1];
-    agent.configure_member(&stage.node, other)?;
-    assert_eq!(agent.ask("GET", "/show", None)?.expect_status(200)?.json()?["memberId"], other.id);
+    assert!(agent.configure_member(&stage.node, &stage.consortium.members[1]).is_err());
+    agent.configure_member(&stage.node, member)?;
+    assert_eq!(agent.ask("GET", "/show", None)?.expect_status(200)?.json()?["memberId"], member.id);
     assert!(!agent.log().contains("PRIVATE KEY"));
     Ok(())
 }

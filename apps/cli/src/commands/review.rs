@@ -238,13 +238,10 @@ impl<'a> Review<'a> {
             && let Ok(result) = lookup::find(contract, typed, session).await
         {
             let named = (Some(contract.clone()), Subject::Result(result.id.clone()));
-            let is_file_name = result.name.as_ref() == Some(typed);
-            // A job's name is also a prefix of its runs' IDs, and rejecting a result deletes it.
-            let is_certain = result.id == *typed || is_file_name || !self.args.reject || self.args.digest.is_some();
-            if is_certain && result::can_be_selected(contract, &result, self.args, session).await? {
+            if result::can_be_selected(contract, &result, self.args, session).await? {
                 return Ok(vec![named]);
             }
-            if is_file_name {
+            if result.name.as_ref() == Some(typed) {
                 decisions.retain(|item| *item == named);
                 return Ok(decisions);
             }
@@ -355,6 +352,10 @@ impl<'a> Review<'a> {
             // Without a digest, the name of a contract alone would select whatever happens to be waiting.
             let is_named = |(_, subject): &&Item| self.args.item.is_some() || subject.is_named(named, None);
             return match items.iter().filter(is_named).collect::<Vec<_>>().as_slice() {
+                // A job's name starts the IDs of its runs and those of other jobs, and a rejection deletes a result.
+                [(_, Subject::Result(id))] if id != named && id.starts_with(named) => {
+                    Err(argument!("nothing was signed. To reject the result {}, give its whole ID", one_line(id)))
+                }
                 [item] => self.decide(item, self.load(item).await?, &verdict).await,
                 [] if items.is_empty() => Err(not_waiting(named)),
                 _ => Err(ambiguous(&items)),

@@ -70,7 +70,8 @@ impl DataVersion {
     pub fn of(file: impl Read, length: u64) -> io::Result<Self> {
         if !Self::supports(length) {
             let limit = (MAX_CHUNKS * MAX_CHUNK_SIZE) >> 30;
-            let why = format!("a grant of one exact file is limited to {limit} GiB. Grant the file with --since");
+            let why =
+                format!("one granted file can have at most {limit} GiB. Split the data, and provide it as a directory");
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
         }
         let mut hasher = VersionHasher::new(io::sink(), length);

@@ -138,7 +138,7 @@ impl ReleasableKey {
             token: &token,
             caller: &format!("the application {}", self.application.client_id),
             role: "Key Vault Secrets User",
-            if_missing: "Recover the secret, or grant the data again with `cgs data grant`.",
+            if_missing: "Recover the secret, or repeat `cgs data provide` or `cgs data grant`.",
         };
         let wrapped = read.send(network, Method::GET, None).await?.text("/value");
         let wrapped = wrapped.and_then(|text| BASE64_STANDARD.decode(&*text).ok());

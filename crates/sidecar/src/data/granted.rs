@@ -67,7 +67,7 @@ fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file
     };
     let message = format!(
         "{file} {found}. The owner granted {:?} dated {} or later. Provide a matching file, or ask the owner to \
-         grant this file with `cgs data grant CONTRACT NAME --only FILE`.",
+         grant this file with `cgs data grant CONTRACT NAME --only FILE --replace`.",
         first.name,
         date(first.number)
     );

@@ -36,7 +36,7 @@ pub(super) fn require_current_versions(tx: &mut Tx, contract: &str, job: &Job) -
         let Some(granted) = granted.filter(|granted| granted.version.is_some()) else {
             let message = format!(
                 "Input {name}: member m[{}] has not granted a file named {:?} to contract '{contract}'. The owner \
-                 must grant the file with `cgs data grant`.",
+                 must run `cgs data provide`.",
                 input.owner, input.data
             );
             return Err(ApiError::bad_request(codes::INPUT_NOT_GRANTED, message));

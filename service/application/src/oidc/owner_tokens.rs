@@ -188,7 +188,7 @@ impl OwnerServices {
         if purpose == AccessPurpose::Output && output_location(grant).is_none() {
             let message = format!(
                 "The grant '{id}' does not allow job outputs in its owner's storage. To allow them, the owner must \
-                 repeat `cgs data grant` with --job-outputs."
+                 repeat `cgs data provide` or `cgs data grant` with --job-outputs."
             );
             return Err(ApiError::forbidden(code::OUTPUTS_NOT_ALLOWED, message));
         }

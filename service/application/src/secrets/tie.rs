@@ -143,7 +143,8 @@ pub(crate) fn obstacle(tx: &mut Tx, release: TiedRelease<'_>) -> Result<Option<A
     let message = format!(
         "Secret '{id}' is tied to the policy that its owner checked, and under contract '{contract}' the owner has not \
          approved {cause}. To allow its release, the owner must review `cgs contract show {contract}` and `cgs policy \
-         show {contract}`, and then repeat `cgs data grant` or `cgs secret put` under that contract."
+         show {contract}`, and then repeat `cgs data provide`, `cgs data grant` or `cgs secret put` under that \
+         contract."
     );
     Ok(Some(ApiError::forbidden(code::POLICY_NOT_APPROVED, message)))
 }

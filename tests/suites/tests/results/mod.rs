@@ -154,9 +154,10 @@ async fn results_need_approval_and_sealed_text_never_leaks() -> Result<()> {
     stage.expect_refusal("owner", &open, "0 of 2 approvals")?;
     let early = stage.attempt("owner", &review)?.stderr;
     assert!(early.contains("0 of 2 required approvals") && early.contains("the only one missing"), "{early}");
-    // Out of turn, only the whole ID selects a result for a rejection, because a job's name is a prefix too.
-    let prefix = &rejected[..8];
-    stage.expect_refusal("owner", &["review", CONTRACT, prefix, "--reject"], "waits for your decision")?;
+    for reviewer in ["owner", "hospital"] {
+        let said = stage.attempt(reviewer, &["review", CONTRACT, &rejected[..8], "--reject"])?.stderr;
+        assert!(said.contains("give its whole ID"), "{reviewer}: {said}");
+    }
     stage.expect_refusal("bank", &review, "waits for your decision")?;
     stage.expect_refusal("hospital", &approve, "you have not been shown")?;
     stage.run("hospital", &review)?;

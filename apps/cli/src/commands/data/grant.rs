@@ -44,7 +44,7 @@ struct FilesOption {
     /// Allow only this encrypted file, so that clean rooms reject all others
     #[arg(long, value_name = "FILE")]
     only: Option<PathBuf>,
-    /// Allow this file, which cgs must have encrypted, and later versions with the same name and key
+    /// Allow this stored file, which must have a version label, and later versions with the same name and key
     #[arg(long, value_name = "FILE")]
     since: Option<PathBuf>,
     /// Allow any file encrypted to this key, even one that someone else created
