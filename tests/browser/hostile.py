@@ -39,8 +39,8 @@ def write(consortium: Consortium) -> None:
     text = file("text.json", f"1. {TEXT}\n\n2. {TEXT}\n")
     data = file("data.json", {TEXT: {"text": [TEXT, 1, None]}})
     helio("contract", "create", "rejected", "--allow-unreviewed", "--file", data)
-    helio("contract", "propose", "rejected")
-    consortium.cgs("birch", "review", "rejected", "--reject", "--reason", TEXT)
+    rejected = json.loads(consortium.cgs("helio", "contract", "propose", "rejected", "--output", "json"))["proposal"]
+    consortium.cgs("birch", "review", rejected["proposalId"], "--reject", "--reason", TEXT)
     for name, content in [(NAME, text), ("as-json", data)]:
         helio("contract", "create", name, "--allow-unreviewed", "--file", content)
         helio("document", "create", f"d-{name}"[:128], "--contract", name, "--file", content)

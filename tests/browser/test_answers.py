@@ -157,8 +157,9 @@ def publish(page: Page, file: Path, folder: Path, encoding: str) -> None:
     page.get_by_role("button", name="Use this folder").click()
     page.get_by_label("To add a table").set_input_files(file)
     if encoding:
-        page.get_by_text("More options, including countersigning").click()
-        page.get_by_label("Character encoding").select_option(encoding)
+        form = page.locator("form").filter(has=page.get_by_label("To add a table"))
+        form.get_by_text("More options, including countersigning").click()
+        form.get_by_label("Character encoding").select_option(encoding)
     page.get_by_role("button", name="Upload", exact=True).click()
     page.get_by_role("radio", name="Yes. No hardware").check()
     # The signature must cover a name that was typed just before.

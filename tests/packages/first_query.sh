@@ -16,7 +16,6 @@ cgs --profile birch query propose sample costs.sql --parameter youngest=18..70 -
     --title "Costs by ward" --unit claimed=EUR
 
 for party in ada birch; do
-    cgs --profile $party user-document show sample.costs
     approve $party sample costs
 done
 

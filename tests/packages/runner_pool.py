@@ -123,7 +123,7 @@ class Pool(Consortium):
         return wait_for(lambda: [runner for runner in self.runners if text in runner.log()])
 
     def review(self, run: str) -> dict[str, Any]:
-        """Waits for a run's result, and approves it, and returns its output."""
+        """Waits for a run's result, approves it, and returns its output."""
         self.logging(f"answered run {run}")
         self.accept_item("ada", f"study {run} --to reviewed-{run}")
         return dict(self.query(f"result open study {run}"))

@@ -127,9 +127,10 @@ def test_killed_worker_gives_one_result_and_one_counted_run(pool: Pool) -> None:
     worker.start()
     for runner in pool.runners:
         runner.resume_script(run)
+    pool.logging(f"answered run {run}")
+    assert "in review (started 2 times)" in pool.ada("job list study")
     assert sums(pool, run) == FEW_SUMS
     assert pool.run(run)["runsUsed"] == 1
-    assert "in review (started 2 times)" in pool.ada("job list study")
 
 
 def test_missing_swapped_or_stale_part_gives_no_output_although_the_script_skips_it(pool: Pool) -> None:

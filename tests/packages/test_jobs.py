@@ -316,7 +316,8 @@ def test_only_the_code_that_every_owner_signed_runs_as_often_as_approved(parties
     assert birch("complete -- job show trial cou") == "count\n"
     assert '3 | print("counted")' in birch("job show trial count")
     first = approval(birch("review trial count"))[-1]
-    assert "outside the privacy guarantee" in parties.accept_item("birch", "trial count")
+    assert "outside the privacy guarantee" in birch("review trial count --verbose")
+    assert "can leak raw rows" in parties.accept_item("birch", "trial count")
     assert "job run trial count --set factor=VALUE --review" in ada("status trial")
 
     script.write_text(COUNT.replace("[1:]", "[0:]"))
@@ -426,7 +427,7 @@ def test_removed_input_closes_its_output_and_ends_the_approval(parties: Consorti
 
 def test_hostile_script_ends_as_a_reviewed_result(parties: Consortium) -> None:
     ada = parties.ada
-    parties.approve("hostile", HOSTILE, "--input ada/patients --parameter port=1..65535")
+    parties.approve("hostile", HOSTILE, "--input ada/patients --parameter port=1..65535 --error-details")
     port = parties.trial.settings["GOVERNANCE_PORT"]
     run = parties.birch(f"job run trial hostile --set port={port} --wait").strip()
     shown = ada(f"review trial {run}")

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import tools
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 # As users wrote it for the release e77b2ae: its names, its errors, and its ways around what it could not do.
 PROGRAM = """
@@ -60,4 +57,7 @@ def test_a_program_for_an_earlier_release_runs_unchanged(installed: tools.Instal
     (tmp_path / "folder/a").write_text("a")
     brought = ["--data", "ada/patients=patients.csv", "--data", "ada/folder=folder", "--secret", "ada/password=hunter2"]
     with tools.trial([*brought, "--budget", "privacy: 2"], tmp_path) as trial:
+        data = Path(trial.settings["CGS_DATA_DIR"])
+        [encrypted] = data.rglob("patients.*age")
+        (encrypted.parent / "patients.age").write_bytes(encrypted.read_bytes())
         assert tools.run([installed.python, "-c", PROGRAM], tmp_path, trial.settings) == "done\n"

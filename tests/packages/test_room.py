@@ -120,10 +120,10 @@ def test_data_and_results_pass_unchanged(
     assert said[3:] == ["Pending", "Pending"]
     end = "" if language == "python" else "-2"
     for name, source in ((f"table{end}", "table.csv"), (f"empty{end}", None)):
-        cgs = ["cgs", "--profile", "ada", "result"]
+        cgs = ["cgs", "--profile", "ada"]
         known = "table.csv" if name == "table" else name
         to = directory / f"{name}.reviewed"
-        tools.run([*cgs, "review", "trial", known, f"{name}.enc", "--to", to], directory, running.settings)
+        tools.run([*cgs, "review", "trial", known, "--file", f"{name}.enc", "--to", to], directory, running.settings)
         assert to.read_bytes() == ((directory / source).read_bytes() if source else b"")
 
 

@@ -90,7 +90,9 @@ def check_outputs(machine: Organisation, outputs: dict[str, Any]) -> None:
         profile, command = line.split(": ")
         for earlier, current in RENAMED.items():
             command = re.sub(f"^{earlier}", current, command)
-        now = machine.json(f"cgs {command} --profile {profile}")
+        now = machine.json(f"cgs {'status' if command == 'inbox' else command} --profile {profile}")
+        if command == "inbox":
+            now = now["inbox"]
         # The log starts with the restart and the upgrade.
         found += differences(stored, now[-len(stored) :] if command.startswith("log") else now, line)
     assert outputs and not found, "\n".join(found)

@@ -127,14 +127,11 @@ impl Service {
     /// See [`Self::log`].
     pub async fn document_ballots(&self, contract: &str) -> Result<Vec<LogEntry>> {
         let path = LogFilter::of_contract(contract).path(Some(MAX_PER_PAGE))? + "&kind=documentBallot";
-        let mut entries: Vec<LogEntry> = Pages::new(self, path, "the log").all().await?;
-        // An older node ignores the kind.
-        entries.retain(|entry| entry.kind == "documentBallot");
-        Ok(entries)
+        Pages::new(self, path, "the log").all().await
     }
 
     /// Returns a proposal's history, newest first, including the votes with their reasons and the decision. The list is
-    /// empty if the service is too old, is rebuilding its index, or does not know the caller as a member or user.
+    /// empty if the service is rebuilding its index, or does not know the caller as a member or user.
     ///
     /// # Errors
     /// Returns [`ClientError::Id`] if the ID is invalid.

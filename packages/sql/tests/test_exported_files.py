@@ -91,7 +91,7 @@ def check_job(tables: dict[str, list[Row]], files: dict[str, Path], quirk: str |
         job = re.sub(r"(o\.)?sold", "(sold AT TIME ZONE 'Etc/GMT+8')", job)
     (directory / "job.sql").write_text(job)
     inputs = [f"--input=ada/{name}={path}" for name, path in files.items()]
-    cgs(directory, "job", "try", "job.sql", "--table", "--no-sandbox", *inputs, refusal=REFUSALS.get(quirk or ""))
+    cgs(directory, "job", "try", "job.sql", "--no-sandbox", *inputs, refusal=REFUSALS.get(quirk or ""))
     if quirk not in REFUSALS:
         (result,) = (directory / "job-output").rglob("*.csv")
         _, figures = csv.reader(result.read_text().splitlines())

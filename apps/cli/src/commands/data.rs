@@ -134,7 +134,7 @@ pub(crate) enum DataCommand {
     /// change them.
     ///
     ///   cgs data grant trial patients --key data.key --only patients.csv.age
-    ///   cgs data grant trial patients --only patients.csv.age --vault https://vault.example:8200 --transit-key trial
+    ///   cgs data grant trial visits --only visits.age --vault https://vault.example --transit-key trial
     #[command(verbatim_doc_comment)]
     #[allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
     Grant(Box<grant::GrantArgs>),

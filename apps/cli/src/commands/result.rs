@@ -162,7 +162,7 @@ fn file_arguments(result: &CleanRoomResult) -> &'static str {
 
 async fn print(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
     let people = session.people().await?;
-    // Rejection deletes the content. An older service has no runs, and can refuse the request for one.
+    // Rejection deletes the content. Not every reader of a result can read its run.
     let can_be_run = result.has_content || result.state == ResultState::Rejected;
     let run = if can_be_run && !context.output.is_json() {
         Run::read(session, contract, &result.id).await.ok().flatten()

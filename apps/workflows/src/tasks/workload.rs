@@ -61,7 +61,7 @@ impl Workload {
             service.newest_questions(contract, 1, None),
             Box::pin(Run::list_blocked(service, contract)),
         );
-        // Not every caller can list everything, and an older service has no jobs or queries.
+        // Not every caller can list everything.
         let (documents, approvals) = unless_refused(documents)?.unwrap_or_default();
         let (open, results, pending) = requests?;
         let (open_runs, open_queries) = open.into_iter().partition(|question| is_run(contract, question));

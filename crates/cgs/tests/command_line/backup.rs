@@ -161,7 +161,10 @@ fn rolled_back_ledger_does_not_overwrite_backup() {
     copy(&now, &earlier);
     node.start();
     me.write("trial.json", &json!({"text": "§ 1"}));
-    me.run_line("contract create trial --file trial.json").expect_exit(0);
+    // The restored node writes transactions of its own, and the backup must end after them.
+    for number in 0..4 {
+        me.run_line(&format!("contract create trial-{number} --file trial.json")).expect_exit(0);
+    }
     let before = me.run_json("service backup copy");
     node.kill();
     for part in ["ledger", "ledger.state", "snapshots"] {

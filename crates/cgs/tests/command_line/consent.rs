@@ -74,6 +74,13 @@ fn propose(member: &TestUser, line: &str) -> (String, String) {
     (outcome["proposal"]["proposalId"].as_str().unwrap().to_owned(), proposed.err)
 }
 
+/// Proposes only an addition to the policy of `study`, as Azure's clients do, and returns the proposal's ID.
+fn propose_addition(founder: &TestUser, claims: &serde_json::Value) -> String {
+    let arguments = json!({"contractId": "study", "type": "add", "claims": claims});
+    let actions = [client::Action::new("set_clean_room_policy", arguments)];
+    founder.online("me", async |service| service.propose(&actions).await).id
+}
+
 /// Reads a proposal and votes for it. Returns what both commands print.
 #[track_caller]
 fn accept(member: &TestUser, id: &str, exit: i32) -> String {
@@ -143,9 +150,8 @@ fn d162_last_voter_cannot_hold_an_addition_back_until_it_admits_any_container() 
     study.agree("contract propose study");
     study.agree(&policy("study", &"ab".repeat(32)));
     birch.run_line(PUT).expect_exit(0);
-    founder.write("harmless.json", &json!({"x-ms-sevsnpvm-is-debuggable": false}));
     birch.write("enclave.json", &json!({"nitro-pcr0": "cd".repeat(48)}));
-    let (addition, _) = propose(founder, "policy propose study --file harmless.json");
+    let addition = propose_addition(founder, &json!({"x-ms-sevsnpvm-is-debuggable": false}));
     assert!(!accept(birch, &addition, 0).contains("would withhold"));
     let (replacement, warnings) = propose(birch, "policy replace study --file enclave.json --kind nitro --vote");
     assert!(warnings.contains(&format!("together with proposal {addition:.12}")), "{warnings}");
@@ -176,7 +182,7 @@ fn d180_member_proposes_the_whole_policy_that_it_has_read() {
     study.agree("policy replace study --file weaker.json");
     let [first, second] = ["ab", "cd"].map(|byte| policy("study", &byte.repeat(32)));
 
-    let (bare, _) = propose(founder, &first);
+    let bare = propose_addition(founder, &json!({"x-ms-sevsnpvm-hostdata": "ab".repeat(32), "x-ms-sevsnpvm-is-debuggable": false}));
     let shown = birch.run_line(&format!("proposal show {bare}")).expect_exit(0);
     assert!(shown.contains("would withhold your deposits (key)"), "{shown}");
     founder.run_line(&format!("proposal withdraw {bare}")).expect_exit(0);

@@ -21,7 +21,7 @@ fn proposal_preview_shows_changes() {
     let ada = founder.with_member("ada");
     founder.write("data.json", &json!({"identifier": "ada", "department": "research"}));
     let proposed = founder.run_json("member set-data ada --data data.json");
-    let id = proposed["proposal"]["proposalId"].as_str().unwrap()[..8].to_owned();
+    let id = proposed["proposal"]["proposalId"].as_str().unwrap()[..12].to_owned();
     let shown = ada.run_json(&format!("proposal show {id}"));
     let effect = &shown["effect"];
     let mut members: Vec<String> = founder
@@ -209,9 +209,8 @@ fn personal_data_is_shown_to_voters_and_not_signed() {
     let value = &shown["personalData"][0];
     assert_eq!((&value["value"], &value["state"]), (&json!("ana@example.com"), &json!("verified")));
     let line = "preferred_username of invitation analyst:  \"ana@example.com\"";
-    for command in ["show", "vote --accept"] {
-        let (verb, rest) = command.split_once(' ').unwrap_or((command, ""));
-        let said = founder.run_line(&format!("proposal {verb} {proposed} {rest}")).expect_exit(0);
+    for said in [founder.run_line(&format!("proposal show {proposed}")), founder.approve(&proposed)] {
+        let said = said.expect_exit(0);
         assert!(said.contains(line), "{said}");
     }
     assert!(founder.run_line("user invitation list").expect_exit(0).contains("ana@example.com"));

@@ -96,7 +96,7 @@ fn keys_renewed_after_backup_are_reported_and_previous_keys_recover() {
     let steps: Vec<_> = refused.lines().filter(|line| line.starts_with("  cgs ")).collect();
     assert_eq!(steps.len(), 2, "{refused}");
     for step in steps {
-        me.paste(step).expect_exit(0);
+        me.run_line(step.trim_start_matches("  cgs ")).expect_exit(0);
     }
     let renewed = me.run_line("member renew --same-key").expect_exit(0);
     assert!(!renewed.contains("enc_privk"), "{renewed}");

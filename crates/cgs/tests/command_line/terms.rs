@@ -107,7 +107,7 @@ fn renewal_requires_parties_of_both_contracts() {
     assert!(ada.run_line("proposal show two --details").expect_exit(0).contains("\"parties\""));
     assert!(shown.contains("one, which ends when"), "{shown}");
     for command in ["contract show two", "proposal show two", "review two"] {
-        let said = ada.run_line(command).expect_exit(0);
+        let said = ada.run_line(&format!("{command} --verbose")).expect_exit(0);
         assert!(said.contains(removal) && said.contains("no result review"), "{command}: {said}");
     }
     ada.approve("two").expect_exit(0);

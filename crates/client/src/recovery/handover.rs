@@ -12,16 +12,14 @@ impl Service {
     /// Returns the nodes that offer to take over the service. Their evidence has not been verified.
     ///
     /// # Errors
-    /// Fails if the request fails. An older service has no successors.
+    /// Fails if the request fails.
     pub async fn successors(&self) -> Result<Vec<WaitingSuccessor>> {
         Ok(self.listed_successors().await?.into_iter().map(|listed| listed.waiting).collect())
     }
 
     pub(super) async fn listed_successors(&self) -> Result<Vec<ListedSuccessor>> {
-        match self.connection().get("/node/handover").await {
-            Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
-            answer => Ok(answer?.json::<Successors>("the list of successors")?.successors),
-        }
+        let answer = self.connection().get("/node/handover").await?;
+        Ok(answer.json::<Successors>("the list of successors")?.successors)
     }
 
     /// Approves a successor. Once every voting member has done so, it receives the whole ledger.

@@ -115,20 +115,24 @@ impl Service {
 
     async fn apply_pin_policy(&self, policy: PinPolicy) -> Result<()> {
         let Some(stored) = &self.stored else { return Ok(()) };
-        self.check_version_once().await?;
         if policy == PinPolicy::Forget {
+            self.check_version_once().await?;
             // Discard the pinned receipt only after the service has responded, so that it still protects the next call
             // if the service is unreachable.
             self.network().await?;
             stored.profiles.rollback_file(&stored.name)?.record()?;
             return stored.pin.forget();
         }
-        match stored.pin.read()? {
-            Some(pin) => self.check_pin(&pin).await,
-            None if stored.known.witnesses.is_none() => Ok(()),
-            // Without a pinned receipt, still send a request to find out whether the service has a new identity.
-            None => self.network().await.map(drop),
-        }
+        let checking = async {
+            match stored.pin.read()? {
+                Some(pin) => self.check_pin(&pin).await,
+                None if stored.known.witnesses.is_none() => Ok(()),
+                // Without a pinned receipt, still send a request to find out whether the service has a new identity.
+                None => self.network().await.map(drop),
+            }
+        };
+        let (version, pin) = tokio::join!(self.check_version_once(), checking);
+        version.and(pin)
     }
 
     /// Pins the receipt for the highest transaction seen in any response. Call this after the last request.

@@ -105,7 +105,7 @@ pub(super) fn is_needless(answer: &Answer) -> bool {
     matches!(refusal_code(answer).as_deref(), Some(codes::SECRET_NOT_FOUND | codes::NOT_USER_DOCUMENT_APPROVER))
 }
 
-/// Returns `None` if the item does not exist or is hidden from the caller, or if an older service lacks the route.
+/// Returns `None` if the item does not exist or is hidden from the caller.
 fn if_known<T>(response: Result<T>) -> Result<Option<T>> {
     match response {
         Err(ClientError::Refused { status: 400 | 403..=405 | 414, .. } | ClientError::Id { .. }) => Ok(None),

@@ -79,9 +79,12 @@ async fn malformed_responses_are_reported(origin: Origin) {
     let mut short = agent_response(&origin.name("genoa"), ["VCEK", "ASK", "ARK"]);
     short["attestation_report"]["measurement"] = json!([1]);
     let quote = json!({"quote": "AA==", "cc_eventlog": null});
-    for (answer, expected) in [(short, "fields with the wrong sizes"), (quote, "missing field `attestation_report`")] {
+    for (answer, source, cause) in [
+        (short, "invalid evidence from the guest", "fields with the wrong sizes"),
+        (quote, "the TDX quote", "Not enough data"),
+    ] {
         let error = ask(&answer).await.0.unwrap_err().to_string();
-        assert!(error.contains("invalid evidence from the guest") && error.contains(expected), "{error}");
+        assert!(error.contains(source) && error.contains(cause), "{error}");
     }
 }
 test_each_origin!(async malformed_responses_are_reported);

@@ -60,6 +60,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     let said = stage.run(&["member", "keygen", "ada", "--key", &key])?;
     assert!(said.contains("not exported") && !said.contains(PIN), "{said}");
     stage.admit(&key).await?;
+    assert!(!stage.directory.join("ada_spare_privk.pem").exists(), "such a file could replace the token's key");
     stage.propose_and_vote().await?;
 
     // Renewing the member's certificate normally keeps the signing key. Renewing it with a spare key replaces the

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use suites::{Result, reserve_port, run};
+use suites::{Result, reserve_port, run, run_accepting};
 
 use super::service::Service;
 
@@ -32,7 +32,7 @@ async fn tls_and_proxy_failures_are_explained() -> Result<()> {
         let address = format!("127.0.0.1:{}", reserve_port()?);
         let mut server =
             openssl(format!("s_server -www -accept {address} -cert tls.crt -key tls.key {options}")).spawn()?;
-        let refused = run(&mut grant(&address));
+        let refused = run_accepting(&mut grant(&address));
         server.kill()?;
         server.wait()?;
         let said = refused?.stderr;
@@ -42,7 +42,7 @@ async fn tls_and_proxy_failures_are_explained() -> Result<()> {
     let proxy = format!("127.0.0.1:{}", reserve_port()?);
     let mut command = grant("vault.example");
     command.env("HTTPS_PROXY", format!("http://ada:hunter2@{proxy}")).env("NO_PROXY", "127.0.0.1");
-    let said = run(&mut command)?.stderr;
+    let said = run_accepting(&mut command)?.stderr;
     assert!(said.contains(&proxy) && said.contains("NO_PROXY") && !said.contains("hunter2"), "{said}");
     Ok(())
 }

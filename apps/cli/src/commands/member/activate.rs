@@ -36,9 +36,10 @@ const KEEP_DATA_KEYS_NOTE: &str = "note: keep your own copy of every data key. T
 /// verification that passed.
 ///
 /// A spare key can replace your signing key if it is lost or stolen (see `cgs member spare-key`). This
-/// command always creates one, with your signing key's passphrase. It asks for a folder, and in a script
-/// saves the key next to your signing key. With --spare, it creates the key in the current directory,
-/// and asks for a passphrase unless your signing key is in an unencrypted file.
+/// command creates one with your signing key's passphrase, unless that key is in a token or vault. It
+/// asks for a folder, and in a script saves the key next to your signing key. With --spare, it creates
+/// the key in the current directory, and asks for a passphrase unless your signing key is in an
+/// unencrypted file.
 ///
 ///   cgs service verify
 ///   cgs member activate
@@ -81,6 +82,9 @@ pub(crate) struct AcknowledgeArgs {
     #[command(flatten)]
     risks: StandingRisks,
 }
+
+const NO_SPARE_KEY_NOTE: &str = "note: you have no spare key, which can replace a lost signing key. To create one, run \
+     `cgs member spare-key`, with --key for a second token or vault";
 
 pub(crate) async fn acknowledge(args: &AcknowledgeArgs, context: &Context) -> Result {
     let args = MemberActivateArgs { spare: false, require_all_shares: false, confirming: args.clone() };
@@ -164,17 +168,14 @@ async fn create_first_spare_key(
     let key_file = key_file.as_deref();
     let place = if is_requested {
         spare::MemberSpareArgs::in_file(!key_file.is_some_and(is_unencrypted_key_file))
+    } else if key_file.is_some_and(|key| KeyReference::parse(key).is_some()) {
+        // Whoever had a file without a passphrase could replace the key in the token or vault.
+        context.note(context.complete(NO_SPARE_KEY_NOTE));
+        return Ok(None);
     } else {
         spare::MemberSpareArgs::beside(key_file).ask_for_folder(context)?
     };
-    let spare = spare::create_and_register(&place, None, session).await?;
-    if !is_requested && key_file.is_some_and(|key| KeyReference::parse(key).is_some()) {
-        context.note(format!(
-            "warning: {} has no passphrase, and whoever has the file can replace the key in your token or vault",
-            spare.file.display()
-        ));
-    }
-    Ok(Some(spare))
+    Ok(Some(spare::create_and_register(&place, None, session).await?))
 }
 
 /// Returns whether the key is in a file without a passphrase, so that anyone with the file can use it.

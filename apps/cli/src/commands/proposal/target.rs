@@ -143,7 +143,7 @@ async fn latest_for_contract(contract: &str, session: &Session) -> Result<Option
     let Ok(mut log) = session.log(&LogFilter::of_contract(contract)) else {
         return Ok(None);
     };
-    // Treat a failure to read the activity log as no match, because older service versions have no such log.
+    // Not every caller can read the activity log.
     let Ok(Some(entries)) = log.next().await else {
         return Ok(None);
     };

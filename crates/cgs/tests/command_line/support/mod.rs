@@ -147,7 +147,7 @@ impl TestUser {
         let mut accepted = Vec::new();
         loop {
             let output = CommandOutput::capture(&mut command);
-            let options = suggested_options(&output.err, &mut accepted);
+            let options = suggested_options(&format!("{}{}", output.out, output.err), &mut accepted);
             if self.is_wary || output.code == 0 || options.is_empty() {
                 return output;
             }
