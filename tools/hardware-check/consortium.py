@@ -201,8 +201,8 @@ class Consortium:
             return directory
 
         address = self._enrol(1, self._place(1, configure, is_ready)).address
-        self.operator.cgs("service recover --no-wait --url", address.url, codes=(NOT_YET,))
-        acceptance = self._acceptance() if self._platform.program_options() else []
+        acceptance = self._acceptance()
+        self.operator.cgs("service recover --no-wait --url", address.url, *acceptance, codes=(NOT_YET,))
         # The first round collects the votes, and the second the shares that had to wait for them.
         for codes in ((0, NOT_YET), (0,)):
             for member in self.members:

@@ -9,7 +9,8 @@ pub fn advice_for_error(error: &ClientError) -> Option<String> {
         ClientError::NotProven { .. } => {
             " If the members have agreed to different node software, for example in an upgrade or a recovery, run `cgs \
              login NAME --url URL` with the new --image, --expect-measurement or --expect-host-data. Your profile \
-             keeps its pinned receipt."
+             keeps its pinned receipt. To recover a service whose program was never attested, add --accept \
+             unattested-program."
         }
         ClientError::Unreachable { .. } => {
             " If its host used `cgs service create`, `cgs service start` starts it again."

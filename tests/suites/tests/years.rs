@@ -141,7 +141,7 @@ impl Years {
     fn clear_inboxes(&self) -> Result<Vec<String>> {
         let mut kinds = Vec::new();
         for name in MEMBERS {
-            while let Some(item) = self.run_json(&format!("--profile {name} inbox"))?.get(0).cloned() {
+            while let Some(item) = self.run_json(&format!("--profile {name} status"))?["inbox"].get(0).cloned() {
                 let commands = item["next"].as_array().into_iter().flatten().filter_map(Value::as_str);
                 for command in commands {
                     self.run_ok(command)?;
@@ -151,7 +151,7 @@ impl Years {
         }
         for name in MEMBERS {
             assert_eq!(
-                self.run_json(&format!("--profile {name} inbox"))?,
+                self.run_json(&format!("--profile {name} status"))?["inbox"],
                 Value::Array(Vec::new()),
                 "{name}, day {}",
                 self.day
@@ -222,7 +222,7 @@ fn d43_no_member_is_locked_out_over_two_years() -> Result<()> {
     let mut years = start_consortium(library, "years")?;
     let ids = years.ids()?;
     years.agree("first")?;
-    years.run_ok("--profile birch member spare-key --dir safe")?;
+    years.run_ok("--profile birch member spare-key --spare-key birch_spare_privk.pem --dir safe")?;
     assert_eq!(years.clear_inboxes()?, [""; 0]);
 
     // Each year, the inboxes list whatever expires within a month, with the command that renews it.

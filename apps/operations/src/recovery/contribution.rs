@@ -39,8 +39,7 @@ pub struct Contribution {
 /// Checks the recovered ledger, votes to open the service, submits the member's share and acknowledges the open
 /// service. Steps that are already done are skipped, so the call can be repeated.
 pub async fn contribute(request: ContributionRequest<'_>, profile: &ActiveProfile<'_>) -> Result<Contribution> {
-    let mut recovery = Recovery::connect(profile.clone(), request.url).await?;
-    recovery.recovering = recovery.recovering.accepting(request.accepted);
+    let recovery = Recovery::connect(profile.clone(), request.url, request.accepted).await?;
     let mut state = recovery.state().await?;
     if state.is_open() {
         approve_key(&recovery, profile).await?;

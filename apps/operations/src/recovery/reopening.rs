@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use client::{
     Action, Ballot, ClientError, PinPolicy, Proposal, Service, TxId,
+    custody::Risk,
     recovery::{Progress, Recovering, Shares, votes_to_reopen},
 };
 use crypto::Certificate;
@@ -52,8 +53,8 @@ pub struct RecoveryState {
 }
 
 impl<'a> Recovery<'a> {
-    /// Connects to the profile's service, at `url` if one is given.
-    pub async fn connect(profile: ActiveProfile<'a>, url: Option<&str>) -> Result<Self> {
+    /// Connects to the profile's service, at `url` if one is given. The `accepted` risks apply to this recovery only.
+    pub async fn connect(profile: ActiveProfile<'a>, url: Option<&str>, accepted: &[Risk]) -> Result<Self> {
         let recovering = match url {
             Some(url) => Recovering::connect_at(profile.profiles, &profile.name, url).await?,
             None => Recovering::connect(profile.profiles, &profile.name).await?,
@@ -66,7 +67,7 @@ impl<'a> Recovery<'a> {
             // Continue, so that the check of the pinned receipt reports the missing transactions.
             profile.reporter.note(format!("warning: {text}"));
         }
-        Ok(Self { recovering, profile })
+        Ok(Self { recovering: recovering.accepting(accepted), profile })
     }
 
     fn service(&self) -> &Service {

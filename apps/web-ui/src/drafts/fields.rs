@@ -455,7 +455,7 @@ mod tests {
     fn saving_an_unchanged_form_keeps_purpose_and_budgets() {
         for (purpose, budget) in [(Purpose::Jobs, "privacy of people"), (Purpose::Queries, "patients")] {
             let terms = json!({
-                "parties": ["ada"], "budgets": [{"name": budget, "most": 2000}],
+                "parties": ["ada"], "budgets": [{"name": budget, "most": 2000, "unit": "rho"}],
                 "results": {"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "ada", "idType": "member"}]},
             });
             let read = TermFields::from_draft("2.1", Some(&terms), Some(purpose));

@@ -99,7 +99,8 @@ pub(super) fn missing_copy(texts: &[ProposedText], copy: Option<&OwnCopy>) -> Op
 pub fn copy_obstacle(texts: &[ProposedText], copy: Option<&OwnCopy>) -> Option<String> {
     let is_stray = copy.is_some_and(|copy| !texts.iter().any(|text| copy.matches(text)));
     let stray = is_stray.then(|| "your copy matches nothing in this proposal".to_owned());
-    missing_copy(texts, copy).map(|file| file.describe_missing()).or(stray)
+    let lead = if is_stray { "your copy is different, and " } else { "" };
+    missing_copy(texts, copy).map(|file| format!("{lead}{}", file.describe_missing())).or(stray)
 }
 
 #[cfg(test)]

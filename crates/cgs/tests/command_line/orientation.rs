@@ -200,7 +200,12 @@ fn vote_lists_actions_omitted_from_summary() {
     founder.write("three.json", &json!({ "actions": actions }));
     founder.run_json("proposal create three.json");
     let voted = founder.approve("").expect_exit(0);
-    let listed: Vec<&str> = voted.lines().skip_while(|line| *line != "Actions:").skip(1).take_while(|line| line.starts_with("  - ")).collect();
+    let listed: Vec<&str> = voted
+        .lines()
+        .skip_while(|line| *line != "Actions:")
+        .skip(1)
+        .take_while(|line| line.starts_with("  - "))
+        .collect();
     assert!(listed.len() == 3 && listed[2].contains("recover"), "{voted}");
 }
 

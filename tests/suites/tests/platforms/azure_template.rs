@@ -92,9 +92,12 @@ fn template_founds_restarts_and_recovers_a_service_with_the_printed_host_data() 
         let _node = start(&host, "second")?;
         let mut propose = Command::new(cgs_binary());
         propose.args(["--profile-dir", "profiles", "service", "recover", "--no-wait", "--url", URL]);
-        let proposed = run(propose.current_dir(&host.directory))?;
+        // Without Microsoft's endorsement, the host data does not identify the program.
+        let refused = run(propose.current_dir(&host.directory))?;
+        assert!(refused.code == 13 && refused.stderr.contains("--accept unattested-program"), "{refused:?}");
+        let proposed = run(propose.args(["--accept", "unattested-program"]))?;
         assert_eq!(proposed.code, 6, "{}", proposed.stderr);
-        cgs(&host, "member recover")?;
+        cgs(&host, "member recover --accept unattested-program")?;
         cgs(&host, "service verify").map(drop)
     })
 }

@@ -22,8 +22,8 @@ use crate::{context::Context, support::gate::StandingRisks};
 /// If the service key was bound to its program, the new key must be bound to a program that your
 /// profile trusts, even with --accept-rollback. The command then signs the new key, and otherwise exits
 /// with code 13. Clients follow the recovery once a majority of the voting members have signed. The
-/// command also exits with code 12 unless all the service's keys were bound to programs that your profile
-/// trusts, or you have accepted that risk.
+/// command also exits with code 12 unless all the service's keys were bound to programs that your
+/// profile trusts, or you have accepted that risk.
 ///
 /// If these checks pass, the command shows the last recovered transaction, votes to open the service if
 /// the vote is still pending, and then decrypts and submits your share. Neither the share nor its key

@@ -164,6 +164,9 @@ impl Decision {
             None if !self.can_be_rejected() => None,
             None => {
                 let answer = confirmation::ask_line("Your decision [reject/LATER]:")?;
+                if answer.as_ref().is_some_and(|answer| answer.eq_ignore_ascii_case("approve")) {
+                    context.remark("nothing was signed, because you cannot approve this yet");
+                }
                 answer.filter(|answer| answer.eq_ignore_ascii_case("reject")).map(|_| false)
             }
         };

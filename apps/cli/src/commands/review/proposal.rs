@@ -1,6 +1,6 @@
 //! The review of a proposal, such as a new member, a contract or a policy.
 
-use toolkit::error::Result;
+use toolkit::{error::Result, output::short};
 use workflows::decisions::Subject;
 
 use super::Item;
@@ -36,7 +36,8 @@ pub(super) async fn show(proposal: &LoadedProposal, session: &Session, context: 
         review::record_proposal(&decision.details.actions, session, context)?;
     }
     let Some(why) = decision.obstacle() else { return Ok(true) };
-    let advice = if decision.needs_copy { ". Pass it with --copy FILE" } else { "" };
+    let command = context.command(&format!("review {} --copy FILE", short(&decision.details.proposal.id)));
+    let advice = if decision.needs_copy { format!(". To compare it, run: {command}") } else { String::new() };
     context
         .note(format!("error: you cannot approve this proposal, because {}{advice}", toolkit::output::one_line(&why)));
     Ok(false)

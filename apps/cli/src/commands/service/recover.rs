@@ -14,7 +14,7 @@ use toolkit::{
     output::Table,
 };
 
-use crate::{commands::ledger::ExpectedService, context::Context};
+use crate::{commands::ledger::ExpectedService, context::Context, support::gate::StandingRisks};
 
 /// Recover a service after its machines are lost or a node cannot unseal its keys
 ///
@@ -65,6 +65,8 @@ pub(crate) struct ServiceRecoverArgs {
     /// Exit with code 6 instead of waiting for the service to open
     #[arg(long)]
     no_wait: bool,
+    #[command(flatten)]
+    risks: StandingRisks,
 }
 
 pub(super) async fn run(args: &ServiceRecoverArgs, context: &Context) -> Result {
@@ -97,7 +99,7 @@ async fn with_node(args: &ServiceRecoverArgs, found: &NodeSetup, context: &Conte
 /// Proposes opening the recovered service, and waits until it is open.
 async fn open(args: &ServiceRecoverArgs, url: Option<&str>, context: &Context) -> Result {
     let profile = context.active_profile()?;
-    let state = Recovery::connect(profile.clone(), url).await?.reopen(!args.no_wait).await?;
+    let state = Recovery::connect(profile.clone(), url, &args.risks.accept).await?.reopen(!args.no_wait).await?;
     context.show(&state.value(), || {
         let next = if state.is_open() { format!("\nnext: {}", context.command("service info")) } else { String::new() };
         state.text(&profile) + &next

@@ -84,6 +84,9 @@ fn install_libraries() -> Result<()> {
         let service = Founded::open("continuity-libraries", &RecoveryKey::generate()?).await?;
         let profiles = service.directory.join("profiles");
         service.node.log_in(&profiles, "founder", service.consortium.first(), &[])?.expect_success("cgs login")?;
+        let mut verify = Command::new(cgs_binary());
+        verify.arg("--profile-dir").arg(&profiles).args(["service", "verify", "--accept", "virtual-platform"]);
+        run(&mut verify)?.expect_success("cgs service verify")?;
         Workloads::start(&service.directory, profiles, &service.consortium.first().id).map(drop)
     })
 }
