@@ -115,7 +115,9 @@ fn write_table(
     let mut outcomes = Vec::new();
     let mut report = ConversionReport::new(table);
     while let Some(row) = file.next_row()? {
-        if let Some(encoding) = row.chosen_encoding.filter(|_| table.encoding.is_none()) {
+        if table.encoding.is_some() {
+            converted.encoding = converted.encoding.or(row.chosen_encoding);
+        } else if let Some(encoding) = row.chosen_encoding {
             undescribed_encoding = Some(FileNote::UndescribedEncoding { encoding });
             let person = fields.first().and_then(|(at, _)| row.field(*at));
             if is_encoding_guessed && person.is_some_and(|person| !person.is_ascii()) {

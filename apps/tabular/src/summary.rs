@@ -27,6 +27,8 @@ pub struct ConversionSummary {
     pub columns: Vec<ColumnSummary>,
     /// Warnings for the data owner about the written rows.
     pub warnings: Vec<TableWarning>,
+    /// The name of the description's encoding, if any rows were read in it and it is not UTF-8.
+    pub(crate) encoding: Option<&'static str>,
     /// The CRC-32 of the output.
     pub(crate) checksum: u32,
 }
@@ -67,11 +69,13 @@ impl ConversionSummary {
         self.rows + self.without_person + self.repeated
     }
 
-    /// Summarises the rows and people in one sentence.
+    /// Summarises the rows and people, and names the encoding if the description decided it.
     pub fn overview(&self) -> String {
         let about = if self.is_people_estimated { "about " } else { "" };
+        let encoding = self.encoding.map(|name| format!(" Text without a byte order mark is read as {name}."));
+        let encoding = encoding.unwrap_or_default();
         format!(
-            "{} read and {} dropped, which leaves {} for {about}{}.",
+            "{} read and {} dropped, which leaves {} for {about}{}.{encoding}",
             pluralise(self.rows_read(), "row", "rows"),
             self.rows_read() - self.rows,
             pluralise(self.rows, "row", "rows"),

@@ -34,9 +34,10 @@ pub(crate) const MAX_FILE_BYTES: u64 = 256 << 20;
 pub(crate) const MAX_UPLOAD_BYTES: usize = 16 << 30;
 
 /// The encodings that the forms offer, with their labels.
-pub(crate) const ENCODINGS: [(&str, &str); 12] = [
+pub(crate) const ENCODINGS: [(&str, &str); 13] = [
     ("utf-8", "Unicode (UTF-8)"),
     ("utf-16le", "Unicode (UTF-16LE)"),
+    ("utf-16be", "Unicode (UTF-16BE)"),
     ("windows-1252", "Western European (Windows-1252)"),
     ("windows-1250", "Central European (Windows-1250)"),
     ("windows-1251", "Cyrillic (Windows-1251)"),

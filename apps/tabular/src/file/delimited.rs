@@ -103,6 +103,8 @@ impl<'a> DelimitedText<'a> {
         if nuls > 0 && (nuls * 20 > beginning.len() || std::str::from_utf8(&beginning).is_err()) {
             return Err(match beginning.as_slice() {
                 // This is how UTF-16 without a byte order mark starts, so the owner needs to hear of `--encoding`.
+                [1..=0x7f, 0, ..] if encoding.is_ascii_compatible() => FileError::UnmarkedUtf16("utf-16le"),
+                [0, 1..=0x7f, ..] if encoding.is_ascii_compatible() => FileError::UnmarkedUtf16("utf-16be"),
                 [1..=0x7f, 0, ..] | [0, 1..=0x7f, ..] => FileError::Undecodable { line: 1, encoding: encoding.name() },
                 _ => FileError::NotText(NotText::Binary),
             });

@@ -82,6 +82,12 @@ pub enum FileError {
         /// The name of that encoding.
         encoding: &'static str,
     },
+    /// A text file is UTF-16 without a byte order mark, but is read in another encoding. Holds the name to specify.
+    #[error(
+        "the file seems to be UTF-16 without a byte order mark. Save the file as UTF-8 (in Excel, choose \"CSV \
+         UTF-8\"), or specify {0} with --encoding"
+    )]
+    UnmarkedUtf16(&'static str),
     /// A text file is UTF-8, but is read in another encoding. Holds the name of that encoding.
     #[error(
         "the file seems to be UTF-8, but the table's encoding is {0}. Save the file with a byte order mark (in Excel, \

@@ -246,7 +246,7 @@ impl<'a> FileReader<'a> {
     }
 
     /// Returns the name of a text file's encoding, unless it is UTF-8 or from a byte order mark.
-    pub(super) fn chosen_encoding(&self) -> Option<&'static str> {
+    pub(crate) fn chosen_encoding(&self) -> Option<&'static str> {
         match &self.rows {
             RowSource::Text(records) => records.chosen_encoding(),
             RowSource::Typed(..) => None,

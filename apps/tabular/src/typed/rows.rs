@@ -61,7 +61,7 @@ pub(super) fn inspect(listing: &Listing, options: &Options, progress: Progress<'
             (findings, notes) = read_parts(listing, options, &settings, &mut |_| progress(0))?;
         }
     }
-    findings.normalisations = notes.into_normalisations(&settings);
+    findings.normalisations = notes.into_normalisations();
     if findings.is_header_uncertain {
         let text = "The first row is taken as the column names, but nothing shows that it is not data, so check \
                         the names and confirm or replace them with --header.";

@@ -384,7 +384,6 @@ fn other_encodings_are_refused_unless_chosen() {
     let late = [&b"email,city\n"[..], &b"ann@ada.example,\n".repeat(20_000), b"\"b\nb\xc3\",\xa9\n"].concat();
     assert_eq!(refused_line(&table, &late), Some(20_003));
     let utf16: Vec<u8> = "email,city\nann@ada.example,Łódź\n".encode_utf16().flat_map(u16::to_be_bytes).collect();
-    assert_eq!(refused_line(&table, &utf16), Some(1));
     let chosen = |encoding: &str| Table { encoding: Some(encoding.into()), ..table.clone() };
     assert_eq!(converted(&chosen("utf-16be"), &utf16).unwrap(), "email\tcity\nann@ada.example\tŁódź\n");
     assert_eq!(refused_line(&chosen("shift_jis"), &file), Some(2));
@@ -408,6 +407,31 @@ fn other_encodings_are_refused_unless_chosen() {
     }
     table.encoding = Some("polish".into());
     assert_eq!(table.check().unwrap_err().field, "table.encoding");
+}
+
+#[test]
+fn utf16_without_a_mark_is_refused_with_the_encoding_that_reads_it() {
+    let table = described("id", "id", &json!({ "city": { "type": "text", "choices": ["Köln"] } }));
+    let chosen = |encoding: Option<&str>| Table { encoding: encoding.map(str::to_owned), ..table.clone() };
+    let units = || "id,city\nann,Köln\n".encode_utf16();
+    let little: Vec<u8> = units().flat_map(u16::to_le_bytes).collect();
+    let big: Vec<u8> = units().flat_map(u16::to_be_bytes).collect();
+    for (file, cure) in [(little, "utf-16le"), (big, "utf-16be")] {
+        for encoding in [None, Some("windows-1252")] {
+            let why = convert(&chosen(encoding), file.as_slice(), Vec::new()).unwrap_err().to_string();
+            assert!(why.contains(&format!("specify {cure} with --encoding")), "{why}");
+        }
+        assert_eq!(convert(&chosen(Some(cure)), file.as_slice(), Vec::new()).unwrap().rows, 1);
+    }
+}
+
+#[test]
+fn report_names_the_described_encoding_only_if_it_was_used() {
+    let mut table = described("id", "id", &json!({ "city": { "type": "text", "choices": ["Köln"] } }));
+    table.encoding = Some("windows-1252".into());
+    let overview = |file: &[u8]| convert(&table, file, Vec::new()).unwrap().overview();
+    assert!(overview(b"id,city\nann,K\xf6ln\n").ends_with("is read as windows-1252."));
+    assert!(overview("\u{feff}id,city\nann,Köln\n".as_bytes()).ends_with("for 1 person."));
 }
 
 #[test]

@@ -255,6 +255,9 @@ fn files_are_read_as_people_save_them() {
     let western = Options { encoding: Some("windows-1252".into()), ..Options::default() };
     let chosen = plan(&upload(latin), &western).unwrap();
     assert_eq!((&*content(&chosen), counts(&chosen)), (expected, vec![(Code::Encoding, 1)]));
+    // A byte order mark overrides the table's encoding, which the report then must not name.
+    let marked = plan(&upload(format!("\u{feff}{plain}")), &after(&chosen, "")).unwrap();
+    assert_eq!((&*content(&marked), counts(&marked)), (expected, vec![]));
     let text = |text: &str| text.as_bytes().to_vec();
     for (file, reported) in [
         (text(plain), vec![]),

@@ -9,7 +9,6 @@ use crate::{
         Options,
         error::ImportError,
         report::{NormalisationKind as Code, Normalisations},
-        schema::Schema,
     },
     wording::format_names,
 };
@@ -36,19 +35,20 @@ pub(super) struct FileNotes {
     counts: IndexMap<(Code, &'static str, String), (u64, String)>,
     pub(super) has_escapes: bool,
     pub(super) has_doubtful_backslashes: bool,
-    files: u64,
 }
 
 impl FileNotes {
     /// Adds the notes about a part. `dropped` holds the number of rows that the owner has left out, and the line of the
     /// first.
     pub(super) fn add(&mut self, rows: &FileReader<'_>, dropped: Option<(u64, u64)>, part: Option<&str>) {
-        self.files += 1;
         let mut add = |code, count: u64, noun, rest: &str, line: Option<u64>| {
             let part = part.map(|part| format!(" of {part:?}")).unwrap_or_default();
             let place = line.map(|line| format!(" (first on line {line}{part})")).unwrap_or_default();
             self.counts.entry((code, noun, rest.to_owned())).or_insert((0, place)).0 += count;
         };
+        if let Some(encoding) = rows.chosen_encoding() {
+            add(Code::Encoding, 1, "file", &format!("read with the encoding {encoding:?}"), None);
+        }
         if let Some((rows, line)) = dropped {
             add(Code::DroppedRows, rows, "row", "left out by drop-totals, drop-subtotals or drop-empty", Some(line));
         }
@@ -109,16 +109,8 @@ impl FileNotes {
         }
     }
 
-    pub(super) fn into_normalisations(self, settings: &Schema) -> Normalisations {
+    pub(super) fn into_normalisations(self) -> Normalisations {
         let mut normalisations = Normalisations::default();
-        if let Some(encoding) = &settings.encoding {
-            normalisations.count(
-                Code::Encoding,
-                self.files,
-                "file",
-                format_args!("read with the encoding {encoding:?}"),
-            );
-        }
         for ((code, noun, rest), (count, place)) in self.counts {
             normalisations.count(code, count, noun, format_args!("{rest}{place}"));
         }

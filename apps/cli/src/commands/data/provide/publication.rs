@@ -43,10 +43,24 @@ fn describe(table: &Table, published: Option<&Table>) -> String {
         Rows::Several(_) => format!("up to {} rows", table.row_limit()),
     };
     let heading = match published {
-        Some(_) => "changes to the description:".to_owned(),
+        Some(published) => format!("changes to the description:{}", setting_lines(table, published)),
         None => format!("description: {rows} for each person, identified by {:?}", table.person.header()),
     };
     heading + &column_lines(table, published)
+}
+
+/// Lists the settings of the whole table that differ from the `published` ones.
+fn setting_lines(table: &Table, published: &Table) -> String {
+    let settings = |table: &Table| {
+        [
+            ("encoding", table.encoding.clone()),
+            ("sheet", table.sheet.as_ref().map(|sheet| format!("{sheet:?}"))),
+            ("row limit", Some(table.row_limit().to_string())),
+        ]
+        .map(|(name, value)| (name, value.unwrap_or_else(|| "unspecified".to_owned())))
+    };
+    let changed = settings(published).into_iter().zip(settings(table)).filter(|(old, new)| old != new);
+    changed.map(|((name, old), (_, new))| format!("\n  {name}: {old} → {new}")).collect::<Vec<_>>().concat()
 }
 
 pub(super) fn column_lines(table: &Table, published: Option<&Table>) -> String {
@@ -58,4 +72,23 @@ pub(super) fn column_lines(table: &Table, published: Option<&Table>) -> String {
         Column::Integer { least, most, .. } => format!("\n  {name}: {least} to {most}"),
     };
     table.columns.iter().filter(is_changed).map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn changed_encoding_is_listed() {
+        let document = json!({"table": {
+            "data": "ada/t", "budget": "privacy", "person": {"column": "email", "kind": "email"}, "rows": "one",
+            "encoding": "windows-1252", "columns": {"city": {"type": "text", "choices": ["Bonn"]}},
+        }});
+        let published = Table::from_document(&document).unwrap();
+        let table = Table { encoding: Some("utf-16le".into()), ..published.clone() };
+        let expected = "changes to the description:\n  encoding: windows-1252 → utf-16le";
+        assert_eq!(describe(&table, Some(&published)), expected);
+    }
 }
