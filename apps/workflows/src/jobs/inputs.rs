@@ -134,11 +134,16 @@ impl<'a> Grants<'a> {
 
     /// Returns the shortest name that [`Self::find`] resolves to this grant.
     pub(super) fn name_of(&self, grant: &GrantedInput) -> InputName {
-        let owner = self.members.iter().find(|member| member.id == grant.owner);
+        InputName { owner: self.owner_name(&grant.owner), data: grant.data.clone() }
+    }
+
+    /// Returns a member's name, or its ID if the name is missing or ambiguous.
+    pub(super) fn owner_name(&self, id: &str) -> String {
+        let owner = self.members.iter().find(|member| member.id == id);
         let is_other_id = |name: &str| self.members.iter().any(|member| member.id == name);
         let is_unique = |name: &&str| self.ids_named(name).len() == 1 && !is_other_id(name);
         let name = owner.and_then(Member::name).filter(is_unique);
-        InputName { owner: name.unwrap_or(&grant.owner).to_owned(), data: grant.data.clone() }
+        name.unwrap_or(id).to_owned()
     }
 
     fn ids_named(&self, name: &str) -> Vec<&str> {

@@ -106,7 +106,7 @@ impl JobVersion {
 
 /// Explains why a stored job cannot run, if its SQL names a raw input as a view.
 pub(super) fn missing_view_note(definition: &JobDefinition) -> Option<String> {
-    let why = Script::of_definition(definition).check_views(&definition.job.inputs).err()?;
+    let why = Script::of_definition(definition).check_views(&definition.job.inputs, |_| "OWNER".to_owned()).err()?;
     Some(format!("The job cannot run, because {why}. Then propose the job again."))
 }
 

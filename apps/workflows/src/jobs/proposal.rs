@@ -198,7 +198,7 @@ impl NewJob {
             )));
         }
         let inputs = pin_inputs(options, grants)?;
-        script.check_views(&inputs).map_err(|why| invalid_job(&why))?;
+        script.check_views(&inputs, |id| grants.owner_name(id)).map_err(|why| invalid_job(&why))?;
         let mut job = Job {
             environment: Some(environment),
             workers: options.engine.workers(),

@@ -56,14 +56,19 @@ impl Script {
         sql_references(&tokens(&text, self.kind).filter(is_code).collect::<Vec<_>>())
     }
 
-    /// Checks that SQL names no raw input as a view, which only an imported table has (D227).
-    pub(super) fn check_views(&self, inputs: &BTreeMap<String, JobInput>) -> Result<(), String> {
+    /// Checks that SQL names no raw input as a view, which only an imported table has (D227). `owner_name` returns
+    /// what an author writes for a member ID.
+    pub(super) fn check_views(
+        &self,
+        inputs: &BTreeMap<String, JobInput>,
+        owner_name: impl Fn(&str) -> String,
+    ) -> Result<(), String> {
         if !self.kind.is_sql() {
             return Ok(());
         }
         let references = self.input_references();
         let raw = inputs.iter().find(|(name, input)| !is_imported(&input.format) && references.contains(*name));
-        let Some((name, JobInput { format, .. })) = raw else {
+        let Some((name, JobInput { owner, data, format, .. })) = raw else {
             return Ok(());
         };
         let files = match format.rsplit('.').next() {
@@ -77,7 +82,8 @@ impl Script {
         };
         Err(format!(
             "the script reads {name} as a view, but that input is a raw file. Have its owner import it with `cgs data \
-             provide --table`, or {alternative}"
+             provide --table`, or {alternative} and pass --input {}/{data}",
+            owner_name(owner)
         ))
     }
 }
@@ -191,10 +197,12 @@ mod tests {
             (Python, "cgs_job.inputs['claims']", "csv", None),
         ] {
             let inputs = serde_json::json!({"claims": {"owner": "a", "data": "c", "format": format, "version": ""}});
-            let checked = Script::new(kind, text).unwrap().check_views(&serde_json::from_value(inputs).unwrap());
+            let inputs = serde_json::from_value(inputs).unwrap();
+            let checked = Script::new(kind, text).unwrap().check_views(&inputs, str::to_uppercase);
             match cure {
                 Some(cure) => {
-                    assert!(checked.is_err_and(|why| why.contains(cure) && why.contains("--table")), "{text}")
+                    let why = checked.unwrap_err();
+                    assert!(why.contains(cure) && why.contains("--table") && why.ends_with("--input A/c"), "{why}");
                 }
                 None => assert_eq!(checked, Ok(()), "{text}"),
             }
