@@ -188,7 +188,7 @@ impl From<ListedState> for ContractState {
 ///       --reviewer ada --recipient birch
 ///   cgs contract create trial --file trial.json --party ada --party birch --until 2027-06-30 \
 ///       --reviewer ada --recipient birch --limit "secret data-key: 20" --limit "tokens: 1 an hour" \
-///       --budget "privacy of vitals-2025: 8; warning at 80%; only approved analyses"
+///       --budget "privacy of people: rho 1; warning at 80%; only approved analyses"
 ///
 /// To change an accepted contract, see `cgs contract amend`. With --replaces, the draft copies every
 /// term that you do not specify.

@@ -176,8 +176,8 @@ fn read_file(
     }
     let label = label.as_ref().ok_or_else(|| {
         usage!(
-            "{place} has no version label, because it was encrypted by another tool or an older version of cgs. \
-             Use --only to grant just this file"
+            "{place} has no version label, so its later versions cannot be recognised. Use \
+             --only to grant just this file"
         )
     })?;
     let name = if label.is_of(name) { name } else { &label.name };

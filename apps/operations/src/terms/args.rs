@@ -113,8 +113,8 @@ pub struct ExpiryAndLimitArgs {
     /// Limit the number of key releases, such as "secret data-key: 20" or "tokens: 1 an hour"; can be repeated
     #[arg(long = "limit", value_name = "LIMIT")]
     limits: Vec<String>,
-    /// Budget that workloads can spend, such as "privacy of vitals-2025: 8; warning at 80%"; can be repeated. For
-    /// queries, specify the unit rho, as in "privacy of people: rho 1"
+    /// Budget that workloads can spend, such as "privacy of people: rho 1; warning at 80%"; can be repeated. Queries
+    /// need the unit rho, and other workloads can omit it
     #[arg(long = "budget", value_name = "BUDGET")]
     budgets: Vec<String>,
 }

@@ -48,7 +48,7 @@ pub fn parse_budget(text: &str, people: &MemberDirectory) -> Result<Budget> {
     let wrong = || {
         argument!(
             "invalid budget {text:?}: expected a name and an amount with at most nine decimal places, such as \
-             \"privacy of vitals-2025: 8\" or \"privacy of people: rho 1\". You can add \"warning at 80%\", \
+             \"privacy of people: rho 1\". You can add \"warning at 80%\", \
              \"protects ada and birch\" or \"only approved analyses\", separated by semicolons"
         )
     };

@@ -1,7 +1,10 @@
 //! The option `--for`, and the terms that each purpose needs.
 
 use client::Names;
-use protocol::{JsonFields as _, terms::key};
+use protocol::{
+    JsonFields as _,
+    terms::{Terms, key},
+};
 use serde_json::{Value, json};
 use toolkit::error::{Result, argument};
 use workflows::{
@@ -65,11 +68,15 @@ pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>) -> Result<Opt
             "a contract for {purpose} must say who approves results and who receives them. Add --party, --reviewer \
              and --recipient, or pass --for none if the contract is not for {purpose}"
         )),
-        Err(MissingTerm::Unit) => Err(argument!(
-            "queries charge rho, so a contract for queries needs a budget in that unit, and \"privacy of people\" must \
-             have it, as in --budget \"privacy of people: rho 1\". To move a replaced contract's budget to rho, keep \
-             its name"
-        )),
+        Err(MissingTerm::Unit) => {
+            let is_replacement = terms.iter().any(|terms| Terms::from_json_lossy(terms).replaces.is_some());
+            let advice =
+                if is_replacement { ". To move a replaced contract's budget to rho, keep its name" } else { "" };
+            Err(argument!(
+                "queries charge rho, so a contract for queries needs a budget in that unit, and \"privacy of people\" \
+                 must have it, as in --budget \"privacy of people: rho 1\"{advice}"
+            ))
+        }
         Err(MissingTerm::Budget) => {
             let budget = default_budget::with_total(default_budget::TOTAL);
             let (Some(Value::Object(terms)), Some(budget)) = (terms, budget) else {
@@ -84,5 +91,23 @@ pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>) -> Result<Opt
                 budget_option(&budget, &Names::default())
             )))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_replacement_is_told_to_keep_the_name_of_its_budget() {
+        let refusal =
+            |terms: &Value| complete_terms(Purpose::Queries, &mut Some(terms.clone())).unwrap_err().to_string();
+        let mut terms = json!({
+            "results": {"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "ada", "idType": "member"}]},
+            "budgets": [{"name": "people", "most": 1000}],
+        });
+        assert!(refusal(&terms).contains("rho 1") && !refusal(&terms).contains("keep its name"));
+        terms["replaces"] = json!("study");
+        assert!(refusal(&terms).contains("keep its name"));
     }
 }
