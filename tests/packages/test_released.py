@@ -57,7 +57,6 @@ def test_a_program_for_an_earlier_release_runs_unchanged(installed: tools.Instal
     (tmp_path / "folder/a").write_text("a")
     brought = ["--data", "ada/patients=patients.csv", "--data", "ada/folder=folder", "--secret", "ada/password=hunter2"]
     with tools.trial([*brought, "--budget", "privacy: 2"], tmp_path) as trial:
-        data = Path(trial.settings["CGS_DATA_DIR"])
-        [encrypted] = data.rglob("patients.*age")
+        [encrypted] = Path(trial.about["data"]).rglob("patients.*age")
         (encrypted.parent / "patients.age").write_bytes(encrypted.read_bytes())
         assert tools.run([installed.python, "-c", PROGRAM], tmp_path, trial.settings) == "done\n"

@@ -268,7 +268,7 @@ fn abbreviate_subject(subject: &str) -> String {
     shorten(subject, MAX_SUBJECT_CHARS)
 }
 
-// Fallback inbox, built by the client when the service is not open yet or is too old to provide one.
+// Fallback inbox, built by the client when the service is not open yet.
 
 impl Service {
     /// Builds the caller's inbox on the client. For an active voting member, it lists the open proposals that the

@@ -278,7 +278,8 @@ async fn create_profile(
     let may_be_unchecked = is_new && member.is_some();
     let confirmation =
         async { Ok::<_, ClientError>(may_be_unchecked && service.awaits_recovery_confirmation().await?) };
-    let (answer, awaits_confirmation, members) = tokio::join!(service.network(), confirmation, service.members());
+    let (answer, awaits_confirmation, members, is_supported) =
+        tokio::join!(service.network(), confirmation, service.members(), service.check_version());
     let answer = match answer {
         Err(error) if is_unusable(&error) => return Err(refused(error)),
         answer => answer,
@@ -289,6 +290,10 @@ async fn create_profile(
     // A new profile has seen nothing, so it cannot confirm that a recovery lost nothing (D88).
     let is_unchecked = answer.is_ok() && awaits_confirmation?;
     profiles.save(&args.name, &profile)?;
+    // Otherwise, the next command repeats the check and reports its outcome.
+    if matches!(is_supported, Ok(true)) {
+        service.remember_version_check(profiles, &args.name)?;
+    }
     if is_unchecked {
         profiles.record_unchecked_recovery(&args.name)?;
     }

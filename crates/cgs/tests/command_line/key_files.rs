@@ -91,11 +91,12 @@ fn key_vault_exports_work_as_member_credentials() {
     let added = with_passphrase(&founder, &format!("member add vault --cert {vault} --vote --accept sole-decryptor"));
     assert!(added.status.success(), "{added:?}");
     let member = TestUser::new(&founder.directory, "vault");
+    // Activation saves the spare key beside this file.
+    fs::copy(sample("aes.key.pem"), founder.directory.join("aes.key.pem")).unwrap();
     let log_in = format!(
-        "login vault --url {} --service-cert node/service_cert.pem --member-cert {} --member-key {}",
+        "login vault --url {} --service-cert node/service_cert.pem --member-cert {} --member-key aes.key.pem",
         node.url,
-        sample("member.cer"),
-        sample("aes.key.pem")
+        sample("member.cer")
     );
     for line in [log_in.as_str(), "member activate"] {
         if line == "member activate" {

@@ -88,7 +88,7 @@ impl Service {
                 ending.extend(self.custody_items(custody, &members));
                 entries.await?
             }
-            // Build the inbox on the client if the service is not open yet, or is too old to provide one.
+            // Build the inbox on the client if the service is not open yet.
             Err(ClientError::Refused { status: 404 | 405, .. }) => self.fallback_inbox_items(&members?).await?,
             Err(ClientError::Refused { status: 403, .. }) if self.connection().identity().is_err() => {
                 self.open_invitations().await?

@@ -6,7 +6,7 @@
 use protocol::codes;
 use serde::Deserialize;
 
-use crate::{Body, ClientError, Result, Service, witnesses::key_id};
+use crate::{Body, ClientError, Profiles, Result, Service, witnesses::key_id};
 
 /// The major and minor version of the oldest release whose nodes are supported.
 const OLDEST_RELEASE: (u64, u64) = (0, 4);
@@ -50,6 +50,16 @@ impl Service {
         })
     }
 
+    /// Records in a profile that [`Self::check_version`] has passed for the whole service.
+    ///
+    /// # Errors
+    /// Fails if the service certificate has no usable key.
+    pub fn remember_version_check(&self, profiles: &Profiles, name: &str) -> Result<()> {
+        // A profile that cannot be written only repeats the check.
+        let _ = profiles.remember(name, CHECKED_FILE, &key_id(self.connection().service())?);
+        Ok(())
+    }
+
     /// Runs [`Self::check_version`] until it has passed for the whole service, so that later commands send nothing.
     pub(super) async fn check_version_once(&self) -> Result<()> {
         let Some((profiles, name)) = self.profile() else { return Ok(()) };
@@ -59,11 +69,7 @@ impl Service {
         }
         // The future is boxed because it is rarely needed, and every command would otherwise embed it.
         match Box::pin(self.check_version()).await {
-            Ok(true) => {
-                // A profile that cannot be written only repeats the check.
-                let _ = profiles.remember(name, CHECKED_FILE, &key);
-                Ok(())
-            }
+            Ok(true) => self.remember_version_check(profiles, name),
             Err(why) if why.code() == Some(codes::UPGRADE_INCOMPLETE) => Err(why),
             // The caller's own requests report a service that is unreachable, or follow one that has been recovered.
             _ => Ok(()),
