@@ -114,6 +114,7 @@ function movesToRho(previous, unit) {
 }
 
 // Charges that add up to epsilon satisfy zCDP with the smaller of epsilon and epsilon² / 2, rounded up.
+/** @param {bigint} epsilon */
 function asRho(epsilon) {
   const two = 2000n * THOUSANDTH;
   const half = (epsilon * epsilon + two - 1n) / two;

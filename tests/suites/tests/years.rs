@@ -146,7 +146,11 @@ impl Years {
                 for command in commands {
                     self.run_ok(command)?;
                 }
+                if item["kind"] == "proposal" {
+                    self.approve(name, item["id"].as_str().unwrap_or_default())?;
+                }
                 kinds.push(item["kind"].as_str().unwrap_or_default().to_owned());
+                assert!(kinds.len() < 20, "{name} cannot clear {item}");
             }
         }
         for name in MEMBERS {

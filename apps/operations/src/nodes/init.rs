@@ -40,7 +40,7 @@ pub struct NewNode<'a> {
 /// The rules with which a new service starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServiceKind {
-    /// A service with every protection (D232).
+    /// A service with every protection (D230).
     Standard,
     /// A service for Microsoft's own containers, which read its governance anonymously and cannot confirm a restart.
     AzureContainers,

@@ -18,7 +18,7 @@ pub fn configuration(address: &str) -> Value {
     with_founder(published_at(address, address), DEFAULT_FOUNDER)
 }
 
-/// Sets `command.start.strict`, which gives a new service every protection (D232).
+/// Sets `command.start.strict`, which gives a new service every protection (D230).
 pub fn make_strict(configuration: &mut Value) {
     extend(configuration, "/command/start", json!({ "strict": true, "members_only_governance": true }));
 }

@@ -182,10 +182,7 @@ fn d180_member_proposes_the_whole_policy_that_it_has_read() {
     study.agree("policy replace study --file weaker.json");
     let [first, second] = ["ab", "cd"].map(|byte| policy("study", &byte.repeat(32)));
 
-    let bare = propose_addition(
-        founder,
-        &json!({"x-ms-sevsnpvm-hostdata": "ab".repeat(32), "x-ms-sevsnpvm-is-debuggable": false}),
-    );
+    let bare = propose_addition(founder, &json!({"x-ms-sevsnpvm-hostdata": "ab".repeat(32)}));
     let shown = birch.run_line(&format!("proposal show {bare}")).expect_exit(0);
     assert!(shown.contains("would withhold your deposits (key)"), "{shown}");
     founder.run_line(&format!("proposal withdraw {bare}")).expect_exit(0);

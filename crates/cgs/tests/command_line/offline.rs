@@ -140,7 +140,7 @@ fn init_node(options: &str) -> (serde_json::Value, String) {
 }
 
 #[test]
-fn d232_new_service_has_every_protection_unless_it_is_for_azure_containers() {
+fn d230_new_service_has_every_protection_unless_it_is_for_azure_containers() {
     let (config, said) = init_node("");
     let start = &config["command"]["start"];
     assert!(start["strict"] == true && start["members_only_governance"] == true && start["resume"].is_null());
@@ -156,7 +156,7 @@ fn d232_new_service_has_every_protection_unless_it_is_for_azure_containers() {
 }
 
 #[test]
-fn d232_node_that_other_machines_can_reach_requires_a_tee_unless_the_risk_is_accepted() {
+fn d230_node_that_other_machines_can_reach_requires_a_tee_unless_the_risk_is_accepted() {
     for (options, is_required) in [
         ("--address 0.0.0.0:8080 --published-address localhost:8080", true),
         ("--published-address cgs.example:8080", true),

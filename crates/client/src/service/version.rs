@@ -1,4 +1,4 @@
-//! Refuses a live service that is older than the previous release (D233).
+//! Refuses a live service that is older than the previous release (D231).
 //!
 //! Such a node ignores parameters and fields that it does not know, which can silently weaken a request. This is the
 //! client's only provision for it. The version is self-reported, so the check is no defence against a host.

@@ -1,4 +1,4 @@
-//! Tests that a profile refuses a node that is older than the previous release (D233).
+//! Tests that a profile refuses a node that is older than the previous release (D231).
 
 use client::{PinPolicy, Service};
 use serde_json::json;
@@ -24,14 +24,14 @@ async fn open_twice(version: &str, level: Option<u64>) -> (Vec<String>, usize) {
 }
 
 #[tokio::test]
-async fn d233_node_older_than_the_previous_release_is_refused() {
+async fn d231_node_older_than_the_previous_release_is_refused() {
     for (version, level) in [("0.1.0", None), ("0.3.0", Some(7))] {
         assert_eq!(open_twice(version, level).await.0, ["UpgradeIncomplete"; 2], "{version}");
     }
 }
 
 #[tokio::test]
-async fn d233_version_is_requested_only_until_every_node_is_known_to_be_supported() {
+async fn d231_version_is_requested_only_until_every_node_is_known_to_be_supported() {
     for (version, level, requests) in [("0.4.0", 8, 1), ("0.10.0", 9, 1), ("1.0.0", 9, 1), ("0.5.0", 1, 2)] {
         assert_eq!(open_twice(version, Some(level)).await, (Vec::new(), requests), "{version}");
     }

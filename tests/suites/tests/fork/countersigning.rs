@@ -85,7 +85,8 @@ impl Study {
         Ok(())
     }
 
-    /// Connects the countersigning profile to a copy. Its pinned receipt is removed, so that only countersigning protects it.
+    /// Connects the countersigning profile to a copy. Its pinned receipt is removed, so that only countersigning
+    /// protects it, and so are the addresses of the other copies.
     async fn connect(&self, copy: usize) -> Result<Service> {
         self.connect_from("server", copy).await
     }
@@ -96,7 +97,7 @@ impl Study {
         let mut profile: Profile = profiles.load("owner")?;
         profile.url = self.nodes[copy].url();
         profiles.replace("owner", &profile)?;
-        for file in ["pin.json", "custody.json"].map(|name| directory.join("owner").join(name)) {
+        for file in ["pin.json", "custody.json", "service.json"].map(|name| directory.join("owner").join(name)) {
             if file.exists() {
                 std::fs::remove_file(file)?;
             }

@@ -90,7 +90,7 @@ pub(crate) struct NodeInitArgs {
 
 pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
     let published_address = args.published_address.as_ref().unwrap_or(&args.address);
-    // A node that no other machine can reach is a trial on the user's own machine (D232).
+    // A node that no other machine can reach is a trial on the user's own machine (D230).
     let is_local = is_loopback(&args.address) && is_loopback(published_address) && !args.settings.has_name();
     let require_tee = args.accept.is_none() && !is_local;
     if require_tee && args.file_store {
