@@ -12,7 +12,10 @@ use std::{
 use agent::Reminders;
 use crypto::{Certificate, Zeroizing};
 use http::Uri;
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{
+    Deserialize, Deserializer,
+    de::{DeserializeOwned, Error as _, value::StrDeserializer},
+};
 use web_ui::FormPermission;
 
 use crate::{DeskError, Result};
@@ -39,6 +42,8 @@ pub const EXAMPLE: &str = r#"{
     "claim": "groups",
     "read": ["staff"],
     "draft": ["engineering", "legal"],
+    "keys": ["data"],
+    "ask": ["analysts"],
     "sign": ["legal"]
   },
   "two_people": ["votes", "proposals"],
@@ -60,7 +65,7 @@ pub struct Config {
     /// The mapping from groups to roles.
     pub roles: RoleSettings,
     /// Actions that require dual approval.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "dual_approval_actions")]
     pub two_people: Vec<FormPermission>,
     #[serde(default)]
     pub sessions: SessionSettings,
@@ -298,16 +303,16 @@ impl Config {
         ]
     }
 
-    fn user_checks(&self) -> [SettingCheck; 9] {
+    fn user_checks(&self) -> [SettingCheck; 8] {
         let roles = &self.roles;
         let sessions = self.sessions;
         let out_of_range = "is out of range: idle_minutes and sign_minutes must be 1 to 1440, hours 1 to 168, and \
              check_seconds 1 to 3600";
         [
             (
-                [&roles.read, &roles.draft, &roles.ask, &roles.sign].iter().all(|groups| groups.is_empty()),
+                [&roles.read, &roles.draft, &roles.keys, &roles.ask, &roles.sign].into_iter().all(Vec::is_empty),
                 "roles",
-                "lists no groups, so no one could use the portal: add at least one group to read, draft, ask or sign",
+                "lists no groups, so no one could use the portal: add a group to read, draft, keys, ask or sign",
             ),
             (
                 roles.signatory.iter().any(|group| !roles.sign.contains(group)),
@@ -323,12 +328,6 @@ impl Config {
                 roles.claim.is_empty(),
                 "roles.claim",
                 "is empty: specify the claim that lists a user's groups, such as groups",
-            ),
-            (
-                !self.two_people.iter().copied().all(supports_dual_approval),
-                "two_people",
-                "can only contain votes, proposals, consent, results and confirmations. The portal does not store \
-                 data keys, so it cannot hold them for a second person to confirm",
             ),
             (!(1..=24 * 60).contains(&sessions.idle_minutes), "sessions.idle_minutes", out_of_range),
             (!(1..=7 * 24).contains(&sessions.hours), "sessions.hours", out_of_range),
@@ -368,6 +367,20 @@ const DUAL_APPROVAL_PERMISSIONS: [FormPermission; 5] = [
 
 pub(crate) fn supports_dual_approval(act: FormPermission) -> bool {
     DUAL_APPROVAL_PERMISSIONS.contains(&act)
+}
+
+/// Parses `two_people`. The error of [`FormPermission`] itself would offer every permission as a valid value.
+fn dual_approval_actions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<FormPermission>, D::Error> {
+    let parse = |name: &String| {
+        let reason = match FormPermission::deserialize(StrDeserializer::<D::Error>::new(name)) {
+            Ok(act) if supports_dual_approval(act) => return Ok(act),
+            Ok(FormPermission::Keys) => ". The portal does not store data keys, so it cannot hold them for approval",
+            _ => "",
+        };
+        let allowed = "votes, proposals, consent, results and confirmations";
+        Err(D::Error::custom(format!("it can only contain {allowed}, not {name:?}{reason}")))
+    };
+    Vec::<String>::deserialize(deserializer)?.iter().map(parse).collect()
 }
 
 /// A string that is redacted from debug output and zeroed on drop.
@@ -516,6 +529,14 @@ mod tests {
     }
 
     #[test]
+    fn any_one_role_is_enough_and_the_example_shows_each() {
+        for role in ["read", "draft", "keys", "ask", "sign"] {
+            let only = |it: &mut Value| it["roles"] = json!({ role: it["roles"][role].as_array().unwrap() });
+            parse_modified_example(only).unwrap();
+        }
+    }
+
+    #[test]
     fn manual_contains_example_config() {
         assert!(include_str!("../../../docs/reference/configuration.md").contains(EXAMPLE));
     }
@@ -534,7 +555,8 @@ mod tests {
         wrong(|it| it["provider"]["issuer"] = json!("http://login.ada.example"), "provider.issuer must be");
         wrong(|it| it["listen"]["key_file"] = Value::Null, "set behind_proxy to true");
         wrong(|it| it["listen"]["behind_proxy"] = json!(true), "remove either this setting or certificate_file");
-        wrong(|it| it["two_people"] = json!(["keys"]), "two_people can only contain votes");
+        wrong(|it| it["two_people"] = json!(["keys"]), "two_people is invalid: it can only contain votes");
+        wrong(|it| it["two_people"] = json!(["vote"]), "results and confirmations, not \"vote\"");
         let mail = json!({"server": "mail.ada.example", "from": "cgs@ada.example", "to": ["legal@ada.example"]});
         let wrong_mail = |field: &str, value: Value, expected: &str| {
             let mut mail = mail.clone();

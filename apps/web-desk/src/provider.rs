@@ -53,6 +53,9 @@ const CONFIGURATION_ERRORS: [&str; 4] =
 const ENTRA_THROTTLED_CODE: &str = "AADSTS50196";
 /// Maximum length of an error description from the provider.
 const MAX_EXPLANATION_CHARS: usize = 300;
+/// The authorisation code with which the client is tested. It is long enough to be the PKCE verifier too (RFC 7636,
+/// section 4.1).
+const UNISSUED_CODE: &str = "cgs-portal-configuration-check-not-a-real-code";
 /// The event type that identifies a logout token (OpenID Connect Back-Channel Logout 1.0, section 2.4).
 const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
@@ -234,6 +237,24 @@ impl IdentityProvider {
         self.discovery.get_or_fetch().await.map(drop)
     }
 
+    /// Tests the client ID and secret by redeeming a code that was never issued. Success does not prove them right,
+    /// because a provider may reject the code before it authenticates the client.
+    ///
+    /// # Errors
+    /// Returns [`ProviderError::Settings`] if the provider rejects the client (RFC 6749, section 5.2).
+    pub(crate) async fn check_client(&self) -> ProviderResult<()> {
+        use BasicErrorResponseType::{InvalidClient, UnauthorizedClient};
+
+        let known = self.discovery.get_or_fetch().await?;
+        match self.redeem_code(UNISSUED_CODE, UNISSUED_CODE, &known.metadata).await? {
+            Err(why) if is_error(&why, &InvalidClient) || is_error(&why, &UnauthorizedClient) => {
+                Err(classify_token_error(why))
+            }
+            Ok(_) | Err(RequestTokenError::ServerResponse(_)) => Ok(()),
+            Err(why) => Err(classify_token_error(why)),
+        }
+    }
+
     /// Returns the client secret, reloading it on each use so that it can be rotated without a restart.
     fn secret(&self) -> Option<Arc<Secret>> {
         let mut kept = self.secret.lock();
@@ -350,15 +371,7 @@ impl IdentityProvider {
         }
         let code =
             callback.code.ok_or_else(|| verification_error("the response does not contain an authorisation code"))?;
-        let exchanging = |client: Client| {
-            let code = AuthorizationCode::new(code.clone());
-            let verifier = PkceCodeVerifier::new(begun.verifier.to_string());
-            async move {
-                let request = client.exchange_code(code).set_pkce_verifier(verifier);
-                request.request_async(&self.http).await
-            }
-        };
-        let tokens = self.exchange(metadata, exchanging).await?.map_err(classify_token_error)?;
+        let tokens = self.redeem_code(&code, &begun.verifier, metadata).await?.map_err(classify_token_error)?;
         let id_token = tokens.extra_fields().id_token.clone();
         let id_token: Secret =
             id_token.ok_or_else(|| verification_error("the identity provider did not return an ID token"))?.into();
@@ -397,6 +410,19 @@ impl IdentityProvider {
             grant,
             id_token,
         })
+    }
+
+    async fn redeem_code(
+        &self,
+        code: &str,
+        verifier: &str,
+        metadata: &ProviderMetadata,
+    ) -> ProviderResult<TokenExchangeResult> {
+        let send = |client: Client| async move {
+            let request = client.exchange_code(AuthorizationCode::new(code.to_owned()));
+            request.set_pkce_verifier(PkceCodeVerifier::new(verifier.to_owned())).request_async(&self.http).await
+        };
+        self.exchange(metadata, send).await
     }
 
     /// Returns when the user last authenticated, in Unix seconds.

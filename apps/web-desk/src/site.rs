@@ -124,6 +124,14 @@ pub async fn check(config: &Config, is_online: bool) -> Result<Vec<String>> {
         let asked = provider.check().await;
         asked.map_err(|why| DeskError::setting("provider.issuer", why))?;
         found.push(format!("the identity provider responded as {}", config.provider.issuer));
+        found.push(match provider.check_client().await {
+            Ok(()) => "the identity provider did not reject the client's credentials".into(),
+            Err(ProviderError::Settings(why)) => return Err(DeskError::setting("provider", why)),
+            Err(why) => format!("warning: the client's credentials could not be tested: {why}"),
+        });
+    }
+    if !config.two_people.is_empty() && config.roles.sign.is_empty() {
+        found.push("warning: two_people requires two signers, but no one can sign: add a group to roles.sign".into());
     }
     found.push(format!("redirect URI to register with the identity provider: {}{CALLBACK_PATH}", config.origin()));
     found.push(format!("post-logout redirect URI: {}{SIGNED_OUT_PATH}", config.origin()));

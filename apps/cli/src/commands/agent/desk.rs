@@ -23,8 +23,8 @@ use crate::context::Context;
 ///
 /// A portal serves the web UI to your colleagues over HTTPS. They sign in with your
 /// organisation's OpenID Connect provider, and their groups determine who can read, draft and sign.
-/// The generated file contains an example value for every setting. You must replace all of these
-/// values. See "Portal with SSO" in the manual.
+/// The generated file contains example values, which you must replace. See "Portal with SSO" in the
+/// manual.
 ///
 ///   cgs agent init portal.json
 #[derive(Debug, clap::Args)]
@@ -37,8 +37,9 @@ pub(crate) struct InitArgs {
 
 /// Check a portal configuration without changing anything
 ///
-/// Reads every file that the configuration refers to, fetches the identity provider's metadata, and
-/// prints the URLs to register with the provider. Exits with code 1 if the portal would fail to start.
+/// Reads every file that the configuration refers to, tests the identity provider and the client
+/// secret, and prints the URLs to register with the provider. Exits with code 1 if the portal would fail
+/// to start, or if the provider rejects the secret.
 ///
 ///   cgs agent check portal.json
 #[derive(Debug, clap::Args)]
