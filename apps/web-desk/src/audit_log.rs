@@ -7,6 +7,7 @@
 
 mod export;
 mod lines;
+mod search;
 mod verification;
 
 use std::{
@@ -30,10 +31,15 @@ use web_ui::FormPermission;
 pub(crate) use export::{write_csv, write_lines};
 pub(crate) use lines::{LineReader, parse_entry};
 use lines::{ReverseLineReader, parse_chained_entry};
+use search::Search;
 use verification::verify_last_line;
 pub use verification::{AuditLogFault, RecordedSignature, VerifiedAuditLog, signatures_in, verify_audit_log};
 
-use crate::{DeskError, Result, session::UserIdentity};
+use crate::{
+    DeskError, Result,
+    form_subject::{form_contract, form_subject},
+    session::UserIdentity,
+};
 
 /// Message type of the member's signature over the portal's log key.
 const STATEMENT_MESSAGE_TYPE: &str = "cgs.desk_key";
@@ -128,6 +134,9 @@ pub(crate) struct AuditEntry {
     /// The action as worded on the page, such as `approve trial`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) about: Option<String>,
+    /// ID of the run or query that the form starts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) run: Option<String>,
     /// When the user last authenticated according to the identity provider, in UTC. Present only if the portal limits
     /// the authentication age.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -195,7 +204,7 @@ impl AuditEntry {
     /// Truncates externally supplied strings to `MAX_TEXT_CHARS`.
     fn truncate_fields(mut self) -> Self {
         let names = self.person.iter_mut().chain(&mut self.asked_by).map(|who| &mut who.name);
-        let texts = [&mut self.form, &mut self.choice, &mut self.about, &mut self.seen, &mut self.note];
+        let texts = [&mut self.form, &mut self.choice, &mut self.about, &mut self.run, &mut self.seen, &mut self.note];
         for text in names.chain(texts.into_iter().flatten()) {
             if let Some((end, _)) = text.char_indices().nth(MAX_TEXT_CHARS) {
                 text.truncate(end);
@@ -204,16 +213,16 @@ impl AuditEntry {
         self
     }
 
-    /// Returns the lower-case text against which searches are matched.
-    fn search_text(&self) -> String {
-        let people = self.person.iter().chain(&self.asked_by);
-        let people = people.map(|who| format!("{} {}", who.name, who.id));
-        let texts = [&self.request, &self.form, &self.choice, &self.about, &self.note];
-        let texts = texts.into_iter().flatten().cloned();
-        let act = self.act.map(|act| format!("{act:?}"));
-        let all = people.chain(texts).chain(act).chain(self.transactions.iter().cloned());
-        let words = all.collect::<Vec<_>>().join(" ");
-        format!("{} {} {words}", self.time, self.event.description()).to_lowercase()
+    /// Returns what the entry is about, with its contract and run, to follow the event's description. An entry that
+    /// lacks the page's wording is described by its form.
+    pub(crate) fn subject(&self) -> Option<String> {
+        let form = self.form.as_deref().unwrap_or_default();
+        let subject = self.about.clone().or_else(|| form_subject(self.act, form))?;
+        let is_named = |contract: &str| self.about.is_some() && subject.split([' ', ',']).any(|word| word == contract);
+        let contract = form_contract(form).filter(|contract| !is_named(contract));
+        let contract = contract.map_or_else(String::new, |contract| format!(" in {contract}"));
+        let run = self.run.as_ref().map_or_else(String::new, |run| format!(", with the ID {run}"));
+        Some(format!("{subject}{contract}{run}"))
     }
 }
 
@@ -328,21 +337,14 @@ impl AuditLog {
     /// Returns up to `most` entries that contain all of `words` and are numbered below `before`, newest first. Performs
     /// blocking I/O.
     pub(crate) fn find(&self, words: &str, before: Option<u64>, most: usize) -> io::Result<Vec<AuditEntry>> {
-        let words: Vec<String> = words.split_whitespace().map(str::to_lowercase).collect();
+        let search = Search::new(words, &jiff::ZonedDateTime::now());
         let mut found = Vec::new();
         let mut lines = ReverseLineReader::open(&self.0.path)?;
         while found.len() < most
             && let Some(line) = lines.next()?
         {
             let entry = parse_entry(&line)?;
-            if before.is_some_and(|before| entry.number >= before) {
-                continue;
-            }
-            let has_all = words.is_empty() || {
-                let own = entry.search_text();
-                words.iter().all(|word| own.contains(word))
-            };
-            if has_all {
+            if before.is_none_or(|before| entry.number < before) && search.matches(&entry) {
                 found.push(entry);
             }
         }

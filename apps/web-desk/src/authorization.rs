@@ -55,7 +55,7 @@ pub(crate) const PROPOSE_FORM_PATH: &str = "/ui/propose";
 pub(crate) const ROLLBACK_FORM_PATH: &str = "/ui/rollback/confirmation";
 /// End of the path of the form that provides a table for jobs. Unlike the other forms of the `keys` role, it contains
 /// neither a key nor a file, so it can wait for a second approver.
-pub(crate) const IMPORT_FORM_SUFFIX: &str = "/provide-table";
+const IMPORT_FORM_SUFFIX: &str = "/provide-table";
 
 /// Authorises and audits a single HTTP request from a portal user.
 #[derive(Debug)]
@@ -106,11 +106,13 @@ impl FormAuthorization {
         fields: &[Field],
     ) -> Self {
         let reading = Self::read_only(desk, session);
+        let starts_run = act == FormPermission::Ask && form.ends_with("/ask");
         Self {
             noted: AuditEntry {
                 act: Some(act),
                 form: Some(form.to_owned()).filter(|form| !form.is_empty()),
                 choice: choice(act, form, fields).map(str::to_owned),
+                run: field(fields, "id").filter(|_| starts_run).map(str::to_owned),
                 seen: field(fields, "seen").map(str::to_owned),
                 proven: desk.authentication_timestamp(session).filter(|_| is_signature(act)),
                 ..reading.noted

@@ -29,6 +29,7 @@ mod authors;
 mod config;
 mod discovery;
 mod effect;
+mod form_subject;
 mod guard;
 mod http_client;
 mod notifications;

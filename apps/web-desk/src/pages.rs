@@ -5,12 +5,12 @@ use std::sync::Arc;
 use askama::{Template, filters::Safe};
 use axum::response::{IntoResponse as _, Response};
 use http::StatusCode;
-use web_ui::{FormPermission, PortalUser, SigningIntent, form_page_path, render_in_layout};
+use web_ui::{PortalUser, SigningIntent, form_page_path, render_in_layout};
 
 use crate::{
     audit_log::AuditEntry,
     outcomes::ApprovalOutcome,
-    pending_approvals::{ApprovalRequest, Field, signed_object},
+    pending_approvals::{ApprovalRequest, Field},
     provider::LogoutRequest,
     saved_forms::SavedForm,
 };
@@ -79,8 +79,6 @@ pub(crate) struct AuditLogPage<'a> {
 struct AuditLogRow {
     entry: AuditEntry,
     time: Safe<String>,
-    /// The entry's subject, as worded on the form's page, or derived from the kind of form if the entry has no
-    /// description.
     what: Option<String>,
     /// URL of the page that contains the form.
     page: Option<String>,
@@ -104,23 +102,10 @@ impl AuditLogRow {
         let page = entry.form.as_deref().map(form_page_path);
         Self {
             time: at.map_or_else(|_| Safe(String::new()), |at| web_ui::moment(at.as_second())),
-            what: match (&entry.about, entry.act) {
-                (Some(about), _) => Some(about.clone()),
-                (None, Some(act)) => Some(subject(act, entry.form.as_deref().unwrap_or_default()).to_owned()),
-                (None, None) => None,
-            },
+            what: entry.subject(),
             page: page.filter(|page| page.starts_with("/ui/")),
             entry,
         }
-    }
-}
-
-/// Returns a noun phrase for the subject of an audit log entry, to follow the event's description.
-fn subject(act: FormPermission, form: &str) -> &'static str {
-    match act {
-        FormPermission::Prepare if form.contains("/results/") => "a result",
-        FormPermission::Draft if form.ends_with("/statement") => "a statement about a contract",
-        act => signed_object(act),
     }
 }
 

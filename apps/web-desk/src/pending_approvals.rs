@@ -2,7 +2,6 @@
 //! is resubmitted once a second user has reviewed the same content and approved it.
 
 use std::{
-    borrow::Borrow,
     collections::BTreeSet,
     io,
     path::PathBuf,
@@ -19,6 +18,7 @@ use web_ui::FormPermission;
 use crate::{
     DeskError, Result,
     config::read_list,
+    form_subject::form_subject,
     session::{AccountIdentifiers, UserIdentity},
 };
 
@@ -95,7 +95,8 @@ impl ApprovalRequest {
             return self.wants.clone();
         }
         let choice = self.choice().map(|choice| format!(": {choice}"));
-        format!("sign {}{}", signed_object(self.act), choice.unwrap_or_default())
+        let subject = form_subject(Some(self.act), &self.form).unwrap_or_default();
+        format!("sign {subject}{}", choice.unwrap_or_default())
     }
 
     /// Returns whether the requester was a signatory.
@@ -367,23 +368,6 @@ impl ApprovalRequestStore {
     pub(crate) fn remove_expired(&self) -> Vec<ApprovalRequest> {
         let now = client::now();
         self.remove_unclaimed_where(|approval| approval.is_expired(now))
-    }
-}
-
-/// Returns a noun phrase for the object of an action, to follow "sign".
-pub(crate) fn signed_object(act: impl Borrow<FormPermission>) -> &'static str {
-    match act.borrow() {
-        FormPermission::Look | FormPermission::Prepare => "a form",
-        FormPermission::Draft => "a draft",
-        FormPermission::Votes => "a vote",
-        FormPermission::Proposals => "a proposal",
-        FormPermission::Consent => "a change of consent",
-        FormPermission::Results => "a decision on a result",
-        FormPermission::Disclosures => "a disclosure of sealed text",
-        FormPermission::Keys => "a data key",
-        FormPermission::Ask => "a query",
-        FormPermission::Confirmations => "an acknowledgement of the service state",
-        FormPermission::MemberKey => "a change of signing key",
     }
 }
 

@@ -14,11 +14,11 @@ use futures_util::stream;
 use http::{Method, Request, StatusCode, Uri, header};
 use tokio::sync::mpsc;
 use tower::ServiceExt as _;
-use web_ui::{ApprovalStage, ApprovalView, FormPermission, PendingApproval, PortalUser, form_page_path};
+use web_ui::{ApprovalStage, ApprovalView, FormPermission, FormRegistry, PendingApproval, PortalUser, form_page_path};
 
 use crate::{
     audit_log::{AuditEntry, write_csv, write_lines},
-    authorization::{FormAuthorization, IMPORT_FORM_SUFFIX, PROPOSE_FORM_PATH, SigningProgress},
+    authorization::{FormAuthorization, PROPOSE_FORM_PATH, SigningProgress},
     config::supports_dual_approval,
     pages::{AuditLogPage, ProblemPage, ROWS_PER_PAGE, RestoredFormPage, internal_error_page, render_page},
     pending_approvals::{APPROVALS_PATH, Field, Fields, FormSummary, field},
@@ -264,14 +264,8 @@ impl<'a> UserContext<'a> {
     ///
     /// A page that supplies no approval view yields an empty view, from which nothing can be approved.
     async fn render_form_page(&self, form: &str, fields: &[Field]) -> (StatusCode, ApprovalView) {
-        // The forms for proposals, tables and new jobs carry the content to be signed in their own fields, so render
-        // their pages by posting those fields. Other pages are fetched by path.
-        let request = if form == PROPOSE_FORM_PATH {
-            form_request("/ui/propose/shown", &self.with_token(fields))
-        } else if let Some(page) =
-            ["/describe", "/propose-job", IMPORT_FORM_SUFFIX].iter().find_map(|step| form.strip_suffix(step))
-        {
-            form_request(&format!("{page}/look"), &self.with_token(fields))
+        let request = if let Some(preview) = preview_path(&self.desk.pages.forms, form) {
+            form_request(&preview, &self.with_token(fields))
         } else {
             let mut request = Request::new(Body::empty());
             *request.uri_mut() = form_page_path(form).parse().unwrap_or(Uri::from_static("/ui"));
@@ -347,6 +341,16 @@ impl<'a> UserContext<'a> {
         let found = reading.await.map_err(io::Error::other).flatten();
         found.inspect_err(|why| tracing::error!(%why, "failed to read the audit log")).ok()
     }
+}
+
+/// Returns the path that renders a form's page from the submitted fields, if the form carries the content to be signed
+/// in its own fields, as the forms for proposals, tables and new jobs do. Other forms' pages are fetched by path.
+pub(crate) fn preview_path(forms: &FormRegistry, form: &str) -> Option<String> {
+    if form == PROPOSE_FORM_PATH {
+        return Some(format!("{form}/shown"));
+    }
+    let preview = format!("{}/look", form.rsplit_once('/')?.0);
+    (forms.permission_for(&preview) == Some(FormPermission::Look)).then_some(preview)
 }
 
 fn status_of(failure: &Failure) -> StatusCode {

@@ -4,6 +4,7 @@
 mod colleagues;
 mod effects;
 mod refusals;
+mod setup;
 mod signing_in;
 
 use std::{fs, sync::Arc, time::Duration};
@@ -375,6 +376,21 @@ async fn audit_log_records_saved_drafts_and_opened_results() {
     for words in ["\"event\":\"drafted\"", "2.45", "\"event\":\"opened\"", "2.46"] {
         assert!(record.contains(words), "{words}: {record}");
     }
+}
+
+#[tokio::test]
+async fn audit_log_page_names_contract_and_run() {
+    let stage = TestPortal::start().await;
+    let mut lea = Browser::sign_in(&stage, "lea").await;
+    let (form, fields) = ("/ui/contracts/study/jobs/study%2Ecount/ask", [("id".to_owned(), "count-7".to_owned())]);
+    let run = FormAuthorization::for_form(&stage.desk, &stage.session("lea"), FormPermission::Ask, form, &fields);
+    run.with_description("run the job count").before().await.unwrap();
+    Browser::sign_in(&stage, "sam").await.post(&stage, form, "").await;
+    let page = lea.get(&stage, "/desk/record?find=study.count").await.text;
+    assert!(page.contains(">a run of the job study.count in study</a> (missing the required role)"), "{page}");
+    let page = lea.get(&stage, "/desk/record?find=count-7").await.text;
+    assert!(page.contains(">run the job count in study, with the ID count-7</a>"), "{page}");
+    assert!(stage.verified_audit_log().contains(r#""run":"count-7""#));
 }
 
 #[tokio::test]

@@ -32,6 +32,7 @@ pub(crate) fn write_csv(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Resul
         let name = |who: Option<UserIdentity>| who.map_or_else(String::new, |who| who.name);
         let id = entry.person.as_ref().map_or_else(String::new, |who| who.id.clone());
         let act = entry.act.map_or_else(String::new, |act| format!("{act:?}").to_lowercase());
+        let subject = entry.subject().unwrap_or_default();
         write(csv_row([
             entry.number.to_string(),
             entry.time,
@@ -44,7 +45,7 @@ pub(crate) fn write_csv(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Resul
             entry.choice.unwrap_or_default(),
             entry.transactions.join(" "),
             entry.note.unwrap_or_default(),
-            entry.about.unwrap_or_default(),
+            subject,
         ]))?;
     }
     Ok(())

@@ -153,6 +153,20 @@ fn search_matches_all_words_newest_first() {
 }
 
 #[test]
+fn entries_of_earlier_versions_are_described_with_their_contract() {
+    for (fields, expected) in [
+        (r#""act":"prepare","form":"/ui/contracts/study/results/r-1/content""#, "the result r-1 in study"),
+        (r#""act":"ask","form":"/ui/contracts/study/analyses/a/ask","about":"run it""#, "run it in study"),
+        (r#""act":"consent","form":"/ui/contracts/study/consent","about":"pause study""#, "pause study"),
+        (r#""act":"votes""#, "a vote"),
+    ] {
+        let entry = format!(r#"{{"number":2,"time":"2027-01-05T09:00:00Z","event":"refused",{fields},"previous":""}}"#);
+        let line = format!(r#"{{"entry":{entry},"signature":""}}"#);
+        assert_eq!(parse_entry(line.as_bytes()).unwrap().subject().as_deref(), Some(expected));
+    }
+}
+
+#[test]
 fn csv_export_escapes_formulas() {
     let folder = tempfile::tempdir().unwrap();
     let record = open(&folder.path().join("record.jsonl"));

@@ -9,7 +9,10 @@ use http::Method;
 use web_ui::{ApprovalView, FormAction, FormPermission};
 
 use super::{Browser, TestPortal};
-use crate::authorization::{FormAuthorization, ROLLBACK_FORM_PATH, SigningProgress};
+use crate::{
+    authorization::{FormAuthorization, ROLLBACK_FORM_PATH, SigningProgress},
+    request::preview_path,
+};
 
 const CONSENT_PATH: &str = "/app/contracts/a/userdocuments/a.patients/runtimeoptions/execution/enable";
 /// Requests that give consent, vote or propose.
@@ -77,6 +80,22 @@ async fn confirmation_requires_approval_view_that_lists_the_form() {
         assert_eq!(authorization.progress(), SigningProgress::Delayed);
     }
     confirm(Some(view_listing(form))).before().await.unwrap();
+}
+
+#[tokio::test]
+async fn approver_reviews_the_submitted_fields_of_every_form_with_a_preview() {
+    let stage = TestPortal::start().await;
+    let preview = |form: &str| preview_path(&stage.desk.pages.forms, form);
+    for (page, step) in [
+        ("/ui/contracts/a/new-table/1", "describe"),
+        ("/ui/contracts/a/tables/visits/wider/1", "sign"),
+        ("/ui/contracts/a/import/1", "provide-table"),
+        ("/ui/contracts/a/new-job", "propose-job"),
+    ] {
+        assert_eq!(preview(&format!("{page}/{step}")), Some(format!("{page}/look")));
+    }
+    assert_eq!(preview("/ui/propose").as_deref(), Some("/ui/propose/shown"));
+    assert_eq!(preview("/ui/proposals/1/vote"), None);
 }
 
 #[tokio::test]
