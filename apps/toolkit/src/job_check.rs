@@ -11,7 +11,7 @@ use client::{ClientError, Service};
 use protocol::jobs::{JobEnvironment, ScriptKind};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
-use workflows::jobs::{EnvironmentChoice, InputColumns, JobOptions, Lock, PreparedJob, Script};
+use workflows::jobs::{EnvironmentChoice, InputColumns, JobOptions, JobRefusal, Lock, PreparedJob, Script};
 
 use crate::{
     error::{CliError, Result, bail, usage},
@@ -66,7 +66,7 @@ pub async fn prepare(
     script: Script,
     options: &JobOptions,
     installer: Option<&Reporter>,
-) -> client::Result<PreparedJob> {
+) -> Result<PreparedJob, JobRefusal> {
     let script = script.on(options.engine);
     let mut prepared = PreparedJob::without_code_check(service, contract, script.clone(), options).await?;
     let checked = match prepared.columns {
@@ -207,6 +207,6 @@ impl Problem {
     }
 }
 
-fn invalid_job(message: String) -> ClientError {
-    ClientError::Refused { status: 400, code: "InvalidJob".into(), message }
+fn invalid_job(message: String) -> JobRefusal {
+    ClientError::Refused { status: 400, code: "InvalidJob".into(), message }.into()
 }

@@ -18,7 +18,7 @@ use askama::{Template, filters::Safe};
 use client::TermsStatus;
 use workflows::{
     CurrentText,
-    jobs::{Catalogue, JobSummary, JobVersion, VersionState},
+    jobs::{Catalogue, JobSummary, JobVersion, RunConditions, VersionState},
 };
 
 use crate::{
@@ -79,13 +79,17 @@ pub(crate) async fn section(
     if jobs.is_empty() && !can_propose {
         return Ok(Safe(String::new()));
     }
-    let runs = match jobs.is_empty() {
-        true => Safe(String::new()),
-        false => runs::recent(view, None).await?,
+    let (runs, conditions) = match jobs.is_empty() {
+        true => (Safe(String::new()), RunConditions::default()),
+        false => {
+            let reading = Box::pin(RunConditions::read(visit.service(), contract));
+            let (runs, conditions) = tokio::join!(runs::recent(view, None), reading);
+            (runs?, conditions?)
+        }
     };
     let versions = jobs.iter().flat_map(current_versions);
     render_part(&JobsSection {
-        versions: versions.map(|version| VersionRow::new(visit, version)).collect(),
+        versions: versions.map(|version| VersionRow::new(visit, version, &conditions)).collect(),
         runs,
         new: can_propose.then(|| urls::new_job(contract)),
         output_key: (can_propose && workflows::terms::in_force(status).private_outputs)
@@ -94,10 +98,14 @@ pub(crate) async fn section(
     })
 }
 
-/// Returns the name, URL and number of remaining runs of each approved job.
+/// Returns the name, URL and number of remaining runs of each approved job, unless something blocks those runs.
 pub(crate) async fn runs_left(visit: &PageContext, contract: &str) -> Result<Vec<(String, String, u64)>> {
-    let jobs = Catalogue::read(visit.service(), contract).await?.jobs().await?;
-    let approved = jobs.iter().filter_map(|job| job.approved.as_ref());
+    let service = visit.service();
+    let jobs = async { Catalogue::read(service, contract).await?.jobs().await };
+    let (jobs, conditions) = tokio::try_join!(jobs, Box::pin(RunConditions::read(service, contract)))?;
+    let is_blocked =
+        |version: &JobVersion| conditions.obstacle(version, &visit.names).is_some_and(|why| why.blocks_approved_runs());
+    let approved = jobs.iter().filter_map(|job| job.approved.as_ref()).filter(|version| !is_blocked(version));
     let left = |version: &JobVersion| {
         let address = urls::start(contract, &version.document.id);
         (version.name.clone(), address, version.runs_left())

@@ -67,7 +67,7 @@ def test_valid_sql_passes_without_a_note(text):
         ("SELECT id FROM claims", '"id" not found'),
         ("SELECT sum(ward) FROM patients", "sum(VARCHAR)"),
         ("FROM patients WHERE ward > $n", "Cannot compare"),
-        ("FROM patients WHERE age > $old", "--parameter old=RANGE"),
+        ("FROM patients WHERE age > $old", "the parameter old=RANGE"),
         ("FROM patients WHERE born > '31/01/2024'", "patients.born (date)"),
         ("FROM patients WHERE age = $ward", "patients.age (smallint)"),
         (

@@ -126,4 +126,4 @@ def test_shuffle_that_does_not_fit_is_a_clear_outcome(pool: Pool) -> None:
     pool.sign("shuffle.sql", LARGE_SHUFFLE, "--input ada/people --workers 1 --scratch-mib 64")
     result = pool.review(pool.request("shuffle"))
     assert (result["outcome"], result["files"]) == ("scratch_limit", []), json.dumps(result)
-    assert "On worker 1" in str(result["notes"]) and "--scratch-mib" in str(result["notes"])
+    assert "On worker 1" in str(result["notes"]) and "Raise the scratch limit" in str(result["notes"])

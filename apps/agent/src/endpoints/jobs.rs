@@ -80,7 +80,8 @@ async fn propose(call: Call) -> EndpointResult {
         .parse()
         .map_err(|why| Failure::invalid("InvalidJob", format!("The job is invalid: {why}.")))?;
     let service = call.upstream.service().await?;
-    let prepared = Box::pin(toolkit::job_check::prepare(&service, contract, script, &options, None)).await?;
+    let prepared = Box::pin(toolkit::job_check::prepare(&service, contract, script, &options, None)).await;
+    let prepared = prepared.map_err(|why| why.cause)?;
     let job = prepared.job;
     let proposing = call.upstream.signed(|service: Arc<Service>| async move { job.propose(&service).await });
     let version = proposing.await?.version;

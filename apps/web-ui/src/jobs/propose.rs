@@ -8,7 +8,7 @@ use axum::extract::{Path, Query};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::jobs::{ApprovalFacts, CarriedJob, Catalogue, JobDefinition, NewJob};
+use workflows::jobs::{ApprovalFacts, CarriedJob, Catalogue, JobDefinition, NewJob, name_members};
 
 use super::{
     approval::find_version,
@@ -108,7 +108,7 @@ pub(super) async fn check(visit: PageContext, Path(contract): Path<String>, form
             let preparing = toolkit::job_check::prepare(visit.service(), &contract, script, &options, None);
             match preparing.await {
                 Ok(prepared) => return preview(&visit, &prepared.job, &prepared.notes).await,
-                Err(why) => user_message(&why.into()),
+                Err(why) => name_members(&user_message(&why.cause.into()), &visit.names),
             }
         }
         (Err(why), _) if ["file", "files", "lock"].iter().any(|field| form.file(field).is_some()) => {
@@ -174,7 +174,7 @@ pub(super) async fn sign(visit: PageContext, Path(contract): Path<String>, Form(
         frame: visit.frame(Section::Contracts),
         contract: &job.contract,
         previous: None,
-        problem: Some(user_message(&why)),
+        problem: Some(name_members(&user_message(&why), &visit.names)),
         form,
     };
     let status = StatusCode::from_u16(why.status()).unwrap_or(StatusCode::BAD_GATEWAY);

@@ -6,7 +6,9 @@ use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
 use client::Precondition;
 use http::StatusCode;
-use workflows::jobs::{ApprovalFacts, Catalogue, Fact, FactKind, JobVersion, Parameter, VersionState};
+use workflows::jobs::{
+    ApprovalFacts, Catalogue, Fact, FactKind, JobVersion, Parameter, RunConditions, VersionState, name_members,
+};
 
 use super::{
     approval::find_version,
@@ -15,7 +17,7 @@ use super::{
     urls,
 };
 use crate::{
-    context::{ContractContext, PageContext, PartContext},
+    context::{ContractContext, PageContext},
     document_consent::ConsentFields,
     error_page::{Result, user_message},
     form::{Form, PARAMETER_PREFIX, check_seen, seen, value_of},
@@ -38,8 +40,8 @@ struct StartPage<'a> {
     seen: String,
     /// A pre-generated run ID, so that resubmitting the form starts only one run.
     id: String,
-    /// Why the viewer cannot start a run, as HTML.
-    obstacle: Option<Safe<String>>,
+    /// Why the viewer cannot start a run.
+    obstacle: Option<String>,
     problem: Option<String>,
     /// The job's most recent runs, as a live fragment.
     runs: Safe<String>,
@@ -96,7 +98,7 @@ pub(super) async fn run(
                 Ok(run) => return Ok(redirect_to(&urls::progress(&run))),
                 // The run may have been stored, so a new form with a new ID could start a second run.
                 Err(why) if why.status() >= 500 || why.code().is_none() => return Err(why.into()),
-                Err(why) => user_message(&why),
+                Err(why) => name_members(&user_message(&why), &visit.names),
             }
         }
         Err(why) => text_diff::sentence(&why),
@@ -127,12 +129,13 @@ impl<'a> StartPage<'a> {
     ) -> Result<Self> {
         let service = visit.service();
         let catalogue = Catalogue::read(service, &version.contract).await?;
-        let (facts, versions, runs, obstacle) = tokio::join!(
+        let (facts, versions, runs, conditions) = tokio::join!(
             ApprovalFacts::read(service, version, &visit.names),
             catalogue.versions(&version.name),
             runs::recent(ContractContext::new(visit, &version.contract), Some(&version.name)),
-            obstacle(visit, version)
+            RunConditions::read(service, &version.contract)
         );
+        let conditions = conditions?;
         let mut facts = facts?.facts;
         facts.retain(|fact| {
             matches!(
@@ -162,10 +165,10 @@ impl<'a> StartPage<'a> {
             facts,
             seen: seen(&version.digest),
             id: format!("{}-{}", version.name, agent::random_id::<4>()?),
-            obstacle: obstacle?.map(Safe),
+            obstacle: conditions.obstacle(version, &visit.names).map(|obstacle| obstacle.describe(&visit.names)),
             problem: None,
             runs: runs?,
-            versions: others.map(|other| VersionRow::new(visit, other)).collect(),
+            versions: others.map(|other| VersionRow::new(visit, other, &conditions)).collect(),
             mine: me.map(|me| !version.paused_by.iter().any(|id| id == me)),
             read_at,
         })
@@ -178,35 +181,6 @@ impl<'a> StartPage<'a> {
     fn headline(&self) -> RichText {
         self.label().add_title(self.version.definition.title.as_deref())
     }
-}
-
-/// Explains, as HTML, why the viewer cannot start a run.
-async fn obstacle(context: &PartContext, version: &JobVersion) -> client::Result<Option<String>> {
-    let service = context.service();
-    let (consent, terms) =
-        tokio::try_join!(service.contract_consent(&version.contract), service.contract_terms(&version.contract))?;
-    let names = |ids: &[String]| context.list_members(ids).0;
-
-    // An asker that is no longer a party can have a new member ID, which only the service follows.
-    let in_force = workflows::terms::in_force(&terms);
-    let askers = version.definition.askers.as_deref();
-    let askers = askers.filter(|askers| askers.iter().all(|id| in_force.has_party(id) != Some(false)));
-    Ok(if terms.replaced_by.is_some() {
-        Some("This job cannot run, because its contract has been replaced. Its owners can carry it over on the new contract's Overview.".into())
-    } else if !consent.disabled_by.is_empty() {
-        let who = names(&consent.disabled_by);
-        Some(format!("This job cannot run, because {who} withdrew consent to the contract."))
-    } else if !version.paused_by.is_empty() {
-        let who = names(&version.paused_by);
-        Some(format!("This version cannot run, because {who} paused it."))
-    } else if version.has_ended {
-        Some("An input was removed, which ended this approval. To run the job again, propose its next version.".into())
-    } else if version.runs_left() == 0 {
-        Some("All approved runs have been used. To run the job again, propose its next version.".into())
-    } else {
-        let others = askers.filter(|askers| !askers.iter().any(|id| context.is_me(id)));
-        others.map(|askers| format!("Only {} can run this job.", names(askers)))
-    })
 }
 
 impl ApprovalPage for StartPage<'_> {

@@ -2,7 +2,9 @@
 
 use askama::{Template, filters::Safe};
 use itertools::Itertools;
-use workflows::jobs::{ApprovalFacts, Fact, FactKind, JobDefinition, JobVersion, VersionState, Warning};
+use workflows::jobs::{
+    ApprovalFacts, Fact, FactKind, JobDefinition, JobVersion, RunConditions, RunObstacle, VersionState, Warning,
+};
 
 use super::{listing, urls};
 use crate::{
@@ -48,10 +50,14 @@ pub(crate) struct VersionRow {
     pub(crate) label: RichText,
     pub(crate) title: Option<String>,
     pub(crate) state: Safe<String>,
+    /// Why the approved runs cannot be used.
+    pub(crate) obstacle: Option<String>,
 }
 
 impl VersionRow {
-    pub(crate) fn new(context: &PartContext, version: &JobVersion) -> Self {
+    pub(crate) fn new(context: &PartContext, version: &JobVersion, conditions: &RunConditions) -> Self {
+        let obstacle = conditions.obstacle(version, &context.names);
+        let obstacle = obstacle.filter(|why| version.state == VersionState::Approved && why.blocks_approved_runs());
         let awaits_me = context.session.member_id().is_some_and(|me| version.awaits(me));
         let state = match version.state {
             VersionState::Draft => match &version.rejection {
@@ -66,6 +72,7 @@ impl VersionRow {
                 format!("<b>Paused</b> by {}", context.list_members(&version.paused_by).0)
             }
             VersionState::Approved if version.has_ended => "<b>Ended</b> by the removal of an input".into(),
+            VersionState::Approved if obstacle.is_some() => "<b>Cannot run</b>".into(),
             VersionState::Approved => format!("Approved, {} left", runs(version.runs_left())),
         };
         Self {
@@ -76,6 +83,9 @@ impl VersionRow {
             label: label(&version.name, version.number),
             title: version.definition.title.clone(),
             state: Safe(state),
+            obstacle: obstacle
+                .filter(|why| !matches!(why, RunObstacle::Paused(_)))
+                .map(|why| why.describe(&context.names)),
         }
     }
 }

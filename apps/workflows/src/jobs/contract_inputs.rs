@@ -118,7 +118,7 @@ impl ContractInputs {
                 [grant] => chosen.push(grant),
                 several => {
                     return Err(invalid_job(&format!(
-                        "the script reads {reference}, which fits {}. Choose its inputs with --input",
+                        "the script reads {reference}, which fits {}. Choose its inputs yourself",
                         list(several)
                     )));
                 }
@@ -135,7 +135,8 @@ impl ContractInputs {
     /// Returns the refusal for a script whose inputs were neither given nor found.
     pub fn no_input_found(&self) -> client::ClientError {
         invalid_job(&format!(
-            "the script refers to no data set of the contract by name. Correct the names, or add --input. {}",
+            "the script refers to no data set of the contract by name. Correct the names, or choose its inputs \
+             yourself. {}",
             self.grants().summary()
         ))
     }

@@ -10,7 +10,7 @@ use protocol::{
     terms::Terms,
 };
 
-use super::refusal::{invalid_job, refusal};
+use super::refusal::{JobRefusal, JobRemedy, invalid_job, refusal};
 
 const UNITS: [(&str, u64); 2] = [("KiB", 1), ("MiB", 1 << 10)];
 
@@ -115,18 +115,17 @@ pub(super) async fn resolve(
 }
 
 /// Adds the private outputs to a job, and enlarges its archive by the space that they take.
-pub(super) fn add_to(job: &mut Job, outputs: BTreeMap<String, PrivateOutput>) -> client::Result<()> {
+pub(super) fn add_to(job: &mut Job, outputs: BTreeMap<String, PrivateOutput>) -> Result<(), JobRefusal> {
     job.limits.check().map_err(|why| invalid_job(&why))?;
     let reviewed = job.limits.output_kib;
     let private = outputs.values().map(PrivateOutput::archive_kib).fold(0, u64::saturating_add);
     job.limits.output_kib = reviewed.saturating_add(private);
     job.private_outputs = outputs;
     if private > 0 && matches!(job.store, OutputStore::Service {}) && job.limits.output_kib > MAX_SERVICE_OUTPUT_KIB {
-        return Err(invalid_job(&format!(
+        return Err(JobRemedy::ChooseStore.of(invalid_job(&format!(
             "the private outputs take {private} KiB and the other output takes {reviewed} KiB, but the service stores \
-             at most {MAX_SERVICE_OUTPUT_KIB} KiB. Reduce the sizes, or choose another store with --store host or \
-             --store OWNER/NAME"
-        )));
+             at most {MAX_SERVICE_OUTPUT_KIB} KiB. Reduce the sizes, or choose another output store"
+        ))));
     }
     Ok(())
 }

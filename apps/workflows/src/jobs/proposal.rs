@@ -21,7 +21,7 @@ use super::{
     inputs::{Grants, InputName, StoreChoice, identifiers},
     parameters::Parameter,
     private_outputs::{self, PrivateOutputOption},
-    refusal::{invalid_job, refusal},
+    refusal::{JobRefusal, JobRemedy, invalid_job, refusal},
     script::Script,
     target::{Requirements, Target},
     version::{JobVersion, VersionState},
@@ -99,10 +99,10 @@ impl PreparedJob {
         contract: &str,
         script: Script,
         options: &JobOptions,
-    ) -> client::Result<Self> {
+    ) -> Result<Self, JobRefusal> {
         let terms = in_force(&service.contract_terms(contract).await?);
         if !terms.budgets.is_empty() {
-            return Err(refusal(403, codes::JOBS_NOT_ALLOWED, BUDGET_BYPASSED));
+            return Err(refusal(403, codes::JOBS_NOT_ALLOWED, BUDGET_BYPASSED).into());
         }
         let results = terms.results.clone().ok_or_else(|| {
             invalid_job(&format!(
@@ -112,7 +112,8 @@ impl PreparedJob {
         })?;
         let granted = ContractInputs::read(service, contract).await?;
         let grants = granted.grants();
-        let (options, mut notes) = options.with_inferred_inputs(&script, &granted)?;
+        let inferred = options.with_inferred_inputs(&script, &granted);
+        let (options, mut notes) = inferred.map_err(|why| JobRemedy::ChooseInputs.of(why))?;
         let options = &options;
         let private =
             private_outputs::resolve(service, contract, &terms, grants.members, &options.private_outputs).await?;
@@ -187,7 +188,7 @@ impl NewJob {
         results: ResultTerms,
         environment: JobEnvironment,
         private: BTreeMap<String, PrivateOutput>,
-    ) -> client::Result<Self> {
+    ) -> Result<Self, JobRefusal> {
         let script = script.on(options.engine);
         script.check_spark_parameters(options.parameters.keys()).map_err(|why| invalid_job(&why))?;
         let name = options.name.as_ref().unwrap_or(&script.default_name).clone();
@@ -195,10 +196,12 @@ impl NewJob {
             return Err(invalid_job(&format!(
                 "the job cannot be named {name:?}. Choose a name of 1 to 40 letters, digits, '_' and '-' that does not \
                  start with '-'"
-            )));
+            ))
+            .into());
         }
         let inputs = pin_inputs(options, grants)?;
-        script.check_views(&inputs, |id| grants.owner_name(id)).map_err(|why| invalid_job(&why))?;
+        let views = script.check_views(&inputs, |id| grants.owner_name(id));
+        views.map_err(|why| JobRemedy::ImportTable.of(invalid_job(&why)))?;
         let mut job = Job {
             environment: Some(environment),
             workers: options.engine.workers(),

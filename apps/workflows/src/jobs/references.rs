@@ -81,8 +81,8 @@ impl Script {
             false => format!("call read_csv, read_json or read_parquet on 'inputs/{files}'"),
         };
         Err(format!(
-            "the script reads {name} as a view, but that input is a raw file. Have its owner import it with `cgs data \
-             provide --table`, or {alternative} and pass --input {}/{data}",
+            "the script reads {name} as a view, but that input is a raw file. Have its owner provide it as a table, \
+             or {alternative} and choose {}/{data} as an input",
             owner_name(owner)
         ))
     }
@@ -202,7 +202,10 @@ mod tests {
             match cure {
                 Some(cure) => {
                     let why = checked.unwrap_err();
-                    assert!(why.contains(cure) && why.contains("--table") && why.ends_with("--input A/c"), "{why}");
+                    assert!(
+                        why.contains(cure) && why.contains("as a table") && why.ends_with("A/c as an input"),
+                        "{why}"
+                    );
                 }
                 None => assert_eq!(checked, Ok(()), "{text}"),
             }

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    facts::list_members,
+    facts::{list_members, name_members},
     outdated::missing_view_note,
     refusal::{invalid_job, refusal},
     runner_events::announcements,
@@ -115,8 +115,8 @@ pub fn explain_start_failure(code: &str) -> String {
              trusted host that an input's owner has not allowed."
         }
         "AnalysisNotUnderstood" => {
-            "The runner could not verify the job's document, or its SQL reads a raw file as a view, which needs an \
-             import with `cgs data provide --table`. Propose and approve the job again."
+            "The runner could not verify the job's document, or its SQL reads a raw file as a view, for which its \
+             owner must provide it as a table. Propose and approve the job again."
         }
         _ => return format!("The runner could not start the run: {code}."),
     };
@@ -326,7 +326,7 @@ impl Run {
     /// Says what the run is waiting for, or how it ended.
     pub fn describe(&self, names: &Names) -> String {
         if let Some(closed) = self.closed() {
-            return closed.message.clone();
+            return name_members(&closed.message, names);
         }
         if let Some(blocker) = &self.blocked {
             return format!("The run is blocked. {}", blocker.describe(names));

@@ -50,6 +50,7 @@ fn build(options: &JobOptions) -> client::Result<NewJob> {
     let script = Script::from_file("My model.v2.py", b"print(1)\n".to_vec()).unwrap();
     let lock = Lock::named(if options.engine.is_spark() { "spark" } else { "standard" }).unwrap();
     NewJob::build(script, options, &grants, result_terms(&["b2"], &[]), lock.environment().clone(), BTreeMap::new())
+        .map_err(|why| why.cause)
 }
 
 fn definition() -> JobDefinition {
@@ -231,7 +232,39 @@ fn d227_stored_job_that_names_a_raw_file_as_a_view_says_so() {
     stored.script = "SELECT count(*) FROM patients".into();
     let version = JobVersion::parse(document("study.train.job-1", "a1", &stored.to_document())).unwrap();
     let note = version.outdated_note(&granted(), &Names::new(&members())).unwrap();
-    assert!(note.contains("--table") && note.contains("'inputs/patients.csv'"), "{note}");
+    assert!(note.contains("as a table") && note.contains("'inputs/patients.csv'"), "{note}");
+}
+
+#[test]
+fn obstacle_to_a_run_names_the_owner() {
+    let names = Names::new(&members());
+    let mut version = JobVersion::parse(document("study.train.job-1", "a1", &definition().to_document())).unwrap();
+    let secret = |is_paused| vec![("a1_patients".to_owned(), is_paused)];
+    let usual = || RunConditions { granted: Some(granted()), secrets: secret(false), ..RunConditions::default() };
+    let said = |conditions: RunConditions, version: &JobVersion| {
+        conditions.obstacle(version, &names).map(|obstacle| obstacle.describe(&names)).unwrap_or_default()
+    };
+    assert_eq!(usual().obstacle(&version, &names), None);
+    assert_eq!(RunConditions { granted: None, ..usual() }.obstacle(&version, &names), None);
+    let mut refreshed = granted();
+    refreshed[0].version = Some("cd".repeat(32));
+    for (conditions, expected) in [
+        (RunConditions { granted: Some(refreshed), ..usual() }, "ada/patients is no longer granted"),
+        (RunConditions { secrets: Vec::new(), ..usual() }, "ada has removed patients"),
+        (RunConditions { secrets: secret(true), ..usual() }, "ada has paused patients"),
+        (RunConditions { granted: Some(Vec::new()), ..usual() }, "does not release ada/patients"),
+        (RunConditions { withdrawn_by: vec!["b2".into()], ..usual() }, "birch withdrew consent"),
+    ] {
+        let text = said(conditions, &version);
+        assert!(text.contains(expected), "{text}");
+    }
+    version.definition.askers = Some(vec!["b2".into()]);
+    assert_eq!(said(usual(), &version), "Only birch can run this job.");
+    assert_eq!(said(RunConditions { me: Some("b2".into()), ..usual() }, &version), "");
+    version.has_ended = true;
+    assert!(
+        said(RunConditions { secrets: Vec::new(), ..usual() }, &version).contains("ended, because ada has removed")
+    );
 }
 
 #[test]

@@ -67,7 +67,7 @@ impl Job {
         match self.inputs.iter().find(|(_, input)| input.format == "tar") {
             Some((name, _)) => Err(format!(
                 "input {name} is a tar archive, which Spark cannot read. Its owner must provide the directory with \
-                 `cgs data provide` (with `cgs dev`, pass --parts)"
+                 `cgs data provide` (or `cgs dev --parts`)"
             )),
             None => Ok(()),
         }

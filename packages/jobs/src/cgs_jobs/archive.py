@@ -74,7 +74,7 @@ def plan(record: RunRecord, stdout: Log, stderr: Log, outputs: Outputs, limits: 
         note = (
             f"The outputs have {sum(outputs.sizes.values())} bytes in total, but the archive holds {limits.output_kib} "
             f"KiB, including the logs and headers, and at most {MAX_FILES} files. "
-            f"Files left out: {len(omitted)}{first}. For a larger archive, raise --output-kib."
+            f"Files left out: {len(omitted)}{first}. For a larger archive, raise the job's output limit."
         )
         record = record.with_fault(Outcome.OUTPUT_LIMIT, note)
     notes = list(record.notes)

@@ -22,7 +22,7 @@ INPUT_NAME = re.compile(r"[a-z_][a-z0-9_]*(\.[A-Za-z0-9]+)*")
 
 WITHHELD = (
     "Error messages are withheld, because they can quote the inputs. To see them, run the script with `cgs job try`, "
-    "or propose it with --error-details."
+    "or propose it with error details."
 )
 
 

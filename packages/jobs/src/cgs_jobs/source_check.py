@@ -130,7 +130,7 @@ def _check_python(path: str, text: str, script: Script, modules: Collection[str]
             message = f"the module {name} is neither in the job's environment nor one of its files"
             advice = "The environment ml adds machine learning libraries, and a lock file can add any other"
             if name == "pyspark":
-                advice = "To run the job on Spark, choose the engine spark (--engine spark)"
+                advice = "To run the job on Spark, choose the engine spark"
             yield Problem(path, line, "MissingLibrary", f"{message}. {advice}")
 
 

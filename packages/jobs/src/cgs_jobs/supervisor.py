@@ -152,5 +152,5 @@ def _describe_limit(outcome: Outcome, limits: Limits, profile: Profile) -> str:
         Outcome.SCRATCH_LIMIT: f"scratch space of {limits.scratch_mib} MiB and {profile.scratch_files} files",
     }[outcome]
     if outcome is Outcome.SCRATCH_LIMIT and profile is GROUP_PROFILE:
-        limit += ", which also holds Spark's shuffle. Raise --scratch-mib, or use more workers"
+        limit += ", which also holds Spark's shuffle. Raise the scratch limit, or use more workers"
     return f"The script exceeded its {limit}."

@@ -10,8 +10,8 @@ use toolkit::{
 };
 use workflows::decisions::DocumentBallot;
 use workflows::jobs::{
-    ApprovalFacts, Baseline, Catalogue, FileChangeKind, JobVersion, NewJob, changed_facts, changed_files,
-    visible_script,
+    ApprovalFacts, Baseline, Catalogue, FileChangeKind, JobVersion, NewJob, RunConditions, RunObstacle, VersionState,
+    changed_facts, changed_files, visible_script,
 };
 
 use super::{options::JobName, text};
@@ -22,6 +22,8 @@ pub(crate) struct JobReview {
     version: JobVersion,
     facts: ApprovalFacts,
     baseline: Option<Baseline>,
+    /// Why an approved version cannot run.
+    obstacle: Option<RunObstacle>,
     people: MemberDirectory,
 }
 
@@ -100,8 +102,14 @@ impl JobReview {
     async fn new(version: JobVersion, catalogue: &Catalogue<'_>, session: &Session) -> Result<Self> {
         // Users who authenticate with a token may not be allowed to list the members.
         let people = session.people_if_readable().await;
+        let obstacle = async {
+            (version.state == VersionState::Approved).then_some(())?;
+            Box::pin(RunConditions::read(session, &version.contract)).await.ok()?.obstacle(&version, people.names())
+        };
+        let (facts, obstacle) = tokio::join!(ApprovalFacts::read(session, &version, people.names()), obstacle);
         Ok(Self {
-            facts: ApprovalFacts::read(session, &version, people.names()).await?,
+            facts: facts?,
+            obstacle,
             baseline: catalogue.baseline(&version, session.me()).await?,
             version,
             people,
@@ -139,7 +147,12 @@ impl JobReview {
     /// Prints the job and the next step.
     pub(crate) fn show(&self, session: &Session, context: &Context) -> Result {
         context.show(&self.to_json(), || {
-            let next = text::next_step(&self.version, session.me(), &self.people, context);
+            let next = match self.obstacle.as_ref().filter(|obstacle| obstacle.blocks_approved_runs()) {
+                None | Some(RunObstacle::Paused(_) | RunObstacle::Ended(_)) => {
+                    text::next_step(&self.version, session.me(), &self.people, context)
+                }
+                Some(obstacle) => one_line(&obstacle.describe(self.people.names())).into_owned(),
+            };
             format!("{}\n{next}", self.to_text())
         })
     }

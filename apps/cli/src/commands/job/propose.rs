@@ -131,8 +131,9 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             let people = session.people().await?;
-            let PreparedJob { job, notes, .. } =
-                job_check::prepare(session, &args.contract, script, &options, Some(context.reporter())).await?;
+            let prepared =
+                job_check::prepare(session, &args.contract, script, &options, Some(context.reporter())).await;
+            let PreparedJob { job, notes, .. } = prepared.map_err(text::refusal)?;
             for note in &notes {
                 context.note(format!("note: {}", one_line(note)));
             }

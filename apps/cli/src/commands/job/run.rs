@@ -2,15 +2,16 @@
 
 use std::time::{Duration, Instant};
 
-use client::Names;
+use client::{ClientError, Names};
 use crypto::shell_word;
-use protocol::codes;
 use toolkit::{
     error::{CliError, Exit, Result},
     members::MemberDirectory,
     output::{one_line, visible},
 };
-use workflows::jobs::{Catalogue, JobVersion, Run, RunStage, VersionState, list_members, split_assignment};
+use workflows::jobs::{
+    Catalogue, JobVersion, Run, RunConditions, RunObstacle, RunStage, VersionState, list_members, split_assignment,
+};
 
 use super::{options::JobName, text};
 use crate::{
@@ -63,7 +64,12 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
     let JobName { contract, name, version } = &args.job;
     context
         .online(async |session| {
-            let (catalogue, people) = tokio::try_join!(Catalogue::read(session, contract), session.people())?;
+            let (catalogue, people, conditions) = tokio::join!(
+                Catalogue::read(session, contract),
+                session.people(),
+                Box::pin(RunConditions::read(session, contract))
+            );
+            let (catalogue, people) = (catalogue?, people?);
             let version = catalogue.version_to_run(name, *version).await?;
             if args.job.version.is_none() {
                 let newest = catalogue.version(name, None).await?;
@@ -77,14 +83,11 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             }
             let values = version.definition.values_from_text(&args.values);
             let values = values.map_err(CliError::Argument)?;
-            let requested = version.run(session, None, &values).await;
-            let mut run = match requested.map_err(CliError::from) {
-                Ok(run) => run,
-                Err(why) if why.is_refused_with(codes::INPUT_REPLACED) => {
-                    return Err(explain_replacement(why, &version, people.names(), session).await);
-                }
-                Err(why) => return Err(explain_pause(why, &version, people.names())),
-            };
+            // A caller that cannot read the conditions gets the service's refusal.
+            if let Some(obstacle) = conditions.ok().and_then(|known| known.obstacle(&version, people.names())) {
+                check(&obstacle, &version, people.names())?;
+            }
+            let mut run = version.run(session, None, &values).await?;
             context.note(format!("requested {} (version {})", run.question.id, version.number));
             // A script must get the ID even if the wait fails. JSON output is one value, so it follows the wait.
             if !context.output.is_json() && !args.review {
@@ -111,33 +114,22 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
         .await
 }
 
-/// Says which inputs have been replaced, and how a job can outlive a refresh.
-async fn explain_replacement(error: CliError, version: &JobVersion, names: &Names, session: &Session) -> CliError {
-    let granted = session.granted_inputs(&version.contract).await.ok();
-    match granted.and_then(|granted| version.outdated_note(&granted, names)) {
-        Some(note) => {
-            CliError::Named { text: format!("{}: {}", codes::INPUT_REPLACED, one_line(&note)), source: Box::new(error) }
-        }
-        None => error,
-    }
-}
-
-/// Says who has paused the job, if that is why a request was refused.
-fn explain_pause(error: CliError, version: &JobVersion, names: &Names) -> CliError {
-    let code = codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED;
-    if version.paused_by.is_empty() || !error.is_refused_with(code) {
-        return error;
-    }
-    CliError::Named {
-        text: format!(
+/// Refuses a run that the service is certain to refuse, before anything is signed.
+fn check(obstacle: &RunObstacle, version: &JobVersion, names: &Names) -> Result {
+    let Some(code) = obstacle.code() else { return Ok(()) };
+    let message = one_line(&obstacle.describe(names)).into_owned();
+    let text = match obstacle {
+        RunObstacle::Paused(by) => format!(
             "the job is paused, because {} withdrew consent to it ({code}). To resume it, they must run: cgs consent \
              give {} --document {}",
-            one_line(&list_members(&version.paused_by, names)),
+            one_line(&list_members(by, names)),
             shell_word(&version.contract),
             shell_word(&version.document.id)
         ),
-        source: Box::new(error),
-    }
+        _ => format!("{code}: {message}"),
+    };
+    let refusal = ClientError::Refused { status: 403, code: code.into(), message };
+    Err(CliError::Named { text, source: Box::new(refusal.into()) })
 }
 
 /// Updates `run` until the runner has finished with it, or `timeout` has passed.

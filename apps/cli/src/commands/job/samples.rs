@@ -16,7 +16,7 @@ use toolkit::{
     synthetic_tables,
 };
 use workflows::{
-    jobs::{ContractInputs, InputName, Script, format_of, identifiers},
+    jobs::{ContractInputs, InputName, JobRefusal, JobRemedy, Script, format_of, identifiers},
     purpose::Purpose,
 };
 
@@ -78,11 +78,13 @@ impl SampleArgs {
         let names_inputs = !script.input_references().is_empty();
         if let Some(granted) = granted {
             let given: Vec<InputName> = inputs.iter().map(|(name, _)| name.clone()).collect();
-            let inferred = granted.infer(script, &given)?;
+            let choose_inputs =
+                |cause| super::text::refusal(JobRefusal { cause, remedy: Some(JobRemedy::ChooseInputs) });
+            let inferred = granted.infer(script, &given).map_err(choose_inputs)?;
             inputs.extend(inferred.inputs.into_iter().map(|name| (name, None)));
             notes = inferred.notes;
             if inputs.is_empty() {
-                return Err(granted.no_input_found().into());
+                return Err(choose_inputs(granted.no_input_found()));
             }
         } else if inputs.is_empty() && names_inputs {
             notes.push("The script has no inputs. To try it on synthetic rows, add --contract CONTRACT.".into());

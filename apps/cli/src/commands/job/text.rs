@@ -7,12 +7,13 @@ use client::ResultState;
 use crypto::shell_word;
 use itertools::Itertools;
 use toolkit::{
+    error::CliError,
     members::MemberDirectory,
     output::{Table, one_line},
 };
 use workflows::jobs::{
-    ApprovalFacts, Fact, JobDefinition, JobVersion, Run, SourceFile, VersionState, WarningKind, list_members,
-    visible_script,
+    ApprovalFacts, Fact, JobDefinition, JobRefusal, JobRemedy, JobVersion, Run, SourceFile, VersionState, WarningKind,
+    list_members, visible_script,
 };
 
 use workflows::decisions::Subject;
@@ -28,6 +29,18 @@ pub(crate) fn label(version: &JobVersion) -> String {
 pub(crate) fn command(verb: &str, version: &JobVersion) -> String {
     let JobVersion { name, number, .. } = version;
     format!("job {verb} {} {name} --version {number}", shell_word(&version.contract))
+}
+
+/// Converts the refusal of a new job to an error that names the options for its remedy.
+pub(super) fn refusal(why: JobRefusal) -> CliError {
+    let error = CliError::from(why.cause);
+    let hint = match why.remedy {
+        None => return error,
+        Some(JobRemedy::ChooseInputs) => "Choose each input with --input.",
+        Some(JobRemedy::ImportTable) => "Its owner uses `cgs data provide --table`. Choose an input with --input.",
+        Some(JobRemedy::ChooseStore) => "Pass --store host or --store OWNER/NAME.",
+    };
+    CliError::Named { text: format!("{error} {hint}"), source: Box::new(error) }
 }
 
 /// Formats a script with line numbers.

@@ -119,7 +119,7 @@ class _Binder:
             if missing := sorted(parsed.named_parameters - self.script.parameters.keys()):
                 if self.is_spark:
                     raise _UncheckedError("only Spark can tell whether it is valid")
-                message = f"${missing[0]} is not a parameter of this job. Add --parameter {missing[0]}=RANGE"
+                message = f"${missing[0]} is not a parameter of this job. Add the parameter {missing[0]}=RANGE"
                 return [self._problem(statement.tokens[0].start, message)]
             if parsed.type.name == "MULTI" and statement.query:
                 raise _UncheckedError("the columns of a PIVOT depend on the rows")

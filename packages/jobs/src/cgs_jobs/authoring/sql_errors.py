@@ -71,7 +71,7 @@ class BindError:
             guess = _suggestion(self.missing_table, {name: name for name in inputs})
             return (
                 f"there is no table named {self.missing_table}.{guess} The job's inputs are: {', '.join(inputs)}. "
-                "To add another, use --input"
+                "To read another, choose it as an input"
             )
         if self.misspelt_column:
             known = {name: name for name in self._candidates}
@@ -120,7 +120,7 @@ def describe_keys(comparison: Comparison, tables: Tables, *, is_spark: bool) -> 
         advice = f"TRY_CAST({code} AS BIGINT) if 007 and 7 are the same key, or {cast} if they are not"
     return (
         f"{joined}, which would convert the text, so that 007 matches 7 and other text fails the run. Ask the owners "
-        f"to provide both keys with the same type (--column NAME=TYPE), or join with ON and {advice}"
+        f"to provide both keys with the same type, or join with ON and {advice}"
     )
 
 
