@@ -61,17 +61,35 @@ def test_d186_file_and_large_output_are_delivered(ada: Page) -> None:
     download_output(ada)
 
 
+def provide(ada: Page, rows: str) -> None:
+    form = ada.locator("form", has=ada.get_by_role("button", name="Sign: provide this data"))
+    form.get_by_label("Data file").set_input_files(upload("patients.csv", rows))
+    form.get_by_role("group", name="trusted host of helio").get_by_role("radio", name="Yes").check()
+    press(ada, "Sign: provide this data")
+    press(ada, "Sign: provide patients")
+
+
 def deliver_table(ada: Page) -> None:
     ada.goto("/ui/contracts/study/data")
     delivery = ada.get_by_role("region", name="Delivery")
     expect(delivery).to_contain_text("Its host can keep copies of files that you delete")
+    question = ada.get_by_role("checkbox", name="Deliver my encrypted files")
+    question.check()
+    provide(ada, "patient,age\np00001,40\np00002,41\n")
+    expect(delivery).to_contain_text("The files that you provide from now on go through the service's machine.")
+    expect(question).to_have_count(0)
+
+    # A file that was provided for sending by hand cannot be delivered afterwards.
+    press(ada, "Send later files myself")
+    expect(delivery).to_contain_text("You send each file")
+    provide(ada, "patient,age\np00001,40\np00002,42\n")
+    expect(ada.get_by_role("link", name="Download the encrypted file")).to_be_visible()
     press(ada, "Deliver through the service's machine")
-    expect(delivery).to_contain_text("Your files go through the service's machine.")
-    form = ada.locator("form", has=ada.get_by_role("button", name="Sign: provide this data"))
-    form.get_by_label("Data file").set_input_files(upload("patients.csv", ROWS))
-    form.get_by_role("group", name="trusted host of helio").get_by_role("radio", name="Yes").check()
-    press(ada, "Sign: provide this data")
-    press(ada, "Sign: provide patients")
+    expect(delivery).to_contain_text("The service's machine cannot take patients")
+
+    provide(ada, ROWS)
+    expect(ada.get_by_text("The table has 50,000 rows.")).to_be_visible()
+    expect(delivery).not_to_contain_text("cannot take")
     expect(ada.get_by_text("The encrypted file goes through the service's machine.")).to_be_visible()
     expect(ada.get_by_role("link", name="Download the encrypted file")).to_have_count(0)
     assert not faults(ada)
@@ -83,8 +101,9 @@ def upload_lost_file(ada: Page) -> None:
     ada.goto("/ui/contracts/study")
     expect(ada.get_by_role("region", name="Your tasks")).to_contain_text(".age to the service's machine")
     open_tab(ada, "Data")
-    press(ada, "Upload any missing files")
+    press(ada, "Upload the missing files")
     wait_until("the file is stored again", stored.exists)
+    expect(ada.get_by_role("button", name="Upload the missing files")).to_have_count(0)
 
 
 def download_output(ada: Page) -> None:

@@ -121,7 +121,9 @@ def test_d186_unsent_file_is_a_task_until_the_clean_room_has_it(tmp_path: Path) 
         room, log = host.start("cgs room run study", "ready for")
         eventually(lambda: f"for ada to send {file} to {HOST}" in host.run("cgs status"))
         assert f"send {file} to {HOST}\n  cgs data deliver study\n" in ada.run("cgs status")
-        assert file in ada.run("cgs data deliver study")
+        said = ada.run("cgs data deliver study")
+        assert file in said
+        assert "the service's machine cannot take patients" in said
         everybody.send("*.age", HOST)
         eventually(lambda: file not in ada.run("cgs status"))
 

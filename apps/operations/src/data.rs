@@ -10,6 +10,7 @@ pub mod folder;
 pub mod import;
 pub mod input_version;
 pub mod key_file;
+pub mod option_hints;
 mod original;
 mod owner;
 pub mod provide;

@@ -45,7 +45,7 @@ pub enum Reason {
     #[display("the value is not a date such as 2025-01-31")]
     NoDay,
     /// The date is ambiguous.
-    #[display("the date is ambiguous. Add \"written\": \"31/12/2025\" or \"12/31/2025\" to the column's description")]
+    #[display("the date is ambiguous. Set the column's format (\"written\") to \"31/12/2025\" or \"12/31/2025\"")]
     DayTwoWays,
     /// The year has two digits, and the column's range contains the date in two centuries.
     #[display(
@@ -64,12 +64,12 @@ pub enum Reason {
     #[display("the value is not a number")]
     NoNumber,
     /// The number is ambiguous.
-    #[display("the number is ambiguous. Add \"written\": \"1.234,5\" or \"1,234.5\" to the column's description")]
+    #[display("the number is ambiguous. Set the column's format (\"written\") to \"1.234,5\" or \"1,234.5\"")]
     NumberTwoWays,
     /// The number has a fractional part, but the description specifies neither decimals nor a number format.
     #[display(
-        "the number has decimals. To keep them, add \"decimals\" to the column's description. To round it, add \
-         \"written\": {}",
+        "the number has decimals. To keep them, set the column's decimal places (\"decimals\"). To round it, set its \
+         format (\"written\") to {}",
         serde_json::json!(_0)
     )]
     Decimals(NumberForm),
@@ -82,10 +82,7 @@ pub enum Reason {
     #[display("the value is not one complete phone number, with an area code and without an extension")]
     NoPhone,
     /// The phone number has no calling code, and the description specifies no region.
-    #[display(
-        "the phone number has no calling code. Specify its country under \"person\" in the description, such as \
-         \"matching\": {{\"region\": \"DE\"}}"
-    )]
+    #[display("the phone number has no calling code. Specify the country of such numbers")]
     NoRegion,
     /// The value is not a SHA-256 hash in hex or base64.
     #[display("the value is not a SHA-256 hash of 64 hex digits or 44 base64 characters")]
@@ -102,10 +99,7 @@ pub enum Reason {
     #[display("the value is longer than 200 characters")]
     LongId,
     /// Two stray quotation marks seem to enclose rows.
-    #[display(
-        "a quotation mark starts a value whose lines look like rows, which would be lost. Remove the mark. If the \
-         file never quotes its values, use the command line's option --unquoted"
-    )]
+    #[display("a quotation mark starts a value whose lines look like rows, which would be lost. Remove the mark")]
     SwallowedRows,
     /// The person already has a row, but the description allows only one row per person.
     #[display(

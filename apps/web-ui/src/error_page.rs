@@ -99,7 +99,7 @@ pub(crate) async fn no_such_page() -> Refusal {
 const STACK_LOCATION_MARKER: &str = "(public:ccf.gov.constitution";
 
 /// Service error codes and their user-facing messages.
-const CODE_MESSAGES: [(&str, &str); 4] = [
+const CODE_MESSAGES: [(&str, &str); 8] = [
     (
         "ContractDisabled",
         "A party has withdrawn its consent to this contract or to a later version of it. Until that party gives consent \
@@ -108,6 +108,16 @@ const CODE_MESSAGES: [(&str, &str); 4] = [
     ("VoteAlreadyExists", "You have already voted on this proposal, and a signed vote cannot be changed."),
     ("FrontendNotOpen", "You cannot create drafts until the members have opened the service."),
     ("NotParty", "Only the parties to this contract can do this, and you are not a party."),
+    ("JobsNotAllowed", "A job would bypass this contract's budget. Jobs need a separate contract without a budget."),
+    ("SparkNotAllowed", "This contract does not allow Spark jobs. The parties must allow them in a new version."),
+    (
+        "PrivateOutputsNotAllowed",
+        "This contract does not allow private outputs. The parties must allow them in a new version.",
+    ),
+    (
+        "InputNotVersioned",
+        "The grant of an input does not identify a file, so a job cannot read it. Its owner must provide it again.",
+    ),
 ];
 
 /// User-facing messages for errors in contract terms, keyed by the start of the original message. The service and the
@@ -132,7 +142,7 @@ const TERMS_MESSAGES: [(&str, &str); 10] = [
     (
         "terms.budgets",
         "A budget in the terms is invalid, or it belongs to a member that is not a party. Select every budget owner \
-         as a party, or edit the terms with `cgs contract update --terms`.",
+         as a party, or correct the budget.",
     ),
     (
         "terms.replaces: ",
@@ -159,6 +169,9 @@ fn translate_error(code: &str, message: &str) -> String {
     };
     if let Some((_, meaning)) = TERMS_MESSAGES.iter().find(|(beginning, _)| text.starts_with(beginning)) {
         return (*meaning).to_owned();
+    }
+    if code == operations::data::provide::HOST_NOT_ALLOWED {
+        return format!("{} To accept this, allow the trusted host in the form.", text_diff::sentence(text));
     }
     if code != "ServiceResuming" {
         return text_diff::sentence(text);
@@ -203,7 +216,8 @@ impl Refusal {
             }
             Some("ServiceUnreachable") => {
                 let detail = "Nothing was saved or signed. Try again in a minute. If the problem continues, contact \
-                     the service operator.";
+                     the service operator. If you started the service in this web UI, run `cgs service start` with its \
+                     directory under `~/.config/cgs/.services`.";
                 Some(("The service is not responding.", detail))
             }
             _ => None,
@@ -306,6 +320,7 @@ mod tests {
             translate_error("ServiceResuming", waits),
             "The service was restarted (1 of 2 confirmed). Members can confirm the restart from their inbox."
         );
+        assert!(!translate_error("PrivateOutputsNotAllowed", "drafted with --allow-private-outputs").contains("--"));
         assert_eq!(translate_error("", "the draft is gone"), "The draft is gone.");
     }
 

@@ -15,7 +15,10 @@ use client::{AccessWithdrawal, Service};
 use http::StatusCode;
 use operations::data::{
     column_check,
-    provide::{self, Content, CurrentData, Deleted, Delivery, Handling, ProvidedData, Removal, Request, Source, Wish},
+    provide::{
+        self, Content, CurrentData, Deleted, Delivery, Handling, PendingFiles, ProvidedData, Removal, Request, Source,
+        Wish,
+    },
     services::KeyChoices,
 };
 use toolkit::error::CliError;
@@ -79,11 +82,21 @@ impl OwnDataSection<'_> {
 }
 
 /// Renders the data sets that the member has provided from this machine. `secrets` are the contract's secret IDs.
-pub(crate) async fn own_data(visit: &PageContext, contract: &str, secrets: &[String]) -> Result<FormSection> {
+pub(crate) async fn own_data(
+    visit: &PageContext,
+    contract: &str,
+    secrets: &[String],
+    offer: Option<&Delivery>,
+) -> Result<FormSection> {
     let Some(me) = visit.session.member_id() else {
         return Ok(FormSection::default());
     };
-    let (provided, offer) = tokio::join!(data_sets(visit, contract), delivery::offered(visit, contract));
+    let pending = async {
+        offer?;
+        let owner = AgentOwner::new(&visit.site.agent);
+        Box::pin(PendingFiles::read(contract, &owner.on(visit.service()))).await.ok()
+    };
+    let (provided, pending) = tokio::join!(data_sets(visit, contract), pending);
     let mut listed = Vec::new();
     for data in provided? {
         // A table for queries has its own page.
@@ -106,12 +119,12 @@ pub(crate) async fn own_data(visit: &PageContext, contract: &str, secrets: &[Str
     };
     let mut html = render(&section)?;
     let mut actions: Vec<FormAction> = section.data_sets.iter().map(remove).collect();
-    // The same page must still let the member remove its data if the offer cannot be read.
-    if let Ok(Some(offer)) = offer {
+    if let Some(offer) = offer {
         let form = delivery::DeliverySection {
             address: format!("{}/deliver", section.address),
             form_token: section.form_token,
             is_agreed: offer.choice == Some(true),
+            pending: pending.unwrap_or_default(),
         };
         html += &render(&form)?;
         actions.push(FormAction::new(form.address, "deliver the encrypted files through the service's machine"));
@@ -135,6 +148,7 @@ struct NotProvidedPage<'a> {
     resumed: Vec<AffectedJob>,
     risks: Safe<String>,
     host: HostPermission,
+    asks_delivery: bool,
 }
 
 async fn receive(
@@ -207,6 +221,7 @@ async fn receive(
         resumed,
         risks: deposit_notice(&visit, &contract).await?,
         host,
+        asks_delivery: delivery::is_undecided(delivery::offered(&visit, &contract).await.ok().flatten().as_ref()),
     };
     Ok(page_with(StatusCode::UNPROCESSABLE_ENTITY, &page))
 }
@@ -262,8 +277,9 @@ async fn send(
     let agent = &visit.site.agent;
     let owner = &AgentOwner::new(agent);
     let CurrentData { contract, name, .. } = current;
-    let outbox = delivery::offered(visit, contract).await?.and_then(Delivery::into_store);
+    let outbox = delivery::outbox(visit, contract, file.fields.delivers).await?;
     let outbox = outbox.filter(|_| !content.has_parts());
+    let is_new_agreement = outbox.is_some() && file.fields.delivers;
     let delivery = if outbox.is_some() { delivery::INTENT_SUFFIX } else { "" };
     let store = match (agent.data_store(), outbox) {
         (Some(shared), _) => ProfileStore::Folder(shared.to_owned()),
@@ -298,7 +314,11 @@ async fn send(
         .signed(|service| async move {
             provide::provide(request, content, &owner.on(&service)).await.map(drop).map_err(failed)
         })
-        .await
+        .await?;
+    if is_new_agreement {
+        delivery::remember(visit, contract);
+    }
+    Ok(())
 }
 
 async fn remove(
@@ -315,7 +335,7 @@ async fn remove(
         removed.await.map_err(failed)
     };
     match async { site.session().await?.signed(removal).await }.await {
-        Ok(deleted) => Ok(after_removal(deleted, &page_url(contract))),
+        Ok(deleted) => Ok(after_removal(deleted, &format!("{}?removed={}", page_url(contract), segment(name)))),
         Err(why) => {
             if why.code().as_deref() != Some(FAILED) {
                 // The host may have blocked a read before the profile kept the withdrawal.

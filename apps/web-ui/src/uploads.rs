@@ -21,11 +21,12 @@ use tabular::{ContractKey, ConversionSummary, FileError, Guess, HiddenChoice, So
 
 use self::sealed::{PREFIX, SealedContent, SealedFile, SealedPart};
 use crate::{
+    contract_tabs::Tab,
     error_page::{Refusal, Result},
     form::check_token,
     host_permission,
     state::Site,
-    user::current_user_id,
+    user::{FormPermission, current_user_id, has_permission},
 };
 
 pub(crate) const MAX_FILE_BYTES: u64 = 256 << 20;
@@ -74,6 +75,8 @@ const MAX_PATH_BYTES: usize = 4096;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PendingUploads {
     files: Arc<Mutex<VecDeque<Arc<PendingUpload>>>>,
+    /// The IDs of the latest uploads that have been signed, oldest first.
+    signed: Arc<Mutex<VecDeque<String>>>,
     /// Lock held while a table is updated, from writing the new file until the previous file is deleted. It guards
     /// against duplicate form submissions.
     pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
@@ -98,6 +101,8 @@ pub(crate) struct PendingUpload {
     replaces: Option<String>,
     /// ID of the user who uploaded the file. Empty in single-user mode.
     person: String,
+    /// Whether that user lacks the permission to sign a table's description.
+    needs_signer: bool,
     content: SealedContent,
     pub(crate) fields: UploadFields,
     /// The ledger position at which the data set was first read for this upload. A later removal or change of its grant
@@ -170,6 +175,8 @@ pub(crate) struct UploadFields {
     pub(crate) accepts_warnings: bool,
     /// Whether the file is stored as it is, although the contract would import it as a table.
     pub(crate) is_raw: bool,
+    /// Whether the owner agrees to deliver its files through the service's machine.
+    pub(crate) delivers: bool,
     pub(crate) hidden: Option<HiddenChoice>,
     pub(crate) encoding: Option<String>,
 }
@@ -182,6 +189,7 @@ impl UploadFields {
             "replace" => self.is_replacing = true,
             "accept-columns" => self.accepts_warnings = true,
             "raw" => self.is_raw = true,
+            "deliver" => self.delivers = true,
             "countersign" => self.is_countersigned = true,
             "new-key" => self.rotates_key = true,
             "hidden-cells" => self.hidden = value.parse().ok(),
@@ -282,11 +290,20 @@ impl PendingUploads {
         Ok(file)
     }
 
-    /// Looks up a pending upload that replaces the data of `table`, or that is for a new table.
+    /// Looks up a pending upload that replaces the data of `table`, or that is for a new table. Its pages describe
+    /// the owner's data, so only a user that can provide data or sign gets it.
     ///
     /// # Errors
-    /// Returns 404 if the upload has already been signed or discarded.
+    /// Returns 403 for any other user, and 404 if the upload has already been signed or discarded.
     pub(crate) fn get(&self, contract: &str, table: Option<&str>, id: &str) -> Result<Arc<PendingUpload>> {
+        if !has_permission(FormPermission::Keys) && !has_permission(FormPermission::Proposals) {
+            let why = "Only colleagues who can provide data or sign can open an upload.";
+            return Err(Refusal::new(StatusCode::FORBIDDEN, "You cannot open this upload.", why));
+        }
+        if self.signed.lock().iter().any(|signed| signed == id) {
+            let refusal = Refusal::not_found("This file has already been provided.", "You need not upload it again.");
+            return Err(refusal.with_next_step(Tab::Data.url(contract), "See the contract's data"));
+        }
         let all = self.files.lock();
         let found = all.iter().find(|upload| upload.id == id && upload.is_for(contract, table));
         let found = found.ok_or_else(|| {
@@ -307,6 +324,25 @@ impl PendingUploads {
             upload.is_for(contract, table) && upload.person == reader && upload.used.lock().elapsed() < MAX_IDLE
         });
         own.cloned().collect()
+    }
+
+    /// Returns the new tables that colleagues have uploaded but cannot sign, if the current user can.
+    pub(crate) fn awaiting_signer(&self, contract: &str) -> Vec<Arc<PendingUpload>> {
+        let can_sign = has_permission(FormPermission::Proposals);
+        let is_awaiting = |upload: &&Arc<PendingUpload>| {
+            can_sign && upload.needs_signer && upload.is_for(contract, None) && upload.used.lock().elapsed() < MAX_IDLE
+        };
+        self.files.lock().iter().filter(is_awaiting).cloned().collect()
+    }
+
+    /// Discards an upload that has been signed, and remembers that for an owner who goes back to its page.
+    pub(crate) fn finish(&self, id: &str) {
+        self.remove(id);
+        let mut signed = self.signed.lock();
+        if signed.len() >= MAX_PENDING_UPLOADS {
+            signed.pop_front();
+        }
+        signed.push_back(id.to_owned());
     }
 
     pub(crate) fn remove(&self, id: &str) {
@@ -360,6 +396,7 @@ impl PendingUploads {
             contract: contract.to_owned(),
             replaces: table.map(str::to_owned),
             person: current_user_id(),
+            needs_signer: !has_permission(FormPermission::Proposals),
             content,
             fields,
             first_read_at: OnceLock::new(),
@@ -485,6 +522,7 @@ pub(crate) mod tests {
             name: "patients.csv".into(),
             contract: "trial".into(),
             person: String::new(),
+            needs_signer: false,
             content: SealedContent::File(sealed::seal(directory, receiver).unwrap()),
             replaces: None,
             fields: UploadFields::default(),
@@ -520,6 +558,37 @@ pub(crate) mod tests {
             assert_eq!(name_of(&names, 1), None);
         }
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn upload_is_open_to_those_who_can_act_on_it_until_it_is_signed() {
+        use crate::user::{DenyAllGuard, PortalUser, with_current_user};
+
+        let directory = tempfile::tempdir().unwrap();
+        let files = PendingUploads::default();
+        files.add(PendingUpload { needs_signer: true, ..pending_upload(directory.path(), "a") }).unwrap();
+        for (act, expected) in [
+            (FormPermission::Look, (false, 0)),
+            (FormPermission::Keys, (true, 0)),
+            (FormPermission::Proposals, (true, 1)),
+        ] {
+            let user = Arc::new(PortalUser {
+                id: "sam".into(),
+                name: "Sam".into(),
+                acts: vec![act],
+                member: None,
+                errands: Vec::new(),
+                here: None,
+                notice: None,
+                is_approval: false,
+                guard: Arc::new(DenyAllGuard),
+            });
+            let seen = || (files.get("trial", None, "1").is_ok(), files.awaiting_signer("trial").len());
+            assert_eq!(with_current_user(&user, seen), expected, "{act:?}");
+        }
+        files.finish("1");
+        let headline = |id| files.get("trial", None, id).unwrap_err().headline;
+        assert!(headline("1").contains("already been provided") && headline("2").contains("no longer available"));
     }
 
     #[test]

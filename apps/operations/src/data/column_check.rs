@@ -16,7 +16,7 @@ use super::folder::Folder;
 
 /// The explanation that follows the warnings.
 pub const ADVICE: &str = "One cell of text can make a script read a whole column of numbers as text. A sum or an error \
-    message can then show every value to whoever reads the output first. Provide the file as a table (--table), or \
+    message can then show every value to whoever reads the output first. Provide the file as a table, or \
     write plain numbers such as 1200.50 and leave missing values empty.";
 
 const TABLE_FORMATS: [&str; 4] = ["csv", "tsv", "xlsx", "parquet"];
@@ -72,7 +72,12 @@ pub fn find_hidden_cells(path: &Path) -> Option<String> {
 pub fn check_hidden_cells(name: &str, content: impl Read) -> Option<String> {
     let found = match format_of(name).trim_end_matches(".gz") {
         "xlsx" | "xlsm" => Source::from(content).has_hidden_values().ok(),
-        "xls" | "xlsb" | "ods" => None,
+        "xls" | "xlsb" | "ods" => {
+            return Some(format!(
+                "cgs cannot read the format of {name:?}, so it can neither import the file as a table nor check it for \
+                 hidden sheets, rows or columns"
+            ));
+        }
         _ => return None,
     };
     match found {
@@ -116,4 +121,15 @@ fn check<'a>(files: impl IntoIterator<Item = (String, Source<'a>)>) -> (Finding,
         (false, _) => Finding::TextAmongNumbers,
     };
     (finding, workflows::abridge(mixed.into_iter().chain(failures), MAX_WARNINGS))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_workbook_is_not_stored_unseen() {
+        let why = check_hidden_cells("Visits.XLS", &b"\xd0\xcf\x11\xe0"[..]).unwrap();
+        assert!(why.contains("neither import the file as a table"), "{why}");
+    }
 }

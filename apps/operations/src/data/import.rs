@@ -15,7 +15,7 @@ use toolkit::{
     reporter::Reporter,
 };
 
-use super::{Original, copy::Progress};
+use super::{Original, copy::Progress, option_hints::with_hints};
 
 /// A table whose every row has been read, and whose types are settled.
 pub struct ImportedTable {
@@ -117,9 +117,9 @@ pub fn describe_question(question: &Question) -> String {
     format!("Column {:?}, line {}{part}: {}", question.column, question.line, question.explanation)
 }
 
-/// Converts an error of the importer to one that names the file.
+/// Converts an error of the importer to one that names the file, and the options that settle it.
 pub fn to_cli_error(why: &ImportError, original: &Original) -> CliError {
-    usage!("{}: {why}", original.place())
+    usage!("{}: {}", original.place(), with_hints(why, why.settings()))
 }
 
 /// Imports an author's sample file or folder into `to`, exactly as its owner's data would be, and returns the result's path.

@@ -38,13 +38,13 @@ use super::{
     setups,
     table::Publication,
 };
-pub use checks::NAME_TAKEN;
 use checks::ReplacedSecret;
+pub use checks::{HOST_NOT_ALLOWED, NAME_TAKEN};
 pub use content::Content;
 pub use current::{CurrentData, Handling, Wish, pinned_jobs};
 pub use dated::table_to_refresh;
 use delivery::Route;
-pub use delivery::{Delivery, deliver_missing, is_outbox};
+pub use delivery::{Delivery, PendingFiles, is_outbox};
 pub use exclusions::KnownExclusions;
 use journal::Journal;
 use lineage::Lineage;

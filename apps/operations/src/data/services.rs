@@ -254,7 +254,7 @@ fn with_columns(text: &str, columns: &[SharedColumn], complete: &[String]) -> Re
     if text.encode_utf16().count() > MAX_SECRET_UTF16_UNITS {
         return Err(usage!(
             "nothing was provided, because a grant has no room for the names of {} columns. Provide the table \
-             without sharing its columns (--no-share-columns), or split it",
+             without sharing its columns, or split it",
             columns.len()
         ));
     }
@@ -361,7 +361,8 @@ impl ChosenServices {
                  --host-data HEX"
             ));
         }
-        steps.extend(self.hosts.obstacle().filter(|_| !self.allows_trusted_host));
+        let obstacle = self.hosts.obstacle().filter(|_| !self.allows_trusted_host);
+        steps.extend(obstacle.map(|why| format!("{why}. To accept this, pass --allow-trusted-host")));
         Ok(steps)
     }
 

@@ -14,6 +14,7 @@ use toolkit::{
 use super::{
     Original,
     copy::{IoLocation, Progress},
+    option_hints::with_hints,
 };
 pub use publication::{Publication, check_description, latest_description, own_table};
 pub use suggestion::{
@@ -92,16 +93,17 @@ pub fn with_progress<T>(source: Source<'_>, work: &InterruptibleWork, read: impl
 
 /// Converts a `FileError` to a `CliError` that identifies the affected file.
 pub fn to_cli_error(why: FileError, from: &IoLocation, to: &IoLocation) -> CliError {
+    let text = with_hints(&why, why.setting());
     match why {
         FileError::Read(why) => from.error_mapper()(why),
         FileError::Write(why) => to.error_mapper()(why),
         FileError::Misfits(misfits) if !misfits.excessive.is_empty() => usage!(
-            "{from}: {misfits}\nCorrect the file or its description. To accept these changes and omit any invalid \
+            "{from}: {text}\nCorrect the file or its description. To accept these changes and omit any invalid \
              values, pass --leave-out"
         ),
-        FileError::Misfits(misfits) => {
-            usage!("{from}: {misfits}\nCorrect the file or its description, or pass --leave-out to omit these values")
+        FileError::Misfits(_) => {
+            usage!("{from}: {text}\nCorrect the file or its description, or pass --leave-out to omit these values")
         }
-        why => usage!("{from}: {why}"),
+        _ => usage!("{from}: {text}"),
     }
 }

@@ -54,11 +54,7 @@ impl TrustedHosts {
     /// Returns why no clean room can use a grant that lacks the permission, if that is so.
     pub fn obstacle(&self) -> Option<String> {
         self.is_permission_needed().then(|| {
-            format!(
-                "the contract admits only trusted hosts, whose operators ({}) can read your data. To accept this, \
-                 pass --allow-trusted-host",
-                self.names()
-            )
+            format!("the contract admits only trusted hosts, whose operators ({}) can read your data", self.names())
         })
     }
 

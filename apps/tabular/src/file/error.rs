@@ -64,17 +64,17 @@ pub enum FileError {
         found: Vec<String>,
     },
     /// The data owner has not decided about the sheet's hidden rows and columns.
-    #[error("the sheet has {0}. To leave hidden cells out, pass --hidden-cells omit, or else --hidden-cells include")]
+    #[error("the sheet has {0}. Decide whether to omit or include hidden cells")]
     HiddenCells(HiddenCells),
     /// Only hidden sheets have data. Holds their names.
-    #[error("the workbook has data only in the hidden sheets {}. Unhide one, or choose it with --sheet", format_names(.0))]
+    #[error("the workbook has data only in the hidden sheets {}. Unhide one, or choose it", format_names(.0))]
     HiddenSheets(Vec<String>),
     #[error(transparent)]
     Encoding(#[from] UnknownEncoding),
     /// A text file is not in the encoding in which it is read.
     #[error(
         "line {line} is not valid {encoding}. Save the file as UTF-8 (in Excel, choose \"CSV UTF-8\"), or specify its \
-         encoding, such as windows-1252, with --encoding"
+         encoding, such as windows-1252"
     )]
     Undecodable {
         /// The first line that shows it.
@@ -85,19 +85,19 @@ pub enum FileError {
     /// A text file is UTF-16 without a byte order mark, but is read in another encoding. Holds the name to specify.
     #[error(
         "the file seems to be UTF-16 without a byte order mark. Save the file as UTF-8 (in Excel, choose \"CSV \
-         UTF-8\"), or specify {0} with --encoding"
+         UTF-8\"), or specify the encoding {0}"
     )]
     UnmarkedUtf16(&'static str),
     /// A text file is UTF-8, but is read in another encoding. Holds the name of that encoding.
     #[error(
         "the file seems to be UTF-8, but the table's encoding is {0}. Save the file with a byte order mark (in Excel, \
-         choose \"CSV UTF-8\"), or specify utf-8 with --encoding"
+         choose \"CSV UTF-8\"), or specify the encoding utf-8"
     )]
     UnexpectedUtf8(&'static str),
     /// A person's ID depends on an encoding that nobody has stated.
     #[error(
         "a person's ID has characters beyond ASCII, and would no longer match if the file is not in {0}. Save the file \
-         with a byte order mark (in Excel, choose \"CSV UTF-8\"), or specify its encoding with --encoding"
+         with a byte order mark (in Excel, choose \"CSV UTF-8\"), or specify its encoding"
     )]
     GuessedEncoding(&'static str),
     /// The columns are aligned with spaces, which cannot be distinguished from spaces within a value.

@@ -16,7 +16,7 @@ pub enum FileNote {
     /// `has_rivals`, one of the visible ones could be the table.
     #[display(
         "Only the sheet {read:?} is read. The workbook also has data in {}{hidden}. To read a different sheet, choose \
-         it when you describe the file (--sheet).",
+         it when you describe the file.",
         format_names(others),
         hidden = if *hidden > 0 { format!(" ({hidden} hidden)") } else { String::new() }
     )]

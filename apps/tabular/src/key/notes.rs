@@ -3,8 +3,7 @@
 use super::{ContractKey, JoinKey, PersonKind};
 use crate::wording::pluralise;
 
-const KEEP_CASE: &str = " If IDs that differ in letter case belong to different people, make the IDs case-sensitive \
-                         (\"matching\": {\"case\": \"keep\"} under \"person\").";
+const KEEP_CASE: &str = " If IDs that differ in letter case belong to different people, make the IDs case-sensitive.";
 
 /// A reason why the person column may not match people as the data owner expects.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
@@ -51,24 +50,22 @@ pub enum KeyNote {
     RoundedIds,
     /// The proposal keeps the letter case, because some IDs differ in nothing else.
     #[display(
-        "Some IDs in the person column differ only in letter case, so the IDs are treated as case-sensitive \
-         (\"case\": \"keep\"). Tables that are joined with this table need the same rule. If such IDs belong to the \
-         same person, remove the rule."
+        "Some IDs in the person column differ only in letter case, so the IDs are treated as case-sensitive. \
+         Tables that are joined with this table need the same rule. If such IDs belong to the same person, \
+         remove the rule."
     )]
     CaseKept,
     /// Some `rows` have an ID with leading zeros, which are kept.
     #[display(
         "{} an ID with leading zeros. The zeros are kept, so 000123 does not match 123 in another table. To match \
-         them, both tables must remove leading zeros (\"matching\": {{\"leadingZeros\": \"remove\"}} under \
-         \"person\").",
+         them, both tables must ignore leading zeros.",
         pluralise(*rows, "row has", "rows have")
     )]
     LeadingZeros { rows: u64 },
     /// Some `rows` have an address that the Gmail rule would change, but the rule is off.
     #[display(
         "{} a Gmail address with dots or a +suffix. Some systems, such as Google Ads, remove the dots before hashing. \
-         To match their hashes, both tables must use the Gmail rule (\"matching\": {{\"gmail\": true}} under \
-         \"person\").",
+         To match their hashes, both tables must ignore dots and +suffixes in Gmail addresses.",
         pluralise(*rows, "row has", "rows have")
     )]
     GmailDots { rows: u64 },
@@ -76,21 +73,21 @@ pub enum KeyNote {
     #[display(
         "The person column is assumed to contain SHA-256 hashes of {assumed}. Hashes of anything else match nobody. \
          If the assumption is wrong, change the kind of the person column (email-sha256, phone-sha256 or id) or its \
-         Gmail rule (\"matching\": {{\"gmail\": true}}).",
+         rule for Gmail addresses.",
         assumed = hashed_values(key)
     )]
     AssumedHash { key: JoinKey },
     /// Phone numbers without a calling code are assumed to be from this `region`.
     #[display(
         "Phone numbers without a calling code are read as numbers in the region {region}. If that is wrong, change \
-         the region (--region)."
+         the region."
     )]
     AssumedRegion { region: String },
     /// The column seems to hold phone numbers, but is treated as IDs because their country is unknown.
     #[display(
         "The person column seems to contain phone numbers without a calling code. They are treated as IDs, which \
          match only if they are written identically. To match them as phone numbers, choose that kind and their \
-         region when you describe the file (such as --region DE)."
+         region when you describe the file."
     )]
     UnknownRegion,
     /// The column is treated as IDs, although some `rows` hold identifiers of another `kind`.

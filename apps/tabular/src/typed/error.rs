@@ -5,7 +5,6 @@ use std::{fmt, io};
 use super::choice::ColumnChoice;
 use crate::{FileError, HiddenCells, Omitted, wording::format_names};
 
-const RAW: &str = "To store the data without importing it, use --raw";
 /// Maximum number of questions that a message lists.
 const MAX_LISTED: usize = 20;
 
@@ -21,20 +20,20 @@ pub enum ImportError {
     Misfits(Vec<Question>),
     /// The table lacks an agreed column. Holds its name.
     #[error(
-        "the agreed column {0:?} is missing. Restore it, or remove it on purpose with {option}",
-        option = option(.0, "removed")
+        "the agreed column {0:?} is missing. Restore it, or remove it on purpose with {choice}",
+        choice = column_choice(.0, "removed")
     )]
     MissingColumn(String),
     /// A removed column is missing, so one of the new columns can be the same column under another name.
     #[error(
-        "the column {missing:?}, which you left out, may now be one of {}. Leave that one out with --column \
-         NAME=removed. To confirm that no column that you keep is the same, pass {option}",
+        "the column {missing:?}, which you left out, may now be one of {}. Leave that one out with the column \
+         choice NAME=removed. To confirm that no column that you keep is the same, use {choice}",
         format_names(.new),
-        option = option(.missing, "gone")
+        choice = column_choice(.missing, "gone")
     )]
     RenamedColumn { missing: String, new: Vec<String> },
     /// The options mention a column that the table lacks.
-    #[error("--column: the table has no column {chosen:?}. Its columns are {}", format_names(.found))]
+    #[error("the table has no column {chosen:?}. Its columns are {}", format_names(.found))]
     UnknownColumn {
         /// The name in the option.
         chosen: String,
@@ -42,70 +41,69 @@ pub enum ImportError {
         found: Vec<String>,
     },
     /// The owner has left out every column.
-    #[error("--column: all columns are removed. Keep at least one")]
+    #[error("all columns are removed. Keep at least one")]
     AllRemoved,
     /// A choice leaves out rows, but the source is Parquet. Holds the column's name.
     #[error(
-        "rows cannot be left out of a Parquet file. Export it without them, and use {option}",
-        option = option(.0, "keep-totals")
+        "rows cannot be left out of a Parquet file. Export it without them, and use {choice}",
+        choice = column_choice(.0, "keep-totals")
     )]
     ParquetRows(String),
     /// The first row is, or resembles, a data row.
     #[error(
-        "the file seems to have no header row. Add one, or list the column names with --header NAME,NAME,... If the \
-         first row does hold the names, repeat them in --header"
+        "the file seems to have no header row. Add one, or list the column names. If the first row does hold the \
+         names, repeat them in that list"
     )]
     NoHeader,
     /// A row above the apparent header row could be a header or data. Holds its line.
     #[error(
         "line {0} could be a header or data, but the table seems to start below it. Give the file one table, with a \
-         name for every column in its first row. If only titles precede the header row, repeat its names with \
-         --header NAME,NAME,..."
+         name for every column in its first row. If only titles precede the header row, list its names"
     )]
     DoubtfulTitle(u64),
     /// A row has most of the chosen names, so it is not data, but it does not repeat them.
-    #[error("the file's header row differs from the listed names. Repeat all of its names in order with --header")]
+    #[error("the file's header row differs from the listed names. Repeat all of its names in order")]
     OtherNames,
     /// The rows have another number of fields than there are chosen names. Holds the number of names.
-    #[error("the rows do not have {0} fields. List one name for each column with --header")]
+    #[error("the rows do not have {0} fields. List one name for each column")]
     HeaderLength(usize),
     /// Names were chosen for a Parquet file.
-    #[error("a Parquet file contains its column names. Leave out --header")]
+    #[error("a Parquet file contains its column names, so do not list any")]
     NeedlessHeader,
     /// A workbook has several visible sheets with data. Holds their names.
-    #[error("the workbook has data in the sheets {}. Choose one with --sheet", format_names(.0))]
+    #[error("the workbook has data in the sheets {}. Choose one", format_names(.0))]
     SeveralSheets(Vec<String>),
     #[error("{}", FileError::HiddenCells(.0.clone()))]
     HiddenCells(HiddenCells),
     /// A row has a value beyond the last column. Holds its line.
     #[error(
         "line {0} has more fields than the header row. Name every column, and enclose a value that contains the \
-         separator in quotation marks. {RAW}"
+         separator in quotation marks"
     )]
     LongRow(u64),
     /// A row ends before the last column. Holds its line.
     #[error(
         "line {0} has fewer fields than the header row. Complete the row, remove it if it is a footer, or enclose a \
-         value that contains a line break in quotation marks. If the file never quotes its values, use --unquoted. {RAW}"
+         value that contains a line break in quotation marks"
     )]
     ShortRow(u64),
     /// A quotation mark in a text file is never closed.
-    #[error("{0}. If the file never quotes its values, use --unquoted. {RAW}")]
+    #[error("{0}")]
     OpenQuote(FileError),
     /// The engines do not read a Parquet column alike, and it cannot be converted. Holds its name.
     #[error(
         "column {0:?} has a Parquet type or encoding that DuckDB and Spark do not read alike. Export it as text, \
-         numbers or times in microseconds, with Snappy compression. {RAW}"
+         numbers or times in microseconds, with Snappy compression"
     )]
     UnsupportedColumn(String),
     /// A nested column would have to be converted. Holds its name.
     #[error(
         "column {0:?} must be the same list, map or structure everywhere, because nested values cannot be converted. \
-         Export all of the table with the agreed types. {RAW}"
+         Export all of the table with the agreed types"
     )]
     NestedColumn(String),
     /// The source is a pipe or device.
-    #[error("a table is read twice, so it must be a file or folder and not a pipe. {RAW}")]
+    #[error("a table is read twice, so it must be a file or folder and not a pipe")]
     NotRepeatable,
     /// The source differs from what the first pass read.
     #[error("the file changed while it was imported. Wait until it is complete, and try again")]
@@ -113,11 +111,11 @@ pub enum ImportError {
     /// The source has neither a header row nor data.
     #[error("the table is empty, and lacks even a header row. Export it again")]
     Empty,
-    /// The workbook lacks the chosen sheet, or the chosen encoding is unknown. Holds the option.
-    #[error("{0}: {1}")]
-    InvalidOption(&'static str, FileError),
+    /// The workbook lacks the chosen sheet, or the chosen encoding is unknown.
+    #[error("{0}")]
+    InvalidOption(FileError),
     /// The source cannot be read as a table.
-    #[error("{0}. {RAW}")]
+    #[error("{0}")]
     File(FileError),
     /// The problem concerns one part of a folder. Holds its path within the folder.
     #[error("{0:?}: {1}")]
@@ -139,8 +137,7 @@ impl From<FileError> for ImportError {
             FileError::Omitted(why) => Self::Omitted(why),
             FileError::NoHeader => Self::NoHeader,
             FileError::HiddenCells(cells) => Self::HiddenCells(cells),
-            why @ FileError::UnknownSheet { .. } => Self::InvalidOption("--sheet", why),
-            why @ FileError::Encoding(_) => Self::InvalidOption("--encoding", why),
+            why @ (FileError::UnknownSheet { .. } | FileError::Encoding(_)) => Self::InvalidOption(why),
             why @ FileError::OpenQuote(_) => Self::OpenQuote(why),
             why => Self::File(why),
         }
@@ -224,8 +221,13 @@ impl fmt::Display for Question {
     }
 }
 
-/// Formats an option so that it can be pasted into a shell.
-pub(super) fn option(column: &str, choice: &str) -> String {
+/// Refers to a choice in a message that every front end shows.
+pub(super) fn column_choice(column: &str, choice: &str) -> String {
+    format!("the column choice \"{column}={choice}\"")
+}
+
+/// Formats an option so that it can be pasted into a shell. Only a script gets a question as text.
+fn option(column: &str, choice: &str) -> String {
     let value = format!("{column}={choice}");
     if value.chars().all(|c| c.is_alphanumeric() || "_-+=:.".contains(c)) {
         return format!("--column {value}");

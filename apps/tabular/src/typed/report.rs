@@ -5,7 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::value_type::ValueType;
-use crate::wording::pluralise;
+use crate::{Setting, wording::pluralise};
 
 /// The width beyond which a column name no longer widens the printed table.
 const MAX_NAME_WIDTH: usize = 32;
@@ -46,6 +46,9 @@ pub struct Normalisation {
     pub count: u64,
     /// A whole sentence that includes the count.
     pub text: String,
+    /// The setting that the sentence suggests.
+    #[serde(skip)]
+    pub setting: Option<Setting>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
@@ -119,7 +122,14 @@ impl Normalisations {
     }
 
     pub(super) fn state(&mut self, code: NormalisationKind, count: u64, text: String) {
-        self.0.push(Normalisation { code, count, text });
+        self.0.push(Normalisation { code, count, text, setting: None });
+    }
+
+    /// Records that the sentence with this code suggests a setting, if that sentence has just been added.
+    pub(super) fn suggests(&mut self, code: NormalisationKind, setting: Setting) {
+        if let Some(last) = self.0.last_mut().filter(|last| last.code == code) {
+            last.setting = Some(setting);
+        }
     }
 }
 

@@ -24,7 +24,7 @@ use super::{
     value_type::ValueType,
 };
 use crate::{
-    CellChange, FileError, FileFormat, FolderProblem,
+    CellChange, FileError, FileFormat, FolderProblem, Setting,
     file::{CellKind, FileReader, FileStart, Layout},
     guess::{evidence::Evidence, header},
     key::is_total,
@@ -64,8 +64,9 @@ pub(super) fn inspect(listing: &Listing, options: &Options, progress: Progress<'
     findings.normalisations = notes.into_normalisations();
     if findings.is_header_uncertain {
         let text = "The first row is taken as the column names, but nothing shows that it is not data, so check \
-                        the names and confirm or replace them with --header.";
+                        the names. To confirm or replace them, list them.";
         findings.normalisations.state(Code::UncertainHeader, 1, text.to_owned());
+        findings.normalisations.suggests(Code::UncertainHeader, Setting::Header);
     }
     // Names that only confirm a header row must not be applied by position in a refresh.
     let mut positions = findings.parts.iter().filter_map(|part| part.layout).peekable();
@@ -225,11 +226,12 @@ fn check_last_row(columns: &mut [Column], place: Place) {
         label.doubt.get_or_insert(Doubt::unlabelled_totals(place, nulls));
     } else if let Some(column) = columns.get_mut(summed) {
         let text = format!(
-            "The value on line {} is the sum of those above it. To leave out a row of totals, use --column \
-             NAME=drop-empty+missing:LABEL for the column with its label.",
+            "The value on line {} is the sum of those above it. To leave out a row of totals, use the column \
+             choice NAME=drop-empty+missing:LABEL for the column with its label.",
             place.line
         );
         column.normalisations.state(Code::Totals, 1, text);
+        column.normalisations.suggests(Code::Totals, Setting::Column);
     }
 }
 

@@ -15,12 +15,15 @@ use self::{numbers::NumberSurvey, times::TimeSurvey};
 use super::{
     cell::{Absence, Cell, Number, is_word, read_boolean, read_time},
     choice::{ChosenType, ColumnChoice, Flag},
-    error::{QuestionKind, option},
+    error::{QuestionKind, column_choice},
     report::{NormalisationKind as Code, Normalisations},
     schema::{SchemaColumn, Unit},
     value_type::ValueType,
 };
-use crate::values::{WrittenDay, is_missing_word};
+use crate::{
+    Setting,
+    values::{WrittenDay, is_missing_word},
+};
 
 /// A column with numbers or dates and at most this many distinct words is never taken for text without a question.
 const FEW_WORDS: usize = 3;
@@ -452,12 +455,14 @@ impl Survey {
     fn report(&self, name: &str, verdict: &mut Verdict) {
         let notes = &mut verdict.normalisations;
         if matches!(verdict.kind, ValueType::Text | ValueType::Binary) {
-            let keep = option(name, "keep-null");
+            let keep = column_choice(name, "keep-null");
             let rest = format!("read as missing (NULL or \\N without quotation marks). To keep them, use {keep}");
             notes.values(Code::MissingWords, self.null_markers, rest);
-            let declare = option(name, "missing:WORD");
+            notes.suggests(Code::MissingWords, Setting::Column);
+            let declare = column_choice(name, "missing:WORD");
             let rest = format!("kept as text (words such as NA and None). To read a word as missing, use {declare}");
             notes.values(Code::KeptWords, self.kept_words, rest);
+            notes.suggests(Code::KeptWords, Setting::Column);
             notes.values(Code::UnicodeForm, self.recomposed, "converted to the composed form of Unicode (NFC)");
             notes.values(Code::LineBreaks, self.line_breaks, "stored with \\n for each line break");
         } else {

@@ -419,7 +419,7 @@ fn utf16_without_a_mark_is_refused_with_the_encoding_that_reads_it() {
     for (file, cure) in [(little, "utf-16le"), (big, "utf-16be")] {
         for encoding in [None, Some("windows-1252")] {
             let why = convert(&chosen(encoding), file.as_slice(), Vec::new()).unwrap_err().to_string();
-            assert!(why.contains(&format!("specify {cure} with --encoding")), "{why}");
+            assert!(why.contains(&format!("specify the encoding {cure}")), "{why}");
         }
         assert_eq!(convert(&chosen(Some(cure)), file.as_slice(), Vec::new()).unwrap().rows, 1);
     }

@@ -196,7 +196,8 @@ fn every_change_of_notation_is_counted() {
     ] {
         let plan = plan(&upload(column(file)), &Options::default()).unwrap();
         let has_codes = expected.iter().any(|(code, _)| *code == Code::TrailingZeros);
-        assert_eq!(plan.report().to_string().contains("--column v=text"), has_codes);
+        assert_eq!(plan.report().to_string().contains("\"v=text\""), has_codes);
+        assert_eq!(plan.report().settings().contains(&tabular::Setting::Column), has_codes);
         assert_eq!(counts(&plan), expected, "{file}");
     }
 }
@@ -480,7 +481,7 @@ fn d171_rows_between_stray_quotation_marks_are_refused() {
     assert_eq!((quoted.report().rows, counts(&quoted).pop()), (2, Some((Code::Quoting, 2))));
 
     let open = "n,item\n1, \"lamp\n2,desk\n";
-    assert!(refusal(open, &Options::default()).to_string().contains("--unquoted"));
+    assert!(refusal(open, &Options::default()).settings().contains(&tabular::Setting::Unquoted));
     assert_eq!(
         import(open, &Options { is_unquoted: true, ..Options::default() }),
         "n integer, item text / 1|\"lamp / 2|desk"

@@ -83,7 +83,7 @@ fn header_is_certain_only_with_evidence() {
     ] {
         let plan = plan(&upload(file), &Options::default()).unwrap();
         assert_eq!(plan.is_header_certain(), is_certain, "{file}");
-        assert_eq!(plan.report().to_string().contains("--header"), !is_certain);
+        assert_eq!(plan.report().settings().contains(&tabular::Setting::Header), !is_certain);
     }
     let listed = plan(&upload(words), &named("name,diagnosis,city")).unwrap();
     assert!(listed.is_header_certain() && listed.report().rows == 3);

@@ -2,6 +2,7 @@
 
 use askama::filters::Safe;
 use client::{LogEntry, Names, ReleaseDetails};
+use itertools::Itertools;
 use protocol::{
     JsonFields as _,
     owner_access::{RENEWAL_KIND, describe_access},
@@ -9,7 +10,7 @@ use protocol::{
 use serde::Deserialize as _;
 use serde_json::Value;
 use strict_input::visible::shorten;
-use workflows::{execution::ExecutionEvent, log};
+use workflows::{deliveries::MissingFiles, execution::ExecutionEvent, log};
 
 use crate::text::{self, escape};
 
@@ -94,13 +95,33 @@ pub(super) fn entry(entry: &LogEntry, names: &Names) -> Option<LogPhrase> {
     Some(LogPhrase::Act(actor_name(entry, names), log::activity_summary(entry)?))
 }
 
-/// Returns the data of an event that a clean room logged. If the event's text is sealed, the log entry omits it, and the
-/// caller passes the event's data in `sealed`.
+/// Returns the data of an event that a clean room logged. If the event's text is sealed, the log entry omits it, and
+/// the caller passes the event's data in `sealed`. A report on missing files is put into words, because only the entry
+/// has its ID.
 pub(super) fn event_data(entry: &LogEntry, sealed: Option<&Value>) -> Value {
-    match &entry.text {
+    let data = match &entry.text {
         // The log stores the event's data as serialised JSON.
         Some(text) => serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.as_str())),
         None => sealed.cloned().unwrap_or_default(),
+    };
+    match MissingFiles::deserialize(&data).ok().filter(|_| entry.subject.as_deref() == Some(MissingFiles::EVENT)) {
+        Some(missing) if missing.files.is_empty() => "no encrypted file is missing".into(),
+        Some(missing) => format!("still waiting for {}", text::list(&missing.files)).into(),
+        None => data,
+    }
+}
+
+/// Writes out the data of an event that cgs does not know, such as `rows: 2, sites: (Basel, Bern)`.
+fn plain(data: &Value) -> String {
+    let nested = |value: &Value| match value {
+        Value::Array(_) | Value::Object(_) => format!("({})", plain(value)),
+        _ => plain(value),
+    };
+    match data {
+        Value::Object(fields) => fields.iter().map(|(name, value)| format!("{name}: {}", nested(value))).join(", "),
+        Value::Array(items) => items.iter().map(nested).join(", "),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
     }
 }
 
@@ -123,7 +144,7 @@ pub(super) fn event(data: &Value) -> LogPhrase {
             Ok(ExecutionEvent::Ended { .. }) => {
                 return LogPhrase::Fact("reported that its workload was stopped".into());
             }
-            Err(_) => other.to_string(),
+            Err(_) => plain(other),
         },
     };
     LogPhrase::Quoted(shorten(&text, MAX_CHARS))
@@ -181,10 +202,17 @@ mod tests {
         assert_eq!(event(&json!({"source": "x", "message": "done"})), LogPhrase::Quoted("done".into()));
         let started = json!({"execution": "started", "workload": "the query engine"});
         assert_eq!(event(&started), LogPhrase::Quoted("starting the query engine".into()));
-        assert_eq!(event(&json!({"rows": 2})), LogPhrase::Quoted(r#"{"rows":2}"#.into()));
+        assert_eq!(event(&json!({"rows": [2, "x"]})), LogPhrase::Quoted("rows: (2, x)".into()));
         let LogPhrase::Quoted(long) = event(&json!("ü".repeat(2 * MAX_CHARS))) else { panic!("not quoted") };
         assert_eq!(long.chars().count(), MAX_CHARS + 1);
         assert!(matches!(event(&Value::Null), LogPhrase::Fact(_)));
+    }
+
+    #[test]
+    fn missing_files_are_reported_in_words() {
+        let entry = json!({"transactionId": "2.1", "kind": "event", "subject": MissingFiles::EVENT});
+        let data = event_data(&serde_json::from_value(entry).unwrap(), Some(&json!({"files": ["patients.1.age"]})));
+        assert_eq!(event(&data), LogPhrase::Quoted("still waiting for patients.1.age".into()));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use client::ContractState;
+use operations::data::provide::data_name;
 use serde::Deserialize;
 use workflows::{CurrentText, purpose::is_for_queries};
 
@@ -13,7 +14,10 @@ use crate::{
     error_page::Result,
     host_permission::HostPermission,
     page::{PageLayout, Section},
-    provide,
+    provide::{
+        self,
+        delivery::{is_undecided, offered},
+    },
     risks::deposit_notice,
     tables::{self, TableSections},
     terms,
@@ -42,33 +46,42 @@ struct DataPage<'a> {
     /// The risks that apply to a new key.
     risks: Safe<String>,
     host: HostPermission,
+    asks_delivery: bool,
     secrets: Vec<SecretRow>,
     /// Total number of secrets, including those not shown.
     all_secrets: usize,
     /// The data set that has just been provided.
     provided: Option<&'a str>,
+    /// The data set that has just been removed.
+    removed: Option<&'a str>,
     /// The key that has just been stored.
     stored: Option<&'a str>,
     /// Advice for the owner of that key on using it in pods.
     note_for_pods: Option<String>,
 }
 
-/// Names what a form has just added. Anyone can craft the URL, so a name is shown only if the member has such a secret.
+/// Names what a form has just added or removed. Anyone can craft the URL, so a name is shown only if the member's
+/// secrets agree with it.
 #[derive(Debug, Deserialize)]
 pub(super) struct DataNotice {
     provided: Option<String>,
+    removed: Option<String>,
     stored: Option<String>,
 }
 
 pub(super) async fn page(visit: &PageContext, now: &CurrentText, notice: &DataNotice) -> Result {
     let service = visit.service();
     let id = &now.id;
-    let (status, policy, secrets) =
-        tokio::try_join!(terms::status(service, id), service.policy_status(id), service.secrets(id))?;
+    let (status, policy, secrets, offer) =
+        tokio::join!(terms::status(service, id), service.policy_status(id), service.secrets(id), offered(visit, id));
+    let (status, policy, secrets) = (status?, policy?, secrets?);
+    // The page must still let an owner remove its data if the offer cannot be read.
+    let offer = offer.ok().flatten().filter(|_| visit.session.member_id().is_some());
+    let asks_delivery = is_undecided(offer.as_ref());
     let (tables, data_sets, own, risks, host, outputs) = tokio::join!(
-        tables::sections(visit, id, status.as_ref()),
+        tables::sections(visit, id, status.as_ref(), asks_delivery),
         data_sets::section(visit, now),
-        provide::own_data(visit, id, &secrets),
+        provide::own_data(visit, id, &secrets, offer.as_ref()),
         deposit_notice(visit, id),
         HostPermission::for_page(service, id, now.state, &policy),
         async {
@@ -98,9 +111,11 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText, notice: &DataNo
         policy_notice: policy_notice::html(visit, id, &policy, outputs.as_deref(), usize::MAX)?,
         risks: risks?,
         host: host?,
+        asks_delivery,
         secrets: SecretRow::first_rows(&secrets, &visit.names),
         all_secrets: secrets.len(),
         provided: notice.provided.as_deref().filter(is_stored),
+        removed: notice.removed.as_deref().filter(|name| data_name("", Some(name)).is_ok() && !is_stored(name)),
         stored,
         note_for_pods: match stored {
             Some(name) => workflows::pods::note_for_pods(service, id, &secret_id(name)).await,

@@ -6,8 +6,9 @@ use agent::Agent;
 use askama::Template;
 use axum::extract::Path;
 use client::Service;
-use operations::data::provide::{Delivery, ProvidedData, deliver_missing, is_outbox};
+use operations::data::provide::{Delivery, PendingFiles, ProvidedData, is_outbox};
 use serde::Deserialize;
+use workflows::owner_store::ProfileStore;
 
 use super::page_url;
 use crate::{
@@ -29,6 +30,7 @@ pub(super) struct DeliverySection<'a> {
     pub(super) address: String,
     pub(super) form_token: &'a str,
     pub(super) is_agreed: bool,
+    pub(super) pending: PendingFiles,
 }
 
 #[derive(Debug, Deserialize)]
@@ -40,6 +42,30 @@ pub(super) struct DeliveryFields {
 pub(crate) async fn offered(visit: &PageContext, contract: &str) -> client::Result<Option<Delivery>> {
     let owner = AgentOwner::new(&visit.site.agent);
     Box::pin(Delivery::offered(contract, &owner.on(visit.service()))).await.map_err(failed)
+}
+
+/// Returns whether an upload form asks about delivery, which it does until the owner has chosen.
+pub(crate) fn is_undecided(offer: Option<&Delivery>) -> bool {
+    offer.is_some_and(|offer| offer.choice.is_none())
+}
+
+/// Returns the outbox, if the owner has agreed to delivery, or `is_ticked` is its first answer.
+pub(crate) async fn outbox(
+    visit: &PageContext,
+    contract: &str,
+    is_ticked: bool,
+) -> client::Result<Option<ProfileStore>> {
+    Ok(offered(visit, contract).await?.and_then(|mut offer| {
+        offer.choice = offer.choice.or(Some(is_ticked));
+        offer.into_store()
+    }))
+}
+
+/// Saves the agreement that an upload form has given. If that fails, the next form only asks again.
+pub(crate) fn remember(visit: &PageContext, contract: &str) {
+    if let Err(why) = Delivery::choose(contract, true, &AgentOwner::new(&visit.site.agent).on(visit.service())) {
+        tracing::warn!(%why, "failed to save the choice of delivery");
+    }
 }
 
 /// Returns whether a version's file goes through the service's machine.
@@ -62,7 +88,9 @@ pub(super) async fn choose(
         // The agreement is saved only after a team portal has checked the role and any second approval.
         let sending = |service: Arc<Service>| async move {
             Delivery::choose(contract, true, &owner.on(&service)).map_err(failed)?;
-            Box::pin(deliver_missing(contract, &owner.on(&service))).await.map_err(failed)
+            let owner = owner.on(&service);
+            let pending = Box::pin(PendingFiles::read(contract, &owner)).await.map_err(failed)?;
+            Box::pin(pending.upload(contract, &owner)).await.map_err(failed)
         };
         visit.session.signed(sending).await?;
     }

@@ -10,7 +10,7 @@ use operations::data::{
     provide::{Content, CurrentData, Handling, NAME_TAKEN},
 };
 use tabular::{
-    HiddenCells,
+    HiddenCells, Setting,
     typed::{ImportError, Options, Question},
 };
 use workflows::{jobs::AffectedJob, purpose::Purpose};
@@ -45,6 +45,7 @@ struct ImportFields {
     sheet: String,
     encoding: String,
     hidden: String,
+    is_unquoted: bool,
     shares_columns: bool,
     /// Whether to share which columns are complete, or `None` to keep the current list.
     completeness: Option<bool>,
@@ -60,9 +61,11 @@ impl ImportFields {
         Self {
             columns: lines,
             header: text("header"),
-            sheet: text("sheet"),
+            // A sheet's name can end with a space.
+            sheet: value_of(form, "sheet").unwrap_or_default().to_owned(),
             encoding: text("encoding"),
             hidden: text("hidden-cells"),
+            is_unquoted: value_of(form, "unquoted").is_some(),
             shares_columns: match form {
                 [] => current.shares_columns() == Some(true),
                 _ => value_of(form, "share-columns").is_some(),
@@ -88,6 +91,7 @@ impl ImportFields {
             sheet: given(&self.sheet),
             encoding: given(&self.encoding),
             hidden: self.hidden.parse().ok(),
+            is_unquoted: self.is_unquoted,
             ..Options::default()
         })
     }
@@ -96,6 +100,8 @@ impl ImportFields {
 /// What the importer has found in a table that it can read.
 struct Findings {
     report: String,
+    /// Where the page has the settings that the report suggests.
+    hints: Vec<&'static str>,
     changes: Vec<String>,
     /// The columns that the parties will see as complete.
     complete: Vec<String>,
@@ -123,6 +129,7 @@ struct ImportPage<'a> {
     risks: Safe<String>,
     findings: Option<&'a Findings>,
     questions: &'a [Question],
+    sheets: &'a [String],
     undecided: Option<&'a HiddenCells>,
     problem: Option<&'a str>,
     /// Whether a secret that was stored in another way has the name.
@@ -162,6 +169,8 @@ struct ImportDraft<'a> {
     content: Option<Content>,
     findings: Option<Findings>,
     questions: Vec<Question>,
+    /// The sheets among which the owner has yet to choose.
+    sheets: Vec<String>,
     /// The hidden cells about which the owner has yet to decide.
     undecided: Option<HiddenCells>,
     problem: Option<String>,
@@ -193,6 +202,7 @@ impl<'a> ImportDraft<'a> {
             content: None,
             findings: None,
             questions: Vec::new(),
+            sheets: Vec::new(),
             undecided: None,
             problem: None,
         };
@@ -214,12 +224,14 @@ impl<'a> ImportDraft<'a> {
                 }
                 let complete = table.complete.clone();
                 let report = table.plan.report().to_string();
+                let hints = table.plan.report().settings().into_iter().filter_map(locate).collect();
                 let changes = table.plan.changes().to_vec();
                 let content = Content::Imported(Box::new(table));
                 let affected = self.current.affected_jobs(&content, self.visit.service()).await?;
                 self.findings = Some(Findings {
                     seen: seen(&(&report, &changes, &self.current.complete, &affected, self.host.digest())),
                     report,
+                    hints,
                     changes,
                     complete,
                     affected,
@@ -228,7 +240,8 @@ impl<'a> ImportDraft<'a> {
             }
             Err(ImportError::Ambiguous(questions) | ImportError::Misfits(questions)) => self.questions = questions,
             Err(ImportError::HiddenCells(cells)) => self.undecided = Some(cells),
-            Err(why) => self.problem = Some(text_diff::sentence(&why.to_string())),
+            Err(ImportError::SeveralSheets(sheets)) => self.sheets = sheets,
+            Err(why) => self.problem = Some(explain(&why)),
         }
         Ok(())
     }
@@ -249,6 +262,7 @@ impl<'a> ImportDraft<'a> {
             risks: deposit_notice(self.visit, contract).await?,
             findings: self.findings.as_ref(),
             questions: &self.questions,
+            sheets: &self.sheets,
             undecided: self.undecided.as_ref(),
             problem: self.problem.as_deref(),
             is_taken: is_taken || self.fields.is_replacing,
@@ -296,18 +310,35 @@ pub(super) async fn sign(
         draft.problem = Some(user_message(&why));
         return draft.page(why.code().as_deref() == Some(NAME_TAKEN)).await;
     }
-    files.remove(&draft.file.id);
+    files.finish(&draft.file.id);
     Ok(redirect_to(&provided_url(&draft.current)))
 }
 
-/// Replaces the options that the importer's messages mention with this page's fields.
-fn name_fields(message: &str) -> String {
-    let fields = [
-        ("--column", "“Column types”"),
-        ("--header", "“Column names”"),
-        ("--sheet", "“Sheet”"),
-        ("--encoding", "“Character encoding”"),
-        ("--raw", "the command line"),
-    ];
-    fields.iter().fold(message.to_owned(), |message, (option, field)| message.replace(option, field))
+/// Says where this page has a setting.
+fn locate(setting: Setting) -> Option<&'static str> {
+    Some(match setting {
+        Setting::Column => "Enter a column choice under “Column types”.",
+        Setting::Header => "List the names under “Column names”.",
+        Setting::Sheet => "Enter its name under “Sheet”.",
+        Setting::Encoding => "Choose it under “Character encoding”.",
+        Setting::Unquoted => "If the file never quotes its values, select “Quotation marks are ordinary characters”.",
+        Setting::Raw => "To store the file without importing it, choose it again and see “More options”.",
+        _ => return None,
+    })
+}
+
+fn explain(why: &ImportError) -> String {
+    let hints = why.settings().into_iter().filter_map(locate).map(str::to_owned);
+    std::iter::once(text_diff::sentence(&why.to_string())).chain(hints).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn problem_names_the_fields_of_the_page() {
+        let text = explain(&ImportError::ShortRow(3));
+        assert!(text.contains("“Quotation marks are ordinary characters”") && !text.contains("--"), "{text}");
+    }
 }

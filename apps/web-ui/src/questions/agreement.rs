@@ -19,6 +19,8 @@ struct ApprovalStatus {
     state: ContractState,
     /// Names of the other approvers that have not voted, as HTML.
     undecided: Safe<String>,
+    /// Whether the viewer has yet to vote.
+    awaits_me: bool,
     /// URL of the analysis document.
     document: String,
     /// URL of the page for running the analysis once it is accepted.
@@ -33,6 +35,7 @@ impl ApprovalStatus {
         Ok(Self {
             state: document.state,
             undecided: context.list_members(ids.filter(|id| !context.is_me(id))),
+            awaits_me: undecided.iter().any(|approver| context.is_me(&approver.id)),
             document: TextKind::UserDocument.address(id),
             ask: ask_url(&document.contract_id, id),
         })

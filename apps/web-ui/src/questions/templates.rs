@@ -115,9 +115,9 @@ GROUP BY 1",
 
 fn conversion(tables: &AvailableTables, usable: &[&DescribedTable]) -> Result<Choices, &'static str> {
     let mut dated: Vec<&DescribedTable> = usable.iter().copied().filter(|table| row_date(table).is_some()).collect();
-    // An event table is the likelier first step, and a table with amounts the likelier second step.
-    let has_amount = |table: &DescribedTable| ColumnRef::all(&[table]).iter().any(|column| column.is_number());
-    dated.sort_by_key(|table| (table.table.rows == Rows::One, has_amount(table)));
+    // Events with amounts are the likeliest second step. Among the other tables, events are the likelier first step.
+    let has_amount = |table: &DescribedTable| ColumnRef::all(&[table]).iter().any(|column| column.is_total());
+    dated.sort_by_key(|table| (has_amount(table), table.table.rows == Rows::One));
     let why = "It needs two tables that can be joined, each with one date column or with rows ordered by date.";
     let (first, next) = pair(&dated).ok_or(why)?;
     let text = next_step(tables, (first, row_date(first).ok_or(why)?), (next, row_date(next).ok_or(why)?));

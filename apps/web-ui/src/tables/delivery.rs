@@ -2,7 +2,7 @@
 
 use agent::{Agent, Failure};
 use client::ClientError;
-use operations::data::provide::{Delivery, ProvidedData, RecordedData};
+use operations::data::provide::{ProvidedData, RecordedData};
 use protocol::owner_access::OwnGrant;
 use toolkit::error::CliError;
 use workflows::owner_store::ProfileStore;
@@ -10,7 +10,7 @@ use workflows::owner_store::ProfileStore;
 use crate::{
     context::PageContext,
     owner::{AgentOwner, failed, to_client_error},
-    provide::delivery::{INTENT_SUFFIX, is_delivered, offered},
+    provide::delivery::{INTENT_SUFFIX, is_delivered, outbox},
 };
 
 /// The error code of a file that did not reach the owner's store.
@@ -51,7 +51,16 @@ impl Destination {
 
     /// Like [`Self::read`], but also considers the owner's choice for a contract.
     pub(super) async fn for_contract(visit: &PageContext, contract: &str) -> Result<Self, ClientError> {
-        let outbox = offered(visit, contract).await?.and_then(Delivery::into_store);
+        Self::for_new_table(visit, contract, false).await
+    }
+
+    /// Like [`Self::for_contract`], after an upload form on which the owner can agree to delivery.
+    pub(super) async fn for_new_table(
+        visit: &PageContext,
+        contract: &str,
+        delivers: bool,
+    ) -> Result<Self, ClientError> {
+        let outbox = outbox(visit, contract, delivers).await?;
         Ok(outbox.map_or_else(|| Self::read(&visit.site.agent), Self::Service))
     }
 

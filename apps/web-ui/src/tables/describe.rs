@@ -170,7 +170,7 @@ pub(super) async fn dry_run_conversion(
 }
 
 /// Serves an HTML fragment for the contract page that links to the user's unsigned uploads, in case the user closed the
-/// description form.
+/// description form, and to the uploads that colleagues have left for a signer.
 pub(super) async fn unsigned_uploads(
     Extension(files): Extension<PendingUploads>,
     Path(contract): Path<String>,
@@ -180,12 +180,14 @@ pub(super) async fn unsigned_uploads(
         let state = if file.attempt() == Attempt::Running { " (being published)" } else { "" };
         format!(r#"<a href="{address}">{}</a>{state}"#, name(&file.name))
     };
-    let links: Vec<String> = files.for_current_user(&contract, None).iter().map(link).collect();
-    Html(if links.is_empty() {
-        String::new()
-    } else {
-        format!("<p>You have uploaded {} but have not signed the description yet.</p>", list(&links))
-    })
+    let paragraph = |uploads: Vec<Arc<PendingUpload>>, subject: &str, rest: &str| match uploads.is_empty() {
+        true => String::new(),
+        false => format!("<p>{subject} uploaded {}{rest}</p>", list(&Vec::from_iter(uploads.iter().map(link)))),
+    };
+    let own =
+        paragraph(files.for_current_user(&contract, None), "You have", " but have not signed the description yet.");
+    let others = paragraph(files.awaiting_signer(&contract), "A colleague has", " for you to describe and sign.");
+    Html(own + &others)
 }
 
 /// The uploaded file, contract and field values that the description form operates on.
@@ -223,18 +225,8 @@ impl<'a> DescriptionDraft<'a> {
         let mut host = HostPermission::read(visit.service(), contract).await?;
         let choice = value_of(form, host_permission::FIELD);
         let host_problem = host.choose_explicitly(choice.unwrap_or_default()).err();
-        Ok(Self {
-            visit,
-            contract,
-            file,
-            guess,
-            budgets,
-            fields,
-            has_new_exclusions,
-            destination: Destination::for_contract(visit, contract).await?,
-            host,
-            host_problem,
-        })
+        let destination = Destination::for_new_table(visit, contract, file.fields.delivers).await?;
+        Ok(Self { visit, contract, file, guess, budgets, fields, has_new_exclusions, destination, host, host_problem })
     }
 
     /// Returns the digest of what the page shows for signing. It covers the trusted hosts that the checkbox lists, but
@@ -425,7 +417,10 @@ pub(super) async fn sign_for(
         }
         return again(text).await;
     }
-    files.remove(&described.file.id);
+    files.finish(&described.file.id);
+    if described.file.fields.delivers && matches!(described.destination, Destination::Service(_)) {
+        crate::provide::delivery::remember(&visit, &contract);
+    }
     Ok(redirect_to(&match described.destination {
         Destination::SharedFolder => Tab::Data.url(&contract),
         _ => table_url(&contract, &name),

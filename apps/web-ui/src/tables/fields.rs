@@ -14,10 +14,7 @@ pub(super) use self::{
     column::{ColumnFieldKind, ColumnFields},
     key::{FileFields, KeyFields},
 };
-use crate::{form::value_of, text::file_name};
-
-/// Maximum length of a suggested table name, in characters.
-const MAX_NAME_CHARS: usize = 64;
+use crate::form::value_of;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TableFields {
@@ -57,7 +54,7 @@ impl TableFields {
             None => "several".to_owned(),
         };
         Self {
-            name: table_name(file),
+            name: tabular::name_for_file(file),
             budget: budgets.first().map(|budget| budget.name.clone()).unwrap_or_default(),
             rows,
             most_rows: guess.row_limit.to_string(),
@@ -213,18 +210,6 @@ impl TableFields {
 /// Returns `true` if a column appears to contain personal names, whose spelling tends to vary.
 fn has_names(column: &ColumnFields) -> bool {
     column.found.person == PersonKind::Id && column.header.to_lowercase().contains("name")
-}
-
-/// Suggests a table name based on a file name.
-fn table_name(file: &str) -> String {
-    let file = file.strip_suffix(".gz").unwrap_or(file);
-    let stem = file.rsplit_once('.').map_or(file, |(stem, _)| stem);
-    let mut name = file_name(stem).replace('-', "_");
-    if !name.starts_with(|first: char| first.is_ascii_alphabetic()) {
-        name.insert_str(0, "table_");
-    }
-    name.truncate(MAX_NAME_CHARS);
-    name
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use tabular::{FileError, HiddenCells, Misfit, Misfits, Reason, TableWarning};
+use tabular::{FileError, HiddenCells, Misfit, Misfits, Reason, Setting, TableWarning};
 
 use crate::uploads::disk_refusal;
 use crate::{
@@ -97,9 +97,13 @@ impl Problem {
     }
 }
 
-/// Returns an error's own message, which names the upload form's field instead of the command line's option.
+/// Returns an error's own message, with the field of the upload form that can settle it.
 pub(super) fn explain(file: &str, why: &FileError) -> String {
-    format!("{file}: {}.", why.to_string().replace("--encoding", "“Character encoding” under “More options”"))
+    let hint = match why.setting() {
+        Some(Setting::Encoding) => " Use “Character encoding” under “More options”.",
+        _ => "",
+    };
+    format!("{file}: {why}.{hint}")
 }
 
 pub(super) fn ask_about_hidden(file: &str, cells: &HiddenCells) -> String {

@@ -59,6 +59,7 @@ struct TableUpload<'a> {
     address: String,
     /// The profile's folder, which is empty if it has none. `None` if no folder can be chosen in the web UI.
     folder: Option<String>,
+    asks_delivery: bool,
 }
 
 /// What is known about clean rooms' use of a table.
@@ -75,6 +76,7 @@ pub(crate) async fn sections(
     visit: &PageContext,
     contract: &str,
     status: Option<&TermsStatus>,
+    asks_delivery: bool,
 ) -> Result<TableSections> {
     let terms = status.map(workflows::terms::in_force).unwrap_or_default();
     if terms.budgets.is_empty() || terms.results.is_none() {
@@ -105,6 +107,7 @@ pub(crate) async fn sections(
         here: TextKind::Contract.address(contract),
         address: tables_url(contract),
         folder: folder(visit),
+        asks_delivery,
     };
     Ok(TableSections {
         obstacle: "Only the contract's parties can add tables.",

@@ -259,7 +259,7 @@ pub(super) async fn sign(
         stop_if_blocked(&why, contract)?;
         return again(user_message(&why)).await;
     }
-    files.remove(&draft.file.id);
+    files.finish(&draft.file.id);
     files.remove_replacements(contract, name);
     Ok(redirect_to(&table_url(contract, name)))
 }

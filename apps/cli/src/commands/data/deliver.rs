@@ -3,7 +3,7 @@
 use itertools::Itertools;
 use operations::data::{
     Owner,
-    provide::{self, Content, Delivery},
+    provide::{self, Content, Delivery, PendingFiles},
 };
 use serde_json::json;
 use toolkit::{
@@ -71,14 +71,26 @@ pub(super) async fn run(ids: &str, session: &Session, context: &Context) -> Resu
         provide::refuse_replaced(contract, session.contract_terms(contract).await?.replaced_by)?;
     }
     for contract in contracts {
-        let granted = session.described_inputs(contract).await?;
-        let uploaded = Box::pin(provide::deliver_missing(contract, &owner)).await?;
-        let mut provided = provide::provided(contract, &owner).await?;
-        provided.retain(|data| granted.iter().any(|grant| grant.file.as_ref() == Some(&data.object)));
-        let by_hand: Vec<String> = provided.iter().map(provide::ProvidedData::address).collect();
+        let pending = Box::pin(PendingFiles::read(contract, &owner)).await?;
+        Box::pin(pending.upload(contract, &owner)).await?;
+        if let Some(name) = pending.lost.last() {
+            let provide = context.command(&format!("data provide {} PATH", crypto::shell_word(contract)));
+            bail!("this profile does not have the encrypted file {name}. Provide the data again: {provide}");
+        }
+        let refreshable = pending.deliverable_if_refreshed();
+        if !refreshable.is_empty() && matches!(Box::pin(Delivery::offered(contract, &owner)).await, Ok(Some(_))) {
+            context.note(format!(
+                "note: the service's machine cannot take {}, which you provided for sending by hand. To deliver it \
+                 there, provide it again with --deliver. That makes a new version, which stops the jobs that are \
+                 approved only for this one",
+                refreshable.join(", ")
+            ));
+        }
+        let uploaded = pending.uploadable();
+        let by_hand: Vec<String> = pending.by_hand.iter().map(provide::ProvidedData::address).collect();
         let value = json!({ "contractId": contract, "uploaded": uploaded, "forOperator": by_hand });
         let mut lines: Vec<String> = uploaded.iter().map(|name| format!("uploaded {name}")).collect();
-        lines.extend(provided.iter().map(|data| {
+        lines.extend(pending.by_hand.iter().map(|data| {
             let parts = if data.parts.is_empty() { "" } else { ", with the folder of its parts" };
             format!("for the clean room's operator: {}{parts}", data.address())
         }));

@@ -6,7 +6,7 @@ mod queries;
 
 use std::path::{Path, PathBuf};
 
-use client::with_shared_reads;
+use client::{ClientError, with_shared_reads};
 use itertools::Itertools;
 use operations::data::{
     Original, column_check,
@@ -415,11 +415,14 @@ async fn send(
     if let (Some(agrees), Ok(_) | Err(CliError::Done { .. })) = (answer, &provided) {
         Delivery::choose(contract, agrees, &owner)?;
     }
-    let provided = provided.map_err(|why| match why.code() {
-        Some(provide::NAME_TAKEN) => CliError::Conflict(format!(
+    let provided = provided.map_err(|why| match why {
+        why if why.code() == Some(provide::NAME_TAKEN) => CliError::Conflict(format!(
             "you already have other data or a secret named {name} in {contract}. Pass --name or --replace"
         )),
-        _ => why,
+        CliError::Client(ClientError::Refused { code, message, .. }) if code == provide::HOST_NOT_ALLOWED => {
+            CliError::usage(format!("{message}. To accept this, pass --allow-trusted-host"))
+        }
+        why => why,
     })?;
     warn_of_missing_setup(&store, contract, session, context).await?;
     // Without a TEE, the note would only cost a round trip.

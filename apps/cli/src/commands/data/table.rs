@@ -10,6 +10,7 @@ use std::{
 use crypto::shell_path;
 use operations::data::{
     copy::IoLocation,
+    option_hints::with_hints,
     table::{to_cli_error, unknown_person_error, with_progress},
 };
 use serde_json::{Value, json};
@@ -110,7 +111,7 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     match InterruptibleWork::run(move |work| dry_run(&proposed, &place, recorded, &args, work)).await? {
         Ok(report) => print_report(&report.with_warnings(found.warnings()), context),
         Err(why) => {
-            context.warn_each(found.warnings());
+            context.warn_each(found.warnings().iter().map(describe_warning));
             context.note(format!("warning: there is no import report: {why}"));
         }
     }
@@ -230,7 +231,11 @@ fn table_name(file: &Path) -> String {
 /// Prints an import report to standard error.
 pub(super) fn print_report(report: &ConversionSummary, context: &Context) {
     context.note(report);
-    context.warn_each(&report.warnings);
+    context.warn_each(report.warnings.iter().map(describe_warning));
+}
+
+fn describe_warning(warning: &tabular::TableWarning) -> String {
+    with_hints(warning, warning.setting())
 }
 
 fn open_folder(path: &Path, from: &IoLocation) -> Result<PartFolder> {
@@ -248,7 +253,7 @@ pub(super) fn as_json(converted: &ConversionSummary) -> Value {
         "rows": converted.rows, "rowsWithoutPerson": converted.without_person, "valuesLeftOut": converted.left_out,
         "rowsRead": converted.rows_read(), "rowsRepeatingPerson": converted.repeated, "people": converted.people,
         "isPeopleEstimated": converted.is_people_estimated, "columns": converted.columns,
-        "warnings": converted.warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "warnings": converted.warnings.iter().map(describe_warning).collect::<Vec<_>>(),
     })
 }
 

@@ -22,6 +22,9 @@ use crate::data::{
 /// The error code if the owner has a secret with the data set's name that this profile did not provide.
 pub const NAME_TAKEN: &str = "DataNameTaken";
 
+/// The error code if only trusted hosts could read the data, and the owner has not allowed that.
+pub const HOST_NOT_ALLOWED: &str = "TrustedHostPermissionNeeded";
+
 /// The secret that a new grant replaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReplacedSecret {
@@ -91,7 +94,8 @@ pub(super) async fn check_choices(
     owner: &Owner<'_>,
 ) -> Result {
     if let Some(obstacle) = services.hosts.obstacle().filter(|_| !services.allows_trusted_host && !may_exclude_hosts) {
-        return Err(usage!("nothing was provided, because {obstacle}"));
+        let message = format!("nothing was provided, because {obstacle}");
+        return Err(ClientError::Refused { status: 409, code: HOST_NOT_ALLOWED.into(), message }.into());
     }
     if services.grant.key.is_none() && !is_custody_chosen && uses_key_service(contract, owner).await? {
         return Err(usage!(

@@ -102,6 +102,7 @@ impl Content {
             shares_columns: table.shares_columns,
             complete: table.complete.clone(),
             is_header_doubtful: table.is_header_doubtful && !table.shares_columns,
+            rows: Some(table.plan.report().rows),
         })
     }
 

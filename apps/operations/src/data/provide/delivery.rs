@@ -18,7 +18,7 @@ use toolkit::{
 };
 use workflows::{check::unless_refused, deliveries::unstored_files, format_size, owner_store::ProfileStore};
 
-use super::lineage::Lineage;
+use super::{ProvidedData, lineage::Lineage, provided};
 use crate::data::{owner::Owner, trusted_hosts::TrustedHosts};
 
 /// The profile's file with the owner's choice for each contract.
@@ -82,28 +82,64 @@ pub fn is_outbox(store: &ProfileStore, profile: Option<(&Profiles, &str)>) -> bo
     profile.is_some_and(|(profiles, name)| *store == ProfileStore::Folder(outbox(profiles, name)))
 }
 
-/// Uploads the owner's granted files that the service's machine lacks, and returns their names.
-pub async fn deliver_missing(contract: &str, owner: &Owner<'_>) -> Result<Vec<String>> {
-    // A replaced contract lists the grants as they were before its replacement.
-    Lineage::read_current(contract, owner.service).await?;
-    let connection = owner.service.connection();
-    let me = connection.identity()?.id();
-    let list = connection.delivered_files(contract).await?;
-    let own: Vec<DeliveredFile> =
-        unstored_files(list).into_iter().filter_map(|(sender, file)| (sender == me).then_some(file)).collect();
-    let mut elsewhere = None;
-    for file in &own {
-        let path = owner.profile.map(|(profiles, name)| outbox(profiles, name).join(&file.name));
-        match path.filter(|path| path.metadata().is_ok_and(|found| found.len() == file.size)) {
-            Some(path) => upload(contract, file, &path, owner).await?,
-            None => elsewhere = Some(&file.name),
+/// The owner's granted files that may still have to reach a clean room.
+#[derive(Debug, Default)]
+pub struct PendingFiles {
+    /// The files that the service's machine lacks, with their copies in the outbox.
+    unstored: Vec<(DeliveredFile, PathBuf)>,
+    /// The names of the files that both the service's machine and this profile lack.
+    pub lost: Vec<String>,
+    /// The data whose file the owner sends itself. Its grant lacks the digest that the service's machine requires, and
+    /// cannot be changed, because the key is not kept. Only a new version can go through the service's machine.
+    pub by_hand: Vec<ProvidedData>,
+}
+
+impl PendingFiles {
+    /// Compares the owner's grants with the service's machine and the outbox, without changing anything.
+    pub async fn read(contract: &str, owner: &Owner<'_>) -> Result<Self> {
+        let service = owner.service;
+        // A replaced contract lists the grants as they were before its replacement.
+        Lineage::read_current(contract, service).await?;
+        let me = service.connection().identity()?.id();
+        let (granted, list, by_hand) = tokio::join!(
+            service.described_inputs(contract),
+            service.connection().delivered_files(contract),
+            provided(contract, owner)
+        );
+        let granted = granted?;
+        let mut pending = Self { by_hand: by_hand?, ..Self::default() };
+        pending.by_hand.retain(|data| {
+            let mut own = granted.iter().filter(|grant| grant.input.owner == me && grant.input.data == data.name);
+            // A grant whose key was kept still names the first file for that key.
+            own.any(|grant| grant.file.as_ref().is_some_and(|file| *file == data.object || data.shares_key()))
+        });
+        for (_, file) in unstored_files(list?).into_iter().filter(|(sender, _)| sender == me) {
+            let path = owner.profile.map(|(profiles, name)| outbox(profiles, name).join(&file.name));
+            match path.filter(|path| path.metadata().is_ok_and(|found| found.len() == file.size)) {
+                Some(path) => pending.unstored.push((file, path)),
+                None => pending.lost.push(file.name),
+            }
         }
+        Ok(pending)
     }
-    if let Some(name) = elsewhere {
-        let provide = owner.reporter.command(&format!("data provide {} PATH", shell_word(contract)));
-        return Err(usage!("this profile does not have the encrypted file {name}. Provide the data again: {provide}"));
+
+    /// Returns the names of the files that [`Self::upload`] sends.
+    pub fn uploadable(&self) -> Vec<&str> {
+        self.unstored.iter().map(|(file, _)| file.name.as_str()).collect()
     }
-    Ok(own.into_iter().map(|file| file.name).collect())
+
+    /// Returns the names of the data sets that are sent by hand, but whose next version could be delivered.
+    pub fn deliverable_if_refreshed(&self) -> Vec<&str> {
+        self.by_hand.iter().filter(|data| data.parts.is_empty()).map(|data| data.name.as_str()).collect()
+    }
+
+    /// Uploads the files that the service's machine lacks and the outbox has.
+    pub async fn upload(&self, contract: &str, owner: &Owner<'_>) -> Result {
+        for (file, path) in &self.unstored {
+            upload(contract, file, path, owner).await?;
+        }
+        Ok(())
+    }
 }
 
 /// How a new version's file reaches a clean room that does not read it from its owner's storage.
@@ -137,7 +173,7 @@ impl Route {
         if file.size > space {
             return Err(usage!(
                 "nothing was provided, because the encrypted file has {}, and the service's machine has room for {}. \
-                 Ask its host for more space, or send the file yourself with --to DIR",
+                 Ask its host for more space, or send the file yourself",
                 format_size(file.size),
                 format_size(space)
             ));

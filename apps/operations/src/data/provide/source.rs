@@ -43,12 +43,16 @@ impl Source {
     }
 }
 
-/// Returns the name of a data set, which by default is the file's name without its extensions.
+/// Returns the name of a data set, which by default is the file's name without its extensions. If that has other
+/// characters than a name can have, a name is derived from its words.
 pub fn data_name(file_name: &str, given: Option<&str>) -> Result<String> {
     let name = given.or(file_name.split('.').next()).unwrap_or_default();
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     if is_plain && (1..=MAX_NAME_BYTES).contains(&name.len()) {
         return Ok(name.to_owned());
+    }
+    if given.is_none() && name.chars().any(char::is_alphanumeric) {
+        return Ok(tabular::name_for_file(file_name));
     }
     Err(argument!(
         "{name:?} cannot be a data set's name. Choose a name of 1 to {MAX_NAME_BYTES} ASCII letters, digits, hyphens or \
@@ -70,4 +74,21 @@ pub fn check_content(file: impl Read, name: &str) -> Result {
         return Ok(());
     };
     Err(argument!("{name} {problem}. Provide only files with your unencrypted data"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ordinary_file_name_yields_a_data_name() {
+        for (file, expected) in [
+            ("My-claims.v2.csv", "My-claims"),
+            ("Claims 2026 (final).xlsx", "claims_2026_final"),
+            ("2026 Zürich.csv.gz", "table_2026_zurich"),
+        ] {
+            assert_eq!(data_name(file, None).unwrap(), expected);
+        }
+        assert!(data_name("claims.csv", Some("my claims")).is_err() && data_name(".env", None).is_err());
+    }
 }

@@ -74,6 +74,9 @@ pub struct ImportRecord {
     pub complete: Vec<String>,
     /// Whether nothing has confirmed the names yet.
     pub is_header_doubtful: bool,
+    /// The number of rows, which earlier versions of cgs did not record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rows: Option<u64>,
 }
 
 impl ProvidedData {

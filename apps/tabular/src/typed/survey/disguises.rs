@@ -4,11 +4,11 @@ use jiff::{Timestamp, tz::TimeZone};
 
 use super::Place;
 use crate::{
-    DateForm,
+    DateForm, Setting,
     guess::{topics, vocabulary},
     typed::{
         choice::ColumnChoice,
-        error::option,
+        error::column_choice,
         report::{NormalisationKind as Code, Normalisations},
     },
     values::{ExactNumber, WrittenDay, is_missing_word},
@@ -72,9 +72,10 @@ pub(super) fn report_placeholders(name: &str, count: u64, notes: &mut Normalisat
     let rest = format!(
         "kept despite being 9999-12-31, 1900-01-01 or another code for \"never\" or \"unknown\". To read one as missing, \
          use {}",
-        option(name, "missing:DATE")
+        column_choice(name, "missing:DATE")
     );
     notes.count(Code::PossibleMissing, count, "date", rest);
+    notes.suggests(Code::PossibleMissing, Setting::Column);
 }
 
 /// The magnitudes of a column's numbers.
@@ -131,9 +132,10 @@ impl Spread {
 
     pub(super) fn report(&self, name: &str, notes: &mut Normalisations) {
         for (code, count, _) in self.missing_codes(name) {
-            let declare = option(name, &format!("missing:{code}"));
+            let declare = column_choice(name, &format!("missing:{code}"));
             let rest = format!("{code}, which is often a code for a missing value. To read it as one, use {declare}");
             notes.values(Code::PossibleMissing, count, rest);
+            notes.suggests(Code::PossibleMissing, Setting::Column);
         }
     }
 }
@@ -196,9 +198,10 @@ impl DateCensus {
 
     pub(super) fn report(&self, name: &str, notes: &mut Normalisations) {
         if let Some((form, _)) = self.presume(name, 0).filter(|_| !vocabulary::suggests_any_ids(name)) {
-            let choice = option(name, &ColumnChoice::dates(form).to_string());
+            let choice = column_choice(name, &ColumnChoice::dates(form).to_string());
             let text = format!("The numbers could be {}. To read them as such, use {choice}.", form.meaning());
             notes.state(Code::PossibleDates, self.dates, text);
+            notes.suggests(Code::PossibleDates, Setting::Column);
         }
     }
 }

@@ -9,7 +9,7 @@ use super::{
     disguises::{DateCensus, Spread, Sum, report_placeholders},
 };
 use crate::{
-    DateForm, NumberForm, Reason,
+    DateForm, NumberForm, Reason, Setting,
     guess::{
         topics::{suggests_numeric_ids, suggests_times},
         vocabulary::suggests_person_id,
@@ -17,7 +17,7 @@ use crate::{
     typed::{
         cell::{Cell, Number},
         choice::{ChosenType, ColumnChoice, Flag},
-        error::{QuestionKind, option},
+        error::{QuestionKind, column_choice},
         report::{NormalisationKind as Code, Normalisations},
         schema::Unit,
         value_type::ValueType,
@@ -231,8 +231,10 @@ impl NumberSurvey {
         }
         if self.dates.are_compact(name, 0) {
             verdict.kind = ValueType::Date;
-            let rest = format!("read as a date such as 20250131. To keep the numbers, use {}", option(name, "integer"));
+            let keep = column_choice(name, "integer");
+            let rest = format!("read as a date such as 20250131. To keep the numbers, use {keep}");
             verdict.normalisations.values(Code::DateOrder, self.finite, rest);
+            verdict.normalisations.suggests(Code::DateOrder, Setting::Column);
             report_placeholders(name, self.dates.placeholders, &mut verdict.normalisations);
             return Ok(());
         }
@@ -270,18 +272,20 @@ impl NumberSurvey {
             let rest = format!(
                 "written with zeros at the end of the decimals, and no longer distinct from the same number with \
                  fewer or more zeros. If the column holds codes, use {}",
-                option(name, "text")
+                column_choice(name, "text")
             );
             notes.values(Code::TrailingZeros, fit.trailing_zeros, rest);
+            notes.suggests(Code::TrailingZeros, Setting::Column);
         }
         let (_, places) = fit.places.unwrap_or_default();
         if kind == ValueType::Double && places > MAX_PLACES {
             let text = format!(
                 "A value has {places} decimal places, so the column holds floating-point numbers, whose sums are not \
                  exact. For exact sums, use {}.",
-                option(name, "decimal")
+                column_choice(name, "decimal")
             );
             notes.state(Code::FloatingPoint, 1, text);
+            notes.suggests(Code::FloatingPoint, Setting::Column);
         }
         if matches!(kind, ValueType::Float | ValueType::Double) {
             notes.values(Code::Rounded, fit.rounded.count, "rounded to the nearest floating-point number");

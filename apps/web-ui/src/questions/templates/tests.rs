@@ -105,6 +105,14 @@ fn templates_follow_from_descriptions_and_propose_no_bound() {
 }
 
 #[test]
+fn conversion_leads_from_an_admission_to_claims() {
+    let mut tables = sample_tables(&["claims", "patients"]);
+    let day = json!({"type": "date", "least": "2025-01-01", "most": "2025-12-31"});
+    tables.all[1].table.columns.insert("admitted".into(), serde_json::from_value(day).unwrap());
+    assert!(outcomes(&tables).iter().any(|said| said.starts_with("Conversion: Conversion from patients to claims")));
+}
+
+#[test]
 fn unavailable_templates_come_last_and_say_why() {
     let totals = outcomes(&without_sql(sample_tables(&["claims", "stays"])));
     assert!(totals[4].starts_with("Spend by segment: It needs SQL"), "{totals:?}");

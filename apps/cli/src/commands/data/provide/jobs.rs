@@ -3,6 +3,7 @@
 use operations::data::{
     Original,
     import::{ImportedTable, describe_question, merge_choices, parse_choice, to_cli_error},
+    option_hints::hint,
     provide::CurrentData,
 };
 use tabular::typed::{ColumnChoice, ImportError, Options, Question};
@@ -87,6 +88,9 @@ pub(super) async fn import(
         }
     };
     context.note(table.plan.report());
+    for setting in table.plan.report().settings() {
+        context.note(format!("{}.", hint(setting)));
+    }
     context.warn_each(table.plan.changes());
     table.shares_columns = decide_sharing(&args.jobs, &table, current)?;
     // On a terminal, the owner confirms the report.
