@@ -1,6 +1,7 @@
 //! A caller's inbox: the items that await its decision.
 
 mod blocked;
+pub(crate) mod stops;
 mod upkeep;
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     authorisation::{PrincipalKind, authorise},
     principal::is_voting_member,
-    proposals,
+    proposals::{self, OpenProposal},
     records::{
         self, JsonFields, MEMBER_KEYS, MEMBERS, MEMBERS_CERTS, MemberRecord, RESUME_WITNESSES, TERMS, TermsRecord,
         WaitRecord, WitnessRecord,
@@ -45,13 +46,13 @@ pub struct InboxItem {
     #[schemars(extend("enum" = [
         "membership", "resume", "removal", "ownRemoval", "spareKey", "recovery", "budget", "limit", "software",
         "proposal", "userDocument", "review", "result", "date", "rules", "tokenIssuer", "withdrawal", "rehearsal",
-        "rollback", "blocked", "jobRejection", "pause",
+        "rollback", "blocked", "jobRejection", "pause", "proposalRejection", "resultRejection", "missingKey",
     ]))]
     pub kind: String,
     /// Identifies the item's subject. Depending on the kind, this is a member, proposal, document or result ID; the
     /// name of a token issuer, budget or software product line; or a restart number. For a key release limit, it is the
     /// secret ID or the kind of item that is limited. For a blocked contract, it is the error code that its clean rooms
-    /// receive.
+    /// receive. For a missing key, it is `oidc`, `signing` or `ca`.
     pub id: String,
     /// The software version.
     pub version: Option<u64>,
@@ -70,7 +71,7 @@ pub struct InboxItem {
     pub per_seconds: Option<u64>,
     /// The contract that the item belongs to.
     pub contract_id: Option<String>,
-    /// The proposer, or the party that blocked the clean rooms or rejected the job.
+    /// The proposer, or the party that blocked the clean rooms or rejected the job or result.
     pub by: Option<String>,
     /// The result's name, or the ID of the deleted secret that blocks a contract.
     pub name: Option<String>,
@@ -81,12 +82,14 @@ pub struct InboxItem {
     pub actions: Option<Vec<InboxAction>>,
     /// The total number of actions in the proposal.
     pub action_count: Option<u64>,
+    /// Whether another member has voted against the open proposal. The constitution decides whether it can still pass.
+    pub opposed: Option<bool>,
     /// The member that all other members are removing.
     pub member_id: Option<String>,
     /// When the removal or the replacement spare key takes effect, in Unix seconds. If the caller's last signed request
     /// is dated in the future, this is the date of that request.
     pub until: Option<i64>,
-    /// When fetching the token issuer's keys began to fail, or when the job was rejected, in Unix seconds.
+    /// When fetching the token issuer's keys began to fail, or when the job or result was rejected, in Unix seconds.
     pub since: Option<i64>,
 }
 
@@ -109,9 +112,10 @@ pub struct InboxAction {
 /// - contracts whose clean rooms another party has blocked;
 /// - data that it has paused before a removal;
 /// - jobs that it proposed and that an owner has rejected;
+/// - its open proposals that another member has voted against;
 /// - open proposals that need its vote under the default constitution;
 /// - user documents for which it is an approver;
-/// - clean room results that it reviews or receives.
+/// - clean room results that it reviews or receives, and those for which it has waited in vain.
 ///
 /// # Errors
 /// Any error from [`authorise`].
@@ -170,21 +174,27 @@ fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
             "digest": release.digest(),
         })
     }));
-    for proposal in proposals::open_without_ballot(tx, me)? {
-        if !needs_vote(tx, me, &proposal.actions)? {
-            continue;
+    for proposal in proposals::open_for(tx, me)? {
+        if proposal.is_opposed && proposal.proposer == me {
+            items.push(proposal_item("proposalRejection", &proposal));
         }
-        let contract = proposal.actions.iter().find_map(|action| ActionView::of_json(action).contract());
-        items.push(json!({
-            "kind": "proposal",
-            "id": proposal.id,
-            "contractId": contract,
-            "by": proposal.proposer,
-            "actions": proposal.actions.iter().take(MAX_ACTIONS).map(summarise_action).collect::<Value>(),
-            "actionCount": proposal.actions.len(),
-        }));
+        if !proposal.has_voted && needs_vote(tx, me, &proposal.actions)? {
+            items.push(proposal_item("proposal", &proposal));
+        }
     }
     Ok(items)
+}
+
+fn proposal_item(kind: &str, proposal: &OpenProposal) -> Value {
+    json!({
+        "kind": kind,
+        "id": proposal.id,
+        "contractId": proposal.actions.iter().find_map(|action| ActionView::of_json(action).contract()),
+        "by": proposal.proposer,
+        "actions": proposal.actions.iter().take(MAX_ACTIONS).map(summarise_action).collect::<Value>(),
+        "actionCount": proposal.actions.len(),
+        "opposed": proposal.is_opposed.then_some(true),
+    })
 }
 
 fn low_limit_item(low: LowLimit) -> Value {
@@ -311,6 +321,23 @@ mod tests {
         tx.put(MEMBERS_INFO, "operator", operator);
         assert!(inbox(&mut tx, &member("operator")).is_empty());
         assert_eq!(refused(get_inbox(&mut tx, &token(&json!({"oid": "x"})), &input("", "", "", b""))).0, 403);
+    }
+
+    #[test]
+    fn inbox_tells_proposer_and_remaining_voters_of_a_vote_against() {
+        let mut tx = world();
+        propose(&mut tx, "p", "Open", r#"{"actions":[{"name":"set_member","args":{}}]}"#);
+        tx.put(MEMBERS_INFO, "cedar", r#"{"status":"Active"}"#);
+        for (ballot, is_opposed) in [(ledger::ballots::ACCEPT, false), (ledger::ballots::REJECT, true)] {
+            let ballots = json!({"active": ledger::ballots::ACCEPT, "ada": ballot});
+            let info = json!({"ballots": ballots, "proposer_id": "active", "state": "Open"});
+            tx.put("public:ccf.gov.proposals_info", "p", info.to_string());
+            let expected = Vec::from_iter(is_opposed.then(|| item("proposalRejection", "p")));
+            assert_eq!(inbox(&mut tx, &member("active")), expected);
+            let asked = body(&get_inbox(&mut tx, &member("cedar"), &input("", "", "", b"")).unwrap());
+            assert_eq!(asked["value"][0]["kind"], "proposal");
+            assert_eq!(asked["value"][0].get("opposed").is_some(), is_opposed);
+        }
     }
 
     #[test]

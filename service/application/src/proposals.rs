@@ -64,10 +64,13 @@ pub(crate) struct OpenProposal {
     /// The proposer's member ID.
     pub(crate) proposer: String,
     pub(crate) actions: Vec<Value>,
+    pub(crate) has_voted: bool,
+    /// Whether another member has voted against the proposal, with the standard ballot.
+    pub(crate) is_opposed: bool,
 }
 
-/// Returns the Open proposals on which `member` has not voted.
-pub(crate) fn open_without_ballot(tx: &mut Tx, member: &str) -> Result<Vec<OpenProposal>> {
+/// Returns the Open proposals on which `member` has not voted, and its own proposals that another member opposes.
+pub(crate) fn open_for(tx: &mut Tx, member: &str) -> Result<Vec<OpenProposal>> {
     let mut found = Vec::new();
     for (id, _) in tx.entries(OPEN_PROPOSALS) {
         let Some(info) = PROPOSAL_STATES.get(tx, &id)? else {
@@ -75,12 +78,14 @@ pub(crate) fn open_without_ballot(tx: &mut Tx, member: &str) -> Result<Vec<OpenP
         };
         let info = ProposalRecord::new(&info);
         let has_voted = info.ballots.is_some_and(|ballots| ballots.contains_key(member));
-        if has_voted || !info.is_open() {
+        let mut others = info.ballots.into_iter().flatten().filter(|(voter, _)| *voter != member);
+        let is_opposed = others.any(|(_, ballot)| ballot.as_str() == Some(ledger::ballots::REJECT));
+        if !info.is_open() || (has_voted && !(is_opposed && info.proposer_id == Some(member))) {
             continue;
         }
         let actions = all_actions(PROPOSAL_BODIES.get_or_default(tx, &id)?);
         let proposer = info.proposer_id.unwrap_or_default().to_owned();
-        found.push(OpenProposal { id: lossy(&id), proposer, actions });
+        found.push(OpenProposal { id: lossy(&id), proposer, actions, has_voted, is_opposed });
     }
     Ok(found)
 }

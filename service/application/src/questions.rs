@@ -105,12 +105,13 @@ pub struct NewQuestion {
     pub request: String,
 }
 
-/// Registers the indexes of questions, results and rejected jobs. A process that runs or audits these handlers calls
+/// Registers the indexes of questions, results and the inbox. A process that runs or audits these handlers calls
 /// this before it loads a state, because each request would otherwise read all earlier records.
 pub fn register_indexes() {
     question_record::index::INDEX.register();
     result_record::index::INDEX.register();
     user_proposals::rejections::INDEX.register();
+    crate::inbox::stops::INDEX.register();
 }
 
 // Endpoints for the asker.

@@ -24,6 +24,7 @@ mod content;
 mod list;
 mod order;
 mod proof;
+mod rejection;
 mod retention;
 mod review;
 mod runner;
@@ -75,9 +76,13 @@ impl ResultRecord {
         };
     }
 
+    fn rejected_by(&self) -> Option<&str> {
+        let rejection = self.decisions.iter().find(|entry| entry.decision == Verdict::Reject);
+        rejection.map(|rejection| rejection.member_id.as_str())
+    }
+
     /// Returns the part of a result's status that every member and user may see.
     fn status(&self, tx: &mut Tx, (contract, id): (&str, &str), terms: &ResultTerms) -> Result<ResultStatus> {
-        let rejected = self.decisions.iter().find(|entry| entry.decision == Verdict::Reject);
         Ok(ResultStatus {
             id: id.to_owned(),
             state: self.state,
@@ -85,12 +90,13 @@ impl ResultRecord {
             needs: terms.needed(),
             approvals: self.approvals().map(str::to_owned).collect(),
             requester: self.last_reader(tx, contract)?,
-            rejected_by: rejected.map(|rejection| rejection.member_id.clone()),
+            rejected_by: self.rejected_by().map(str::to_owned),
             closed: None,
             name: None,
             description: None,
             salt: None,
             reasons: None,
+            message: None,
             has_content: self.state != ResultState::Rejected && question_record::is_asked(tx, contract, id),
         })
     }
@@ -189,6 +195,9 @@ pub struct ResultStatus {
     /// The reasons that reviewers gave, keyed by member ID.
     #[serde(skip_serializing_if = "Option::is_none")]
     reasons: Option<BTreeMap<String, String>>,
+    /// The rejecting reviewer's message for the requester. Recipients and reviewers also receive it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    message: Option<String>,
     /// Whether the service stores the encrypted file, which it does for answers to questions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     has_content: bool,
@@ -214,6 +223,9 @@ pub fn get_result(
     let record = ResultRecord::require(tx, contract, id)?;
     let mut result = record.status(tx, (contract, id), &terms)?;
     result.closed = record.closure(tx, id, &mut Removals::new(contract))?;
+    if !is_clean_room && record.state == ResultState::Rejected {
+        result.message = rejection::message_for(tx, (contract, id), &terms, &caller.principal())?;
+    }
     if !is_clean_room && record.is_readable_by(tx, contract, &terms, &caller.principal())? {
         let private = PrivateRecord::read(tx, contract, id)?;
         // Withhold the description of an answer while consent to its data is withdrawn. The description contains the

@@ -17,6 +17,7 @@ use crate::{
     authorisation::{Principal, PrincipalKind, authorise, authorise_write, require_active_member},
     countersigning,
     drafts::USER_DOCUMENT,
+    inbox::stops,
     jobs::inputs::approval_obstacle,
     option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
     principal::stored_approvers,
@@ -106,6 +107,7 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
         }
     } else {
         Grant::Contract { contract, by }.record_withdrawal(tx);
+        stops::record(tx, contract, None, input.now);
         signed_consent::record_withdrawal(tx, caller, input, ConsentItem::Execution, ConsentAction::Disable);
     }
     option_status::set_execution_consent(tx, contract, caller.principal(), enabled)?;

@@ -35,6 +35,7 @@ use crate::{
     deposit_request::{ConditionalDeposit, DepositRequest, check_custody},
     drafts,
     format_level::{self, has_level_2},
+    inbox::stops,
     question_consent::{Removals, require_table_approval},
     records::{self, DELETED_SECRETS, SecretRecord, add_some},
     signed_consent, terms, trusted_host, unconfirmed_members,
@@ -446,6 +447,7 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
         Grant::Secret { contract, id: &id }.record_withdrawal(tx);
     }
     Removals::record(tx, contract, &id, was_data)?;
+    stops::record(tx, contract, Some(&id), input.now);
     signed_consent::record_withdrawal(tx, caller, input, item, ConsentAction::Delete);
     let by = caller.principal();
     let record = json!({ "secretId": id, "id": by.id, "idType": by.kind.name() });

@@ -54,6 +54,7 @@ use crate::{
 /// A grant's exclusions are stored apart from it, because an older node would release them with the grant.
 /// Analyses in `people_1` and `people_2` are refused, and a budget can move from epsilon to rho with its spending.
 /// A stored service's resume mode changes from `auto` to `witnessed`, and undoing a withdrawal needs a precondition.
+/// A result's rejection can have a message for the requester. Rejections and withdrawals are dated for the inbox.
 pub const FORMAT_LEVEL: u64 = protocol::LEVEL_9;
 
 /// Returns the format level in use. An unreadable level counts as newer than any version supports, so the node stops

@@ -1,4 +1,4 @@
-//! Inbox items for contracts whose clean rooms another party has blocked.
+//! Inbox items for contracts whose clean rooms another party has blocked, or deprived of a secret.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,10 @@ use kv::{Tx, TxId, lossy};
 use protocol::{codes, json_record};
 use serde_json::{Value, json};
 
+use super::stops::{self, Stop};
 use crate::{
-    option_status::{self, EXECUTION},
+    option_status::{self, EXECUTION, OptionStatus},
+    principal::owner_of,
     records::{CHARGES, DELETED_SECRETS, RELEASES, RecordedRelease},
     secrets, software,
     terms::{self, EffectiveTerms, WARNING_SECONDS},
@@ -28,7 +30,35 @@ pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64, has_own_task: bool
         // Skip a contract that cannot be read. It releases nothing, and must not hide the other contracts.
         items.extend(contract_items(tx, &contract, &activity, (me, has_own_task), clock).unwrap_or_default());
     }
+    for stop in stops::recent(tx, clock) {
+        let item = stop_item(tx, &stop, me, clock).unwrap_or_default().filter(|item| !items.contains(item));
+        items.extend(item);
+    }
     items
+}
+
+/// Returns the item for a stop that is still in force.
+fn stop_item(tx: &mut Tx, stop: &Stop, me: &str, clock: u64) -> Result<Option<Value>> {
+    let contract = terms::latest(tx, &stop.contract)?;
+    if !expects_runs(tx, &contract, me, clock)? {
+        return Ok(None);
+    }
+    match &stop.secret {
+        Some(secret) => deleted_secret_item(tx, &contract, secret, owner_of(secret), me),
+        None => Ok(suspension_item(&contract, &option_status::consent_status(tx, &contract, EXECUTION, clock)?)),
+    }
+}
+
+/// A party that has withdrawn its own consent does not expect the clean rooms to run.
+fn expects_runs(tx: &mut Tx, contract: &str, me: &str, clock: u64) -> Result<bool> {
+    let in_force = EffectiveTerms::read(tx, contract)?;
+    let has_expired = in_force.terms.valid_until.is_some_and(|end| terms::moment_from_clock(clock) >= end);
+    Ok(!has_expired && option_status::member_consents(tx, contract, me)?)
+}
+
+fn suspension_item(contract: &str, status: &OptionStatus) -> Option<Value> {
+    let code = status.reason_code().filter(|code| *code == codes::CONTRACT_DISABLED)?;
+    Some(json!({ "kind": "blocked", "id": code, "contractId": contract, "by": status.first_disabler() }))
 }
 
 /// Returns the contracts whose clean rooms have recently received a key, charged a budget or run a new software
@@ -69,18 +99,13 @@ fn contract_items(
     (me, has_own_task): (&str, bool),
     clock: u64,
 ) -> Result<Vec<Value>> {
-    let in_force = EffectiveTerms::read(tx, contract)?;
-    let has_expired = in_force.terms.valid_until.is_some_and(|end| terms::moment_from_clock(clock) >= end);
-    // A party that has withdrawn its own consent does not expect the clean rooms to run.
-    if has_expired || !option_status::member_consents(tx, contract, me)? {
+    if !expects_runs(tx, contract, me, clock)? {
         return Ok(Vec::new());
     }
     let mut items = Vec::new();
     let status = option_status::consent_status(tx, contract, EXECUTION, clock)?;
     match status.reason_code() {
-        Some(code @ codes::CONTRACT_DISABLED) => {
-            items.push(json!({ "kind": "blocked", "id": code, "contractId": contract, "by": status.first_disabler() }));
-        }
+        Some(codes::CONTRACT_DISABLED) => items.extend(suspension_item(contract, &status)),
         Some(code) if code == codes::PARTY_MISSING || !has_own_task => {
             items.push(json!({ "kind": "blocked", "id": code, "contractId": contract }));
         }
@@ -122,24 +147,31 @@ fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &s
         let (Some(secret), Some(by)) = (deletion.secret_id, deletion.deleted_by) else {
             continue;
         };
-        if by != me && !lineage.iter().any(|holder| secrets::ids(tx, holder).contains(secret)) {
-            let code = codes::SECRET_NOT_FOUND;
-            items.push(json!({ "kind": "blocked", "id": code, "contractId": contract, "by": by, "name": secret }));
-        }
+        items.extend(deleted_secret_item(tx, contract, secret, by, me)?);
     }
     Ok(items)
 }
 
+/// Returns the item for a secret that `by` has deleted, unless it has been stored again.
+fn deleted_secret_item(tx: &mut Tx, contract: &str, secret: &str, by: &str, me: &str) -> Result<Option<Value>> {
+    let is_stored = terms::lineage(tx, contract)?.iter().any(|holder| secrets::ids(tx, holder).contains(secret));
+    let code = codes::SECRET_NOT_FOUND;
+    let item = || json!({ "kind": "blocked", "id": code, "contractId": contract, "by": by, "name": secret });
+    Ok((by != me && !is_stored).then(item))
+}
+
 #[cfg(test)]
 mod tests {
-    use protocol::JsonFields;
+    use handler::Input;
+    use protocol::{JsonFields, LEVEL_9, tables::FORMAT};
 
     use super::*;
     use crate::{
         authorisation::Principal,
         records::{MEMBERS_INFO, UNCONFIRMED_RECOVERY},
+        runtime_options::disable_contract,
         terms::CONTRACT_TERMS,
-        testing::{NOW, commit, sign_at, with_policy},
+        testing::{NOW, commit, member, sign_at, with_policy},
     };
 
     /// Returns a contract between `active` and `other`, whose clean rooms last wrote `record` to `table`.
@@ -210,6 +242,45 @@ mod tests {
         assert_eq!(shown(&tx, "other"), [""; 0]);
         tx.put("secrets-c", "other_key", r#"{"value":"v"}"#);
         assert_eq!(shown(&tx, "active"), [""; 0]);
+    }
+
+    fn idle_at_level_9() -> Tx {
+        let mut tx = running(RELEASES, &json!({"time": "1970-01-02T00:00:00Z"}));
+        tx.put(FORMAT, kv::UNIT_KEY.to_vec(), LEVEL_9.to_string());
+        commit(tx)
+    }
+
+    fn request(parameter: &'static str, value: &str) -> Input {
+        let params = vec![("contractId", "c".to_owned()), (parameter, value.to_owned())];
+        Input { params, now: NOW, ..Input::default() }
+    }
+
+    #[test]
+    fn suspension_of_idle_contract_is_shown_for_a_month() {
+        let mut tx = idle_at_level_9();
+        disable_contract(&mut tx, &member("other"), &request("option", EXECUTION)).unwrap();
+        assert_eq!(shown(&tx, "active"), ["blocked ContractDisabled other"]);
+        assert_eq!(shown(&tx, "other"), [""; 0]);
+        assert!(member_items(&mut commit(tx.clone()), "active", NOW + 31 * 86_400_000, false).is_empty());
+        tx.put(RELEASES, "c", "{}");
+        assert_eq!(shown(&tx, "active"), ["blocked ContractDisabled other"], "an active contract is listed once");
+        option_status::set_execution_consent(&mut tx, "c", Principal::member("other"), true).unwrap();
+        assert_eq!(shown(&tx, "active"), [""; 0]);
+    }
+
+    #[test]
+    fn every_removal_is_shown_although_clean_rooms_continue_with_other_data() {
+        let mut tx = idle_at_level_9();
+        for name in ["patients", "visits"] {
+            tx.put("secrets-c", format!("other_{name}"), r#"{"value":"v"}"#);
+            secrets::delete_secret(&mut tx, &member("other"), &request("secretName", name)).unwrap();
+        }
+        let mut tx = commit(tx);
+        tx.put(RELEASES, "c", "{}");
+        assert_eq!(shown(&tx, "active"), ["blocked SecretNotFound other"; 2]);
+        assert_eq!(shown(&tx, "other"), [""; 0]);
+        tx.put("secrets-c", "other_visits", r#"{"value":"v"}"#);
+        assert_eq!(shown(&tx, "active"), ["blocked SecretNotFound other"]);
     }
 
     #[test]

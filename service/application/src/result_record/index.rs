@@ -16,6 +16,7 @@ pub(crate) static INDEX: Index = Index { maps: RESULTS, keys };
 const ALL: &[u8] = b"a";
 const PENDING: &[u8] = b"p";
 const APPROVED: &[u8] = b"r";
+const REJECTED: &[u8] = b"x";
 
 fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
     let key = |list: &[u8]| ordered_key(list, stored.written.seqno, id);
@@ -23,7 +24,7 @@ fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
         // Count an invalid record as pending, so that it cannot make room for further results.
         Ok(ResultState::Pending) | Err(_) => vec![key(ALL), key(PENDING)],
         Ok(ResultState::Approved) => vec![key(ALL), key(APPROVED)],
-        Ok(ResultState::Rejected) => vec![key(ALL)],
+        Ok(ResultState::Rejected) => vec![key(ALL), key(REJECTED)],
     }
 }
 
@@ -43,6 +44,11 @@ impl ResultIndex {
     /// Iterates over the IDs of the `limit` most recently approved results.
     pub(crate) fn newest_approved(&self, limit: usize) -> impl Iterator<Item = String> {
         ordered_ids(&self.0, APPROVED, 0, u64::MAX).rev().take(limit)
+    }
+
+    /// Iterates over the IDs of the `limit` most recently rejected results, newest first.
+    pub(crate) fn newest_rejected(&self, limit: usize) -> impl Iterator<Item = String> {
+        ordered_ids(&self.0, REJECTED, 0, u64::MAX).rev().take(limit)
     }
 
     /// Iterates over all results in the requested order, starting after the cursor.

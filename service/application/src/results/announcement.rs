@@ -15,6 +15,7 @@ use serde_json::{Map, Value, json};
 use super::{
     access::{require_result_terms, reviewer_missing},
     order,
+    rejection::RejectionNotice,
     runner::RunDigests,
     store,
 };
@@ -138,6 +139,7 @@ impl NewResult {
             salt: hex::encode(*salt),
             key: Some(split),
             reasons: Default::default(),
+            rejection: None,
         };
         private.write(tx, contract, id);
         record.write(tx, contract, id);
@@ -232,6 +234,8 @@ pub(super) struct PrivateRecord {
     /// The reviewers' reasons, keyed by member ID.
     #[serde(default)]
     pub(super) reasons: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) rejection: Option<RejectionNotice>,
 }
 
 /// A result key that can be recovered only from the reviewers' shares.

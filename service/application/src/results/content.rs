@@ -150,8 +150,13 @@ mod tests {
     #[test]
     fn unreadable_description_is_not_reported_as_another_answer() {
         let mut tx = world();
-        let record =
-            PrivateRecord { description: "{".into(), salt: String::new(), key: None, reasons: BTreeMap::new() };
+        let record = PrivateRecord {
+            description: "{".into(),
+            salt: String::new(),
+            key: None,
+            reasons: BTreeMap::new(),
+            rejection: None,
+        };
         record.write(&mut tx, "c", "q");
         assert_eq!(refused(is_answer(&mut tx, "c", "q", b"1")), (500, "InternalError"));
     }

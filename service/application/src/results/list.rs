@@ -15,6 +15,7 @@ use serde_json::{Map, Value};
 use super::{
     ResultStatus,
     announcement::{Description, PrivateRecord},
+    rejection,
     retention::is_retained,
 };
 use crate::{
@@ -97,9 +98,10 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     Output::from_body(&Results { value, page })
 }
 
-/// Returns inbox items for the results that a member or user must review or can open. Under a replaced contract, these
-/// are only the approved results that it has kept. With the query parameter `recent=true`, only each
-/// contract's most recently approved results are included.
+/// Returns inbox items for the results that a member or user must review or can open, and for the recent rejections of
+/// those for which it has waited. Under a replaced contract, nothing is reviewed, and only the results that it has kept
+/// can be opened. With the query parameter `recent=true`, only each contract's most recently approved results are
+/// included.
 pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result<Vec<Value>> {
     let only_recent = input.query.get("recent") == Some("true");
     let mut items = Vec::new();
@@ -118,6 +120,7 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result
             continue;
         };
         let index = ResultIndex::read(tx, &contract);
+        items.extend(rejection::inbox_items(tx, (&contract, &index), &terms, reader, input.now)?);
         let mut ids = BTreeSet::new();
         if terms.is_reviewer(reader) && !is_replaced {
             ids.extend(index.pending());

@@ -12,6 +12,7 @@ use super::{
     ResultStatus,
     access::{check_reader, not_approved, require_result_terms},
     announcement::PrivateRecord,
+    rejection::RejectionNotice,
     retention::require_consent_to_open,
     store,
 };
@@ -30,7 +31,7 @@ use crate::{
 /// Maximum size of a signed decision, in bytes.
 const MAX_REQUEST_BYTES: usize = 4096;
 
-/// Maximum length of a reviewer's reason, in bytes.
+/// Maximum length of a reviewer's reason or message, in bytes.
 const MAX_REASON_BYTES: usize = 4096;
 
 /// The message type in the header of a signed decision.
@@ -146,9 +147,12 @@ pub struct ResultRejection {
     /// The signed decision, in the same format as for an approval.
     #[schemars(extend("format" = "byte"))]
     pub request: String,
-    /// An explanation for the clean room and its owners.
+    /// An explanation for the reviewers that can read the result first.
     #[schemars(length(max = MAX_REASON_BYTES))]
     pub reason: Option<String>,
+    /// A message for the requester, which recipients and reviewers can also read. It must not quote the result.
+    #[schemars(length(max = MAX_REASON_BYTES))]
+    pub message: Option<String>,
 }
 
 /// `POST /app/contracts/{contractId}/results/{resultId}/approve`: approves a result. The body is `{request, share,
@@ -165,11 +169,11 @@ pub fn approve(
     decide(tx, caller, &input, context, Verdict::Approve)
 }
 
-/// `POST /app/contracts/{contractId}/results/{resultId}/reject`: rejects a result. The body is `{request, reason?}`. A
-/// rejection is final and deletes the result key.
+/// `POST /app/contracts/{contractId}/results/{resultId}/reject`: rejects a result. The body is `{request, reason?,
+/// message?}`. A rejection is final and deletes the result key.
 ///
 /// # Errors
-/// Any error from [`review`]; 400 `InvalidInput` or `DecisionInvalid`.
+/// Any error from [`review`]; 400 `InvalidInput` or `DecisionInvalid`; 400 `UpgradeIncomplete` for a message.
 pub fn reject(
     tx: &mut Tx,
     caller: &Caller,
@@ -200,12 +204,13 @@ fn decide(
         require_signed_result(tx, review.contract, review.id)?;
     }
     let mut private = PrivateRecord::read(tx, review.contract, review.id)?;
-    if let Some(reason) = reason(&body)? {
+    if let Some(reason) = reviewer_text(&body, "reason")? {
         private.reasons.insert(caller.id.clone(), reason.to_owned());
     }
     match (verdict, &mut private.key) {
         (Verdict::Reject, key) => {
             *key = None;
+            private.rejection = RejectionNotice::new(tx, reviewer_text(&body, "message")?, context.now())?;
             store::remove(tx, review.contract, review.id);
         }
         (Verdict::Approve, Some(key)) => {
@@ -235,18 +240,16 @@ fn verify_signed_decision(tx: &mut Tx, review: &Review<'_>, body: &Value, verdic
     Ok(STANDARD.encode(request))
 }
 
-fn reason(body: &Value) -> Result<Option<&str>> {
-    let Some(reason) = records::truthy_field(body, "reason") else {
+fn reviewer_text<'a>(body: &'a Value, field: &str) -> Result<Option<&'a str>> {
+    let Some(text) = records::truthy_field(body, field) else {
         return Ok(None);
     };
-    let reason = records::text(reason, "reason")?;
-    if reason.len() > MAX_REASON_BYTES {
-        return Err(invalid(format!(
-            "reason is {} bytes long, but the limit is {MAX_REASON_BYTES} bytes.",
-            reason.len()
-        )));
+    let text = records::text(text, field)?;
+    if text.len() > MAX_REASON_BYTES {
+        let length = text.len();
+        return Err(invalid(format!("{field} is {length} bytes long, but the limit is {MAX_REASON_BYTES} bytes.")));
     }
-    Ok(Some(reason))
+    Ok(Some(text))
 }
 
 // Signed reviewer decisions.

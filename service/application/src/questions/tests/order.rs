@@ -53,8 +53,10 @@ impl World {
         let payload = json!({"contractId": "c", "resultId": "q", "commitment": commitment, "decision": decision});
         let text = payload.to_string();
         let signed = cose::sign_governance(&self.ada.key, &id, "result_decision", 1_796_000_000, None, text.as_bytes());
-        let request =
-            json!({"request": STANDARD.encode(signed.unwrap()), "share": self.share_of(ADA).0, "reason": "it is 1"});
+        let request = json!({
+            "request": STANDARD.encode(signed.unwrap()), "share": self.share_of(ADA).0,
+            "reason": "it is 1", "message": "too few people",
+        });
         match decision {
             "approve" => self.call(results::approve, &member(&id), "q", &request).unwrap(),
             _ => self.call(results::reject, &member(&id), "q", &request).unwrap(),
@@ -105,6 +107,25 @@ fn d201_requester_learns_nothing_from_a_rejection_or_under_a_new_id() {
     world.tx.put(CONTRACT_TERMS, "c", terms.to_string());
     world.tx = commit(world.tx.clone());
     assert!(is_hidden(world.result_for(&successor)));
+}
+
+#[test]
+fn requester_is_told_of_a_rejection_for_a_week_and_reads_only_the_message() {
+    let mut world = World::ordered(LEVEL_9, &[ADA], &[ADA]);
+    world.answer_birch();
+    world.decide_as_ada("reject");
+    let (ada, birch) = (world.ada.id.clone(), world.birch.id.clone());
+    let shown = world.result_for(&birch);
+    assert_eq!((&shown["message"], shown.get("reasons")), (&json!("too few people"), None));
+
+    let now = world.now;
+    let mut inbox = |reader: &str, days_later: u64| {
+        let request = Input { now: now + days_later * 86_400_000, ..Input::default() };
+        results::awaiting(&mut world.tx, &member(reader).principal(), &request).unwrap()
+    };
+    let item = json!({"kind": "resultRejection", "id": "q", "contractId": "c", "by": ada, "since": now / 1000});
+    assert_eq!(inbox(&birch, 6), [item]);
+    assert!(inbox(&birch, 8).is_empty() && inbox(&ada, 0).is_empty());
 }
 
 #[test]

@@ -1,9 +1,10 @@
+use protocol::tables::FORMAT;
 use serde_json::{Value, json};
 
 use super::*;
 use crate::{
     records::{RESULT_STEPS, RESULTS},
-    results::{audit, list_results},
+    results::{audit, awaiting, list_results},
     testing::{refused, stored_record, user},
 };
 
@@ -92,6 +93,32 @@ fn descriptions_and_reasons_are_private() {
     let bank = member(&world.bank.id.clone());
     let shown = world.show(&bank);
     assert_eq!((&shown["state"], shown.get("description")), (&json!("Rejected"), None));
+}
+
+#[test]
+fn message_for_the_requester_is_private_and_needs_level_9() {
+    let mut world = World::new();
+    world.announce();
+    let (hospital, bank) = (member(&world.hospital.id), member(&world.bank.id));
+    let mut request = world.decision(|world| &world.hospital, "reject");
+    request["message"] = "group by year".into();
+    world.tx.put(FORMAT, kv::UNIT_KEY.to_vec(), "8");
+    assert_eq!(refused(run_on(&mut world.tx.clone(), reject, &hospital, &request)), (400, "UpgradeIncomplete"));
+    world.tx.put(FORMAT, kv::UNIT_KEY.to_vec(), "9");
+    let mut long = request.clone();
+    long["message"] = "x".repeat(4097).into();
+    assert_eq!(refused(run_on(&mut world.tx.clone(), reject, &hospital, &long)), (400, "InvalidInput"));
+    world.call(reject, &hospital, &request).unwrap();
+
+    let state = world.tx.base().clone();
+    let mut public = state.map_names().filter(|map| kv::is_public(map)).flat_map(|map| state.iter(map));
+    assert!(!public.any(|(_, stored)| String::from_utf8_lossy(&stored.value).contains("group by year")));
+    // Nobody has requested this result, so its recipients are told.
+    for (caller, is_reader, is_told) in [(user("u1"), true, true), (hospital, true, false), (bank, false, false)] {
+        assert_eq!(world.show(&caller).get("message").is_some(), is_reader);
+        let items = awaiting(&mut world.tx, &caller.principal(), &Input::default()).unwrap();
+        assert_eq!(items.iter().any(|item| item["kind"] == "resultRejection"), is_told);
+    }
 }
 
 #[test]
