@@ -308,10 +308,16 @@ def test_owner_is_warned_about_an_answer_from_its_previous_file(study: Study) ->
     open_first(ada, f"An answer needs your review: {TITLE}.")
     expect(ada.get_by_text("No clean room has read your latest file for patients.")).to_be_visible()
     ada.locator("summary", has_text="Reject").click()
-    ada.locator("details[open]").get_by_role("textbox").fill("The data is out of date.")
+    ada.locator("details[open]").get_by_label("Reason").fill("The data is out of date.")
+    ada.get_by_label("Message for the requester").fill("Ask again tomorrow.")
     ada.get_by_role("button", name="Sign: reject").click()
     expect(ada.get_by_text("This answer was rejected")).to_be_visible()
     expect(ada.get_by_role("heading", level=1)).to_have_text(TITLE)
+    # Birch's open page reloads by itself.
+    expect(study.birch.get_by_text("This answer was rejected")).to_be_visible()
+    open_first(study.birch, f"An answer was rejected by ada: {TITLE}.")
+    expect(study.birch.get_by_text("Ask again tomorrow.")).to_be_visible()
+    expect(study.birch.get_by_role("main")).not_to_contain_text("out of date")
 
     check_default_refresh_stops_the_previous_file(study)
     use_folder("Choose a folder for your encrypted files", str(study.directory / "tables"))

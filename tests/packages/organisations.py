@@ -98,7 +98,7 @@ class Organisation:
                 elif question.endswith("/LATER]: "):
                     os.write(keyboard, f"{decide(said[decided:].decode())}\n".encode())
                     decided = len(said)
-                elif re.search(r"^Reason.*: $", question):
+                elif re.search(r"^(Reason|Message for the requester).*: $", question):
                     os.write(keyboard, b"not as agreed\n")
         os.close(keyboard)
         text = said.decode().replace("\r\n", "\n")

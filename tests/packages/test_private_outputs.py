@@ -179,11 +179,15 @@ def test_recipient_with_the_stored_archive_needs_the_approvals_and_its_previous_
     assert f"review study {runs[0]} --file {runs[0]}." in study.call("ada", f"review study {runs[0]}").stderr
     study.assert_hidden("cedar", f"review {first}", "first")
     assert "ResultNotApproved" in study.call("birch", f"review {first} --to nothing").stderr
-    study.ada(f"review study {runs[0]} --reject --reason overfitted")
+    study.ada(f"review study {runs[0]} --reject --reason overfitted --message regularise")
     for member in OWNERS:
         shown = study.call(member, f"result show study {runs[0]}")
         assert ("overfitted" in shown.stdout) == (member != "birch")
+        assert "regularise" in shown.stdout
         assert "Only ada and cedar can read the reason" in shown.stderr
+        told = [item["id"] for item in study.inbox(member) if item["kind"] == "resultRejection"]
+        assert (runs[0] in told) == (member == "birch")
+    assert any(runs[0] in row and "Rejected" in row for row in birch("query list study").splitlines())
     assert "key has been deleted" in birch(f"result open {rejected} --to nothing", FAILED)
     assert not (study.directory / "nothing").exists()
 

@@ -15,9 +15,11 @@ pub fn item_page(item: &InboxItem) -> String {
         InboxKind::Rollback => "/ui/rollback".into(),
         InboxKind::Resume => "/ui/restart".into(),
         InboxKind::Certificate | InboxKind::SpareKey | InboxKind::Rehearsal => "/ui/members".into(),
-        InboxKind::ServiceCertificate | InboxKind::CaBundle | InboxKind::TokenIssuer | InboxKind::Rules => {
-            "/ui/service".into()
-        }
+        InboxKind::ServiceCertificate
+        | InboxKind::CaBundle
+        | InboxKind::TokenIssuer
+        | InboxKind::Rules
+        | InboxKind::MissingKey => "/ui/service".into(),
         InboxKind::Budget | InboxKind::Limit => format!("/ui/contracts/{contract}#terms"),
         InboxKind::Software | InboxKind::Withdrawal => format!("/ui/contracts/{contract}#software"),
         InboxKind::ExposedDeposit
@@ -29,9 +31,12 @@ pub fn item_page(item: &InboxItem) -> String {
         | InboxKind::Upgrade
         | InboxKind::Custody => "/ui/risks".into(),
         InboxKind::Pause => format!("/ui/contracts/{contract}/data"),
+        InboxKind::Blocked if item.is_data_removal() => format!("/ui/contracts/{contract}/data"),
         InboxKind::Blocked => format!("/ui/contracts/{contract}"),
         InboxKind::UserDocument | InboxKind::JobRejection => format!("/ui/user-documents/{id}"),
-        InboxKind::Review | InboxKind::Result => format!("/ui/contracts/{contract}/results/{id}"),
+        InboxKind::Review | InboxKind::Result | InboxKind::ResultRejection => {
+            format!("/ui/contracts/{contract}/results/{id}")
+        }
         _ => format!("/ui/proposals/{id}"),
     }
 }

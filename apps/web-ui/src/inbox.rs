@@ -10,7 +10,7 @@ use axum::{Extension, extract::Query};
 use client::{ClientError, InboxItem, InboxKind, Member, Names, Proposal, Service, Switch};
 use futures_util::future::join_all;
 use itertools::Itertools;
-use jiff::civil::Date;
+use jiff::Timestamp;
 use protocol::terms::key::REPLACES;
 use serde::Deserialize;
 use serde_json::Value;
@@ -202,7 +202,9 @@ impl InboxLists {
         let me = context.session.member_id();
         let (proposals, decisions) = recent_proposals(service).await?;
         let (mut open, mut closed): (Vec<Proposal>, Vec<Proposal>) = proposals.into_iter().partition(Proposal::is_open);
-        open.retain(|proposal| Some(proposal.proposer_id.as_str()) == me);
+        let is_rejected =
+            |id: &str| items.iter().any(|item| item.kind == InboxKind::ProposalRejection && item.id == id);
+        open.retain(|proposal| Some(proposal.proposer_id.as_str()) == me && !is_rejected(&proposal.id));
         let accepted: Vec<String> = closed
             .iter()
             .filter(|proposal| Some(proposal.proposer_id.as_str()) == me && proposal.state == "Accepted")
@@ -360,17 +362,11 @@ fn describe_missing_votes(details: &ProposalDetails, context: &PartContext) -> S
 /// Describes what a proposal asks for. Returns `None` if the proposal has been decided and removed.
 async fn describe_proposal(item: &InboxItem, service: &Service, names: &Names) -> Option<String> {
     let actions = match item.kind {
-        InboxKind::Proposal => service.proposal_actions(&item.id).await.ok()?,
+        InboxKind::Proposal | InboxKind::ProposalRejection => service.proposal_actions(&item.id).await.ok()?,
         _ => return None,
     };
-    Some(phrase(&workflows::request(&actions, names).capitalized()).0)
-}
-
-/// Extracts the last date in a summary, formatted like `15 January 2027`.
-fn last_date_in(summary: &str) -> Option<String> {
-    let mut words = summary.rsplit([' ', ',', '(', ')']);
-    let day = words.find_map(|word| word.parse::<Date>().ok())?;
-    Some(day.strftime("%-d %B %Y").to_string())
+    let request = workflows::request(&actions, names);
+    Some(phrase(&if item.kind == InboxKind::Proposal { request.capitalized() } else { request }).0)
 }
 
 /// Builds the row for a pending item. `request` describes a proposal, analysis, job or answer. Placeholders in braces
@@ -381,11 +377,18 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
     let template = match item.kind {
         InboxKind::Membership => "Verify the service and accept your invitation to become a member",
         InboxKind::Invitation => "You have been invited as a user: {id}",
-        InboxKind::UserDocument | InboxKind::Review | InboxKind::Result if request.is_some() => "{request}",
+        InboxKind::UserDocument | InboxKind::Review | InboxKind::Result | InboxKind::ResultRejection
+            if request.is_some() =>
+        {
+            "{request}"
+        }
+        InboxKind::ResultRejection => "{by} rejected the result {id} in {contract}",
+        InboxKind::ProposalRejection if request.is_some() => "{by} rejected your proposal to {request}. Withdraw it",
+        InboxKind::ProposalRejection => "{by} rejected your proposal. Withdraw it",
         InboxKind::JobRejection => "{by} rejected {summary}",
         InboxKind::UserDocument => "The document {id} needs your approval",
-        InboxKind::Review => "A result from {contract} needs your review: {result}",
-        InboxKind::Result => "A result from {contract} is ready: {result}",
+        InboxKind::Review => "A result from {contract} needs your review: {name}",
+        InboxKind::Result => "A result from {contract} is ready: {name}",
         InboxKind::Resume => "The service has restarted. Confirm that nothing is missing from the ledger",
         InboxKind::Rollback => {
             "Review your consents after the rollback. None of your data will be released until you confirm them"
@@ -400,6 +403,10 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         InboxKind::Date => "Sign the service state again to correct the {summary}",
         InboxKind::Withdrawal => {
             "Clean rooms for {contract} that run the withdrawn software are blocked following the {summary}"
+        }
+        InboxKind::Blocked if item.is_suspension() => "{by} withdrew consent, which suspends {contract}",
+        InboxKind::Blocked if item.is_data_removal() => {
+            "{by} removed {name} from {contract}. Only work that does not read it can continue"
         }
         InboxKind::Blocked => "Clean rooms for {contract} are blocked following the {summary}",
         InboxKind::TokenIssuer => "Fix {summary}. Its users will be locked out when the keys change",
@@ -425,15 +432,20 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         InboxKind::RecoveryKey => "Confirm {summary}",
         InboxKind::Custody => "Review {summary}",
         InboxKind::Removal => "All other members have voted to remove a member ({summary})",
+        InboxKind::MissingKey => "Run cgs {command} to generate {summary}",
         _ => "{request}",
     };
     let field = |field: &str| match field {
         "by" => by.clone().unwrap_or_default(),
         "id" => name(&item.id),
         "contract" => name(contract),
-        "result" => name(item.summary.strip_prefix("result").unwrap_or(&item.summary).trim()),
+        "name" => name(item.name.as_ref().unwrap_or(&item.id)),
+        "command" => escape(&item.command()),
         "pods" => escape(workflows::PODS_AFTER_RENEWAL),
-        " on " => last_date_in(&item.summary).map_or_else(String::new, |day| format!("{field}{day}")),
+        " on " => {
+            let until = item.until.and_then(|until| Timestamp::from_second(until).ok());
+            until.map_or_else(String::new, |until| format!("{field}{}", until.strftime("%-d %B %Y")))
+        }
         "request" if request.is_some() => request.clone().unwrap_or_default(),
         _ => escape(&item.summary),
     };
@@ -541,7 +553,7 @@ mod tests {
     #[test]
     fn removal_item_shows_date_and_affected_member() {
         let said = |kind: &str, summary: &str| {
-            let item = json!({"kind": kind, "id": "a", "summary": summary});
+            let item = json!({"kind": kind, "id": "a", "summary": summary, "until": 1_800_000_000});
             waiting_row(&serde_json::from_value(item).unwrap(), None, &Names::default()).text
         };
         assert_eq!(
@@ -555,9 +567,26 @@ mod tests {
     }
 
     #[test]
+    fn stops_say_who_has_stopped_what() {
+        for (code, words, address) in [
+            ("ContractDisabled", "withdrew consent", "/ui/contracts/study"),
+            ("SecretNotFound", "patients", "/ui/contracts/study/data"),
+        ] {
+            let item = json!({
+                "kind": "blocked", "id": code, "contract": "study", "summary": "", "by": "ada", "name": "patients",
+            });
+            let row = waiting_row(&serde_json::from_value(item).unwrap(), None, &Names::default());
+            assert!(row.text.contains("ada") && row.text.contains(words) && !row.text.contains("blocked"), "{row:?}");
+            assert_eq!(row.address, address);
+        }
+    }
+
+    #[test]
     fn items_link_to_their_pages_and_escape_html() {
         let item = |kind: &str| {
-            let item = json!({"kind": kind, "id": "a/b", "contract": "<i>", "summary": "result <b>", "by": "<u>"});
+            let item = json!({
+                "kind": kind, "id": "a/b", "contract": "<i>", "summary": "result <b>", "name": "<b>", "by": "<u>",
+            });
             waiting_row(&serde_json::from_value(item).unwrap(), None, &Names::default())
         };
         for (kind, address) in [
@@ -566,7 +595,9 @@ mod tests {
             ("userDocument", "/ui/user-documents/a%2Fb"),
             ("review", "/ui/contracts/%3Ci%3E/results/a%2Fb"),
             ("result", "/ui/contracts/%3Ci%3E/results/a%2Fb"),
+            ("resultRejection", "/ui/contracts/%3Ci%3E/results/a%2Fb"),
             ("proposal", "/ui/proposals/a%2Fb"),
+            ("proposalRejection", "/ui/proposals/a%2Fb"),
         ] {
             let row = item(kind);
             assert_eq!(row.address, address);

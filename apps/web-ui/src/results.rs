@@ -1,5 +1,6 @@
 //! Pages for reviewing clean room results, approving or rejecting them, and opening them once approved.
 
+mod closed;
 mod content;
 mod decide;
 mod open;
@@ -245,8 +246,13 @@ impl ResultView {
     /// Returns a key that encodes the actions available to the member, used to detect when they change.
     fn choices(&self) -> String {
         let open = self.can_open();
-        let decide = self.awaits_me;
-        [(open, "open"), (decide, "decide")].into_iter().filter_map(|(can, name)| can.then_some(name)).collect()
+        let choices = [(open, "open"), (self.awaits_me, "decide"), (self.has_ended(), "ended")];
+        choices.into_iter().filter_map(|(can, name)| can.then_some(name)).collect()
+    }
+
+    /// Returns whether nobody can approve or open the result any more.
+    fn has_ended(&self) -> bool {
+        self.result.state == ResultState::Rejected || self.result.closed.is_some()
     }
 
     /// Returns whether the file is too large to open in the web UI.

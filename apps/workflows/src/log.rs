@@ -59,7 +59,7 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
         ("invitation", ..) => ("accepted invitation {subject}", "accepted an invitation"),
         ("draft", "deleted", _) => ("deleted the draft of {draft}", "deleted the draft of {name}"),
         ("draft", ..) => ("wrote a draft of {draft}", "wrote a draft of {name}"),
-        ("secret", ..) => ("{text} secret {subject}{ of}", "{text} the secret {subject}"),
+        ("secret", ..) => ("{text} secret {subject}{ of}", "{text} the secret {secret}"),
         ("consent", "withdrawn", "") => ("withdrew consent to run {contract}", "withdrew consent"),
         ("consent", "withdrawn", _) => ("withdrew consent to use {draft}", "withdrew consent to use {subject}"),
         // The service gives no direction for a request that repeats the current state, such as a pending withdrawal.
@@ -128,6 +128,7 @@ fn field(name: &str, entry: &LogEntry) -> String {
         "text" => text(&entry.text),
         "job" => text(&entry.job),
         "contract" => contract,
+        "secret" => protocol::SecretId::parse(&subject).map_or(subject.as_str(), |id| id.name).to_owned(),
         "of" if contract.is_empty() => contract,
         "of" => format!("of {contract}"),
         "name" if subject.is_empty() => contract,

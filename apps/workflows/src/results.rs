@@ -2,10 +2,14 @@
 
 mod opening;
 
-use client::{CleanRoomResult, ResultState, Service};
+use client::{CleanRoomResult, ResultState, ReviewNotes, Service};
 
 pub(crate) use opening::record_review;
 pub use opening::{OpenError, UnlockedResult, VerifiedResult};
+
+/// Tells a reviewer who can read the message of a rejection.
+pub const MESSAGE_READERS: &str =
+    "The requester, the recipients and all reviewers can read the message, so do not quote the result in it.";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResultVerdict {
@@ -32,11 +36,11 @@ impl ResultVerdict {
         service: &Service,
         contract: &str,
         result: &CleanRoomResult,
-        reason: Option<&str>,
+        notes: ReviewNotes<'_>,
     ) -> client::Result<CleanRoomResult> {
         match self {
-            Self::Approve => service.approve_result(contract, result, reason).await,
-            Self::Reject => service.reject_result(contract, result, reason).await,
+            Self::Approve => service.approve_result(contract, result, notes.reason).await,
+            Self::Reject => service.reject_result(contract, result, notes).await,
         }
     }
 }

@@ -54,7 +54,7 @@ pub use policy::{Delegate, Judgement, NextPolicy, Policy, PolicyStatus};
 pub use protocol::owner_access::OwnerIdentity;
 pub use protocol::{Approver, FailedCheck, PrincipalKind as ApproverKind, Reason, TenantIssuer};
 pub use questions::{ChargedQuestions, Question, QuestionState};
-pub use results::{CleanRoomResult, ResultDescription, ResultReader, ResultState, ResultStep};
+pub use results::{CleanRoomResult, ResultDescription, ResultReader, ResultState, ResultStep, ReviewNotes};
 pub use run_records::{MemberMessage, RecordWithReceipt, RunRecords};
 pub use secrets::SecretOptions;
 pub use software::{SoftwareRelease, SoftwareStatus, TrustedLedger, Withdrawal};

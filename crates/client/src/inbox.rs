@@ -2,10 +2,11 @@
 
 mod custody;
 mod items;
+mod rejections;
 mod spare_key;
 
 use crypto::shell_word;
-use protocol::JsonFields;
+use protocol::{JsonFields, codes};
 use serde::{Deserialize, Serialize};
 use strict_input::visible::shorten;
 
@@ -57,7 +58,7 @@ pub struct InboxItem {
     /// - [`InboxKind::RecoveryKey`]: the caller's member ID
     /// - [`InboxKind::SpareKeyInProfile`]: the path of the key file
     /// - [`InboxKind::Upgrade`]: the successor's node ID
-    /// - [`InboxKind::StaleKey`]: the kind of key
+    /// - [`InboxKind::StaleKey`] and [`InboxKind::MissingKey`]: the kind of key
     /// - [`InboxKind::TokenKeys`]: the IDs of the current keys, separated by commas
     pub id: String,
     /// ID of the contract that the item belongs to, if any.
@@ -79,6 +80,14 @@ pub struct InboxItem {
     /// the text as for `summary`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advice: Option<String>,
+    /// The name of the result, if the caller can read it, or of the deleted secret. Escape it as for `summary`.
+    #[serde(default, skip_serializing)]
+    pub name: Option<String>,
+    /// Unix time, in seconds, at which a member's removal or the replacement of a spare key takes effect.
+    #[serde(default, skip_serializing)]
+    pub until: Option<i64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    awaits_others: bool,
 }
 
 /// The kind of an [`InboxItem`].
@@ -144,7 +153,7 @@ pub enum InboxKind {
     /// The caller has accepted a rollback. None of its data is released until it has [reviewed](Service::permissions)
     /// and confirmed its consents.
     Rollback,
-    /// Another party has blocked a contract's clean rooms, for example by withdrawing consent or deleting a secret.
+    /// Another party has blocked a contract's clean rooms, for example by withdrawing consent, or has deleted a secret.
     Blocked,
     /// One other member can decrypt a secret that the caller has stored, or may be able to. The caller must replace it.
     ExposedDeposit,
@@ -166,20 +175,53 @@ pub enum InboxKind {
     SpareKeyInProfile,
     /// The caller has paused its data before a removal, and has neither removed nor kept it.
     Pause,
+    /// A member has rejected the caller's proposal, which cannot be accepted, but stays open until it is withdrawn.
+    ProposalRejection,
+    /// A reviewer has rejected a result that the caller has requested, or would have received without a request.
+    ResultRejection,
+    /// The members have approved a key of the service that nobody has generated yet.
+    MissingKey,
 }
 
 impl InboxItem {
     /// Creates an item with no author or timestamp.
     fn new(kind: InboxKind, id: String, summary: String) -> Self {
-        Self { kind, id, contract: None, summary, by: None, by_name: None, since: None, advice: None }
+        Self {
+            kind,
+            id,
+            contract: None,
+            summary,
+            by: None,
+            by_name: None,
+            since: None,
+            advice: None,
+            name: None,
+            until: None,
+            awaits_others: false,
+        }
     }
 
     /// Returns whether the caller cannot act on the item yet, because it is a result that the caller can read only
     /// after other reviewers have approved it.
     pub fn awaits_others(&self) -> bool {
-        // The summary contains the result's ID instead of its name exactly when the caller is not allowed to read that
-        // name yet.
-        self.kind == InboxKind::Review && self.summary == format!("result {}", self.id)
+        self.awaits_others
+    }
+
+    /// Returns whether the item reports that another party has withdrawn its consent to the contract.
+    pub fn is_suspension(&self) -> bool {
+        self.kind == InboxKind::Blocked && self.id == codes::CONTRACT_DISABLED
+    }
+
+    /// Returns whether the item reports that an owner has removed data or another secret. Work that does not read that
+    /// secret continues.
+    pub fn is_data_removal(&self) -> bool {
+        self.kind == InboxKind::Blocked && self.id == codes::SECRET_NOT_FOUND
+    }
+
+    /// Makes the public reason for a rejection the item's advice.
+    pub fn set_reason(&mut self, reason: Option<&str>) {
+        // In advice, backticks mark a command that cgs recommends.
+        self.advice = reason.map(|reason| format!("Reason: {:?}", reason.replace('`', "'")));
     }
 
     /// Returns the job's name and version number, if the item is a job that awaits approval or was rejected.
@@ -196,12 +238,16 @@ impl InboxItem {
         match self.kind {
             InboxKind::Membership | InboxKind::Recovery | InboxKind::Date => "service verify".into(),
             InboxKind::Invitation => format!("user invitation show {id}"),
-            InboxKind::Proposal => format!("proposal show {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id)),
+            InboxKind::Proposal | InboxKind::ProposalRejection | InboxKind::Removal => {
+                format!("proposal show {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id))
+            }
             InboxKind::UserDocument | InboxKind::JobRejection => match self.job() {
                 Some((name, version)) => format!("job show {contract} {name} --version {version}"),
                 None => format!("user-document show {id}"),
             },
-            InboxKind::Review | InboxKind::Result => format!("result show {contract} {id}"),
+            InboxKind::Review | InboxKind::Result | InboxKind::ResultRejection => {
+                format!("result show {contract} {id}")
+            }
             InboxKind::Upgrade => format!("review {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id)),
             InboxKind::Resume => "member confirm-restart".into(),
             InboxKind::Certificate => "member renew".into(),
@@ -212,7 +258,7 @@ impl InboxItem {
             InboxKind::Budget => format!("contract spending {contract}"),
             InboxKind::Limit => format!("key-release list {contract}"),
             InboxKind::Software | InboxKind::Withdrawal => format!("software list {contract}"),
-            InboxKind::Blocked if self.id == "SecretNotFound" => format!("secret list {contract}"),
+            InboxKind::Blocked if self.is_data_removal() => format!("secret list {contract}"),
             InboxKind::Blocked => format!("consent show {contract}"),
             InboxKind::TokenIssuer => "jwt-issuer list".into(),
             InboxKind::Rules => "constitution diff".into(),
@@ -223,7 +269,8 @@ impl InboxItem {
             InboxKind::WithheldDeposit => format!("policy show {contract}"),
             InboxKind::Pause => format!("data remove {contract} {id}"),
             InboxKind::TokenKeys => format!("data setup {contract}"),
-            InboxKind::Removal => format!("proposal show {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id)),
+            InboxKind::MissingKey if self.contract.is_some() => format!("{id} generate-key {contract}"),
+            InboxKind::MissingKey => format!("{id} generate-key"),
         }
     }
 }

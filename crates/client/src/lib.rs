@@ -123,7 +123,7 @@ pub use application::{
 };
 pub use application::{Author, DraftId, DraftVersion, EarlierDraft};
 pub use application::{BudgetStatus, Charge};
-pub use application::{ChargedQuestions, JobRejection, ListPage, Question, QuestionState};
+pub use application::{ChargedQuestions, JobRejection, ListPage, Question, QuestionState, ReviewNotes};
 pub use application::{ContractText, SealedText, sealed_commitment};
 pub use application::{MemberMessage, RecordWithReceipt, RunRecords};
 pub use application::{OwnerIdentity, ReleaseDetails};

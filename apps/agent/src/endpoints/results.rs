@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use base64::prelude::*;
-use client::{CleanRoomResult, Names, Service};
+use client::{CleanRoomResult, Names, ReviewNotes, Service};
 use crypto::streaming_aead::PIECE;
 use serde_json::{Value, json};
 use workflows::{jobs::output::is_run, results::ResultVerdict};
@@ -100,8 +100,8 @@ async fn decide(call: Call, verdict: ResultVerdict) -> EndpointResult {
             return Err(Failure::new(409, "ResultNotReviewed", message));
         }
         let signing = call.upstream.signed(|service| async move {
-            let reason = reason.as_deref();
-            verdict.sign(&service, &contract, &result, reason).await
+            let notes = ReviewNotes { reason: reason.as_deref(), message: None };
+            verdict.sign(&service, &contract, &result, notes).await
         });
         signing.await?;
     }

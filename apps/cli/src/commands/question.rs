@@ -3,7 +3,10 @@
 pub(crate) mod answer;
 pub(crate) mod arguments;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use client::{ClientError, ContractState, Question, QuestionState, ResultState, UserDocument};
 use crypto::shell_word;
@@ -73,12 +76,16 @@ pub(crate) async fn list(args: &ListArgs, session: &Session, context: &Context) 
     questions.sort_by(|question, other| other.time.cmp(&question.time));
     let people = session.people().await?;
     let analyses = questions.iter().map(|question| question.analysis.as_str());
-    let titles = user_document::titles(analyses, session, context).await;
+    let (titles, rejected) = tokio::join!(
+        user_document::titles(analyses, session, context),
+        rejected_answers(contract, &questions, session, context)
+    );
+    let rejected = rejected?;
     context.show(&questions, || {
         let rows = questions.iter().map(|question| {
             [
                 question.id.clone(),
-                format_state(question),
+                if rejected.contains(&question.id) { "Rejected".to_owned() } else { format_state(question) },
                 workflows::format_moment(&question.time),
                 people.name(&question.by).to_owned(),
                 format_question(question),
@@ -93,6 +100,22 @@ pub(crate) async fn list(args: &ListArgs, session: &Session, context: &Context) 
         context.note(format!("note: the list includes runs of jobs. To see their progress, run: {list}"));
     }
     Ok(())
+}
+
+/// Returns the IDs of the questions whose answers a reviewer has rejected. JSON shows only a question's own state.
+async fn rejected_answers(
+    contract: &str,
+    questions: &[Question],
+    session: &Session,
+    context: &Context,
+) -> Result<BTreeSet<String>> {
+    let answered = questions.iter().filter(|question| question.state == QuestionState::Answered);
+    let ids: Vec<&str> = answered.map(|question| question.id.as_str()).collect();
+    if ids.is_empty() || context.output.is_json() {
+        return Ok(BTreeSet::new());
+    }
+    let results = session.results_with_ids(contract, &ids).await?;
+    Ok(results.into_iter().filter(|result| result.state == ResultState::Rejected).map(|result| result.id).collect())
 }
 
 /// Formats a question's state, including the failure code if it failed, and whether it is closed.

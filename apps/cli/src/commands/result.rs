@@ -288,6 +288,9 @@ fn add_review(table: &mut Table, result: &CleanRoomResult, people: &MemberDirect
     for (id, reason) in &result.reasons {
         table.pair("reason", format!("{}: {reason}", people.name(id)));
     }
+    if let Some(message) = &result.message {
+        table.pair("message", one_line(message));
+    }
 }
 
 /// Formats a result, followed by the suggested next command.

@@ -75,6 +75,9 @@ pub(crate) struct ReviewArgs {
     /// Reason for the rejection, or for the approval of a proposal or a result. Only a result's is not public
     #[arg(long, value_name = "TEXT", requires = "verdict")]
     reason: Option<String>,
+    /// Tell a rejected result's requester what to change. The requester cannot read the reason
+    #[arg(long, value_name = "TEXT", requires = "reject", conflicts_with = "approve")]
+    message: Option<String>,
     /// Encrypted file of a result that the service does not store
     #[arg(long, value_name = "FILE", requires_all = ["item", "to"])]
     file: Option<PathBuf>,
@@ -159,7 +162,7 @@ impl ReviewArgs {
     fn verdict(&self) -> Option<Verdict> {
         match (self.approve, self.reject) {
             (true, _) => Some(Verdict::Approve(self.reason.clone())),
-            (_, true) => Some(Verdict::Reject(self.reason.clone())),
+            (_, true) => Some(Verdict::Reject { reason: self.reason.clone(), message: self.message.clone() }),
             _ => None,
         }
     }

@@ -4,7 +4,7 @@ use client::{Inbox, InboxItem, InboxKind};
 use crypto::shell_word;
 use serde_json::{Value, json};
 use toolkit::{
-    output::one_line,
+    output::{one_line, short},
     time_format::{format_minute, timestamp},
 };
 use workflows::{decisions::Subject, deployments::needs_image, jobs::describe_runs, tasks::is_notice};
@@ -40,7 +40,6 @@ pub(crate) fn item_json(item: &InboxItem, context: &Context) -> Value {
     let mut value = json!(item);
     if let Some(members) = value.as_object_mut() {
         members.remove("since");
-        members.extend(item.awaits_others().then(|| ("awaitsOthers".to_owned(), true.into())));
         members.extend(item.since.map(|since| ("since".to_owned(), timestamp(since).into())));
         members.insert("next".into(), json!(commands(item, context)));
     }
@@ -72,7 +71,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::Review if item.awaits_others() => "wait for the other reviewers:",
         InboxKind::Review | InboxKind::Rollback | InboxKind::Upgrade => "review:",
         InboxKind::Result => "open:",
-        InboxKind::JobRejection => "rejected:",
+        InboxKind::JobRejection | InboxKind::ProposalRejection | InboxKind::ResultRejection => "rejected:",
         InboxKind::Resume | InboxKind::RecoveryKey => "confirm:",
         InboxKind::Certificate | InboxKind::ServiceCertificate | InboxKind::CaBundle => "renew:",
         InboxKind::Recovery => "acknowledge the recovery:",
@@ -81,6 +80,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::Software => "now running in clean rooms:",
         // The service does not always know whether the clean rooms run the withdrawn software.
         InboxKind::Withdrawal => "key releases stopped for this software:",
+        InboxKind::Blocked if item.is_data_removal() => "removed:",
         InboxKind::Blocked | InboxKind::WithheldDeposit => "key releases stopped:",
         InboxKind::TokenIssuer => "fix:",
         InboxKind::Date => "sign again:",
@@ -91,11 +91,14 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::Custody => "verify:",
         InboxKind::SpareKeyInProfile => "move:",
         InboxKind::Pause => "remove or keep:",
+        InboxKind::MissingKey => "generate:",
         _ => "notice:",
     };
     let subject = match item.kind {
         InboxKind::Membership => String::new(),
         InboxKind::Invitation => format!(" {}", item.id),
+        InboxKind::ProposalRejection => format!(" your proposal {}", item.summary),
+        _ if item.is_data_removal() => format!(" {}", item.name.as_deref().unwrap_or_default()),
         _ => format!(" {}", item.summary),
     };
     let of = match (&item.contract, item.kind) {
@@ -105,6 +108,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
             | InboxKind::Result
             | InboxKind::UserDocument
             | InboxKind::JobRejection
+            | InboxKind::ResultRejection
             | InboxKind::Software
             | InboxKind::Budget
             | InboxKind::Limit
@@ -115,7 +119,9 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         (Some(contract), InboxKind::ExposedDeposit | InboxKind::WithheldDeposit) => format!(" (contract {contract})"),
         _ => String::new(),
     };
-    let preposition = if item.kind == InboxKind::JobRejection { "by" } else { "from" };
+    let is_rejection =
+        matches!(item.kind, InboxKind::JobRejection | InboxKind::ProposalRejection | InboxKind::ResultRejection);
+    let preposition = if is_rejection || item.is_data_removal() { "by" } else { "from" };
     let by = item.by_name.as_ref().map(|name| format!(", {preposition} {name}")).unwrap_or_default();
     let since = item.since.map(|since| format!(", {}", format_minute(since))).unwrap_or_default();
     let head = format!("{task}{subject}{of}{by}{since}");
@@ -149,6 +155,7 @@ fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
         InboxKind::Recovery | InboxKind::Date | InboxKind::RecoveryKey => vec![show, "service acknowledge".into()],
         InboxKind::Rollback => vec![show, "member confirm".into()],
         InboxKind::Rules => vec![show, "constitution propose --vote".into()],
+        InboxKind::ProposalRejection => vec![show, format!("proposal withdraw {}", shell_word(short(&item.id)))],
         InboxKind::Invitation => vec![show.replacen("show", "accept", 1)],
         InboxKind::Proposal | InboxKind::UserDocument => {
             let review = |subject| next_steps::review_command(item.contract.as_deref(), &subject);

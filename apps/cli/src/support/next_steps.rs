@@ -167,6 +167,10 @@ fn describe_own(ListedTask { contract, task }: &ListedTask, context: &Context) -
             format!("{} has not joined yet: check that it has its invitation", task.who),
             format!("member invite {} --file invitation.json", short(member)),
         ),
+        action @ TaskAction::GiveConsent => (
+            format!("you have suspended {}: {}", contract.unwrap_or_default(), action.instruction()),
+            command(action, contract, context),
+        ),
         action => {
             (format!("your turn{}: {}", place(contract), action.instruction()), command(action, contract, context))
         }

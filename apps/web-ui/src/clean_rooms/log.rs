@@ -176,11 +176,11 @@ pub(super) async fn phrases(view: ContractContext<'_>, entries: &[LogEntry]) -> 
 }
 
 fn is_shown(entry: &LogEntry) -> bool {
-    matches!(entry.kind.as_str(), "release" | "charge" | "result" | "event" | "consent" | "delegation")
+    matches!(entry.kind.as_str(), "release" | "charge" | "result" | "event" | "consent" | "delegation" | "secret")
 }
 
 async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -> Result<LogRecords> {
-    if !entries.iter().any(|entry| entry.kind != "consent") {
+    if !entries.iter().any(|entry| !matches!(entry.kind.as_str(), "consent" | "secret")) {
         return Ok(LogRecords::default());
     }
     let service = view.service();
@@ -224,6 +224,7 @@ fn describe(entry: &LogEntry, records: &LogRecords, names: &Names) -> Option<(Lo
     let subject = entry.subject.as_deref().unwrap_or_default();
     let phrase = match entry.kind.as_str() {
         "consent" => phrase::consent(entry, names)?,
+        "secret" => phrase::entry(entry, names)?,
         "result" => {
             let result = records.results.get(subject);
             let name = result.and_then(|result| result.name.as_deref()).unwrap_or(subject);

@@ -21,6 +21,9 @@ impl From<&ListedTask> for InboxRow {
     fn from(ListedTask { contract, task }: &ListedTask) -> Self {
         let text = match contract {
             // A headline can wrap after a name, so keep the colon inside it.
+            Some(contract) if task.action == TaskAction::GiveConsent => {
+                format!("You have suspended {} {}", name(&format!("{contract}:")), escape(&task.action.instruction()))
+            }
             Some(contract) => {
                 format!("Your turn in {} {}", name(&format!("{contract}:")), escape(&task.action.instruction()))
             }

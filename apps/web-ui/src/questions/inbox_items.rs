@@ -64,12 +64,19 @@ async fn summary(service: &Service, item: &InboxItem, asked: &BTreeMap<&str, Con
             ("An answer", approved.analysis.heading(&approved.document, &question.parameters))
         }
     };
-    let state = if item.kind == InboxKind::Review { "needs your review" } else { "is ready" };
-    Some(RichText::from_text(&format!("{noun} {state}: ")).append(&heading))
+    let start = RichText::from_text(noun);
+    let start = match item.kind {
+        InboxKind::Review => start.add_text(" needs your review: "),
+        InboxKind::ResultRejection => {
+            start.add_text(" was rejected by ").add_name(item.by_name.as_deref()?).add_text(": ")
+        }
+        _ => start.add_text(" is ready: "),
+    };
+    Some(start.append(&heading))
 }
 
 fn is_result(item: &InboxItem) -> bool {
-    matches!(item.kind, InboxKind::Review | InboxKind::Result)
+    matches!(item.kind, InboxKind::Review | InboxKind::Result | InboxKind::ResultRejection)
 }
 
 async fn read(service: &Service, contract: &str, ids: &[&str]) -> client::Result<ContractQuestions> {

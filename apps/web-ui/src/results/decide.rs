@@ -5,7 +5,7 @@ use axum::{
     extract::{Path, Query},
     response::IntoResponse as _,
 };
-use client::{ChangeKind, CleanRoomResult, ResultState};
+use client::{ChangeKind, CleanRoomResult, ResultState, ReviewNotes};
 use http::StatusCode;
 use protocol::jobs::OutputStore;
 use serde::Deserialize;
@@ -15,14 +15,14 @@ use workflows::{
 };
 
 use super::{
-    ResultView,
+    ResultView, closed,
     open::MAX_FILE_BYTES,
     result_url,
     run::{OutputView, RunDetails},
 };
 use crate::{
     context::{ContractContext, PageContext, PartContext},
-    error_page::{Refusal, Result},
+    error_page::Result,
     form::Form,
     jobs::summary::JobStep,
     page::{PageLayout, Section, page_with, redirect_to, render, render_part},
@@ -41,6 +41,7 @@ use crate::{
 struct FailedDecision {
     decision: ResultVerdict,
     reason: String,
+    message: String,
     why: String,
 }
 
@@ -173,6 +174,10 @@ impl<'a> ReviewPanel<'a> {
     fn reason(&self, approve: bool) -> &str {
         self.attempt.as_ref().filter(|_| self.is_open(approve)).map_or("", |attempt| &attempt.reason)
     }
+
+    fn message(&self) -> &str {
+        self.attempt.as_ref().map_or("", |attempt| &attempt.message)
+    }
 }
 
 fn poll_url(address: &str, choices: &str) -> String {
@@ -210,20 +215,8 @@ pub(super) async fn show(
 ) -> Result {
     let view = ContractContext::new(&visit, &contract);
     let shown = load_result(view, &id).await?;
-    if let Some(closed) = &shown.result.closed {
-        let headline = format!("Nobody can open {} any more.", shown.noun());
-        return Err(Refusal::new(StatusCode::GONE, headline, closed.message.clone()));
-    }
-    if shown.result.has_content
-        && shown.result.state != client::ResultState::Approved
-        && let Some(next) = visit.service().contract_terms(&contract).await?.replaced_by
-    {
-        let (headline, advice) = match shown.run {
-            Some(_) => ("This output is no longer available.", "Propose the job"),
-            None => ("This answer is no longer available.", "Run the query"),
-        };
-        let why = format!("It had not been approved when {next} replaced the contract. {advice} again there.");
-        return Err(Refusal::new(StatusCode::GONE, headline, why));
+    if let Some(why) = closed::explain(&visit, &contract, &shown).await? {
+        return closed::show(&visit, &contract, &shown, why).await;
     }
     let answers = ReviewPanel::new(view, &shown, options).await?;
     let page = OneResultPage::new(&visit, view, &shown, answers).await?;
@@ -313,9 +306,9 @@ pub(super) async fn poll_decisions(
     let shown = load_result(view, &id).await?;
     let address = result_url(&contract, &id);
     let changed = (shown.choices() != choices).then(|| address.clone());
-    if changed.is_some() && shown.result.has_content && !shown.may_reject {
-        // The actions available to the member have changed. Reload the whole page, which is safe because it has no form
-        // input to lose.
+    if changed.is_some() && (shown.has_ended() || (shown.result.has_content && !shown.may_reject)) {
+        // The actions available to the member have changed. Reload the whole page, which is safe because none of its
+        // forms can be signed any more.
         return Ok((StatusCode::OK, [("hx-refresh", "true")]).into_response());
     }
     polling::respond_to_poll(&poll_url(&address, &choices), &known, &DecidedResult { shown: &shown, changed })
@@ -327,6 +320,16 @@ pub(super) struct DecisionFields {
     seen: String,
     #[serde(default)]
     reason: String,
+    #[serde(default)]
+    message: String,
+}
+
+impl DecisionFields {
+    fn notes(&self) -> ReviewNotes<'_> {
+        let [reason, message] =
+            [&self.reason, &self.message].map(|text| Some(text.trim()).filter(|text| !text.is_empty()));
+        ReviewNotes { reason, message }
+    }
 }
 
 pub(super) async fn approve(visit: PageContext, path: Path<(String, String)>, form: Form<DecisionFields>) -> Result {
@@ -349,15 +352,15 @@ async fn decide(
         // The decision is already recorded, so the form was submitted twice.
         return Ok(redirect_to(&result_url(&contract, &id)));
     }
-    let reason = fields.reason.trim().to_owned();
-    let why = match obstacle(view, &shown, &fields.seen, &reason, decision)? {
+    let notes = fields.notes();
+    let why = match obstacle(view, &shown, &fields.seen, notes, decision)? {
         Some(why) => why,
-        None => match sign(&visit, &contract, &shown.result, decision, &reason).await {
+        None => match sign(&visit, &contract, &shown.result, decision, notes).await {
             Ok(()) => return Ok(redirect_to(&result_url(&contract, &id))),
             Err(why) => why.message(),
         },
     };
-    let attempt = Some(FailedDecision { decision, reason: fields.reason, why });
+    let attempt = Some(FailedDecision { decision, reason: fields.reason, message: fields.message, why });
     let answers = ReviewPanel { attempt, ..ReviewPanel::new(view, &shown, AnswerOptions::default()).await? };
     let refused = OneResultPage::new(&visit, view, &shown, answers).await?;
     Ok(page_with(StatusCode::CONFLICT, &refused))
@@ -368,7 +371,7 @@ fn obstacle(
     view: ContractContext<'_>,
     shown: &ResultView,
     seen: &str,
-    reason: &str,
+    notes: ReviewNotes<'_>,
     decision: ResultVerdict,
 ) -> Result<Option<String>> {
     let result = &shown.result;
@@ -380,7 +383,8 @@ fn obstacle(
         )));
     }
     if decision == ResultVerdict::Reject {
-        return Ok(reason.is_empty().then(|| "Enter a reason so that the other parties know what is wrong.".into()));
+        let is_blank = notes.reason.is_none() && notes.message.is_none();
+        return Ok(is_blank.then(|| "Enter a reason for the other reviewers, or a message for the requester.".into()));
     }
     let has_reviewed = view.service().has_reviewed(view.contract, result)?;
     let how = if result.has_content || workflows::results::is_inline(result) {
@@ -396,11 +400,10 @@ async fn sign(
     contract: &str,
     result: &CleanRoomResult,
     decision: ResultVerdict,
-    reason: &str,
+    notes: ReviewNotes<'_>,
 ) -> Result<(), agent::Failure> {
-    let reason = Some(reason).filter(|reason| !reason.is_empty());
     let signing =
-        context.session.signed(|service| async move { decision.sign(&service, contract, result, reason).await });
+        context.session.signed(|service| async move { decision.sign(&service, contract, result, notes).await });
     signing.await.map(drop)
 }
 
@@ -410,6 +413,35 @@ mod tests {
 
     use super::*;
     use crate::user::request_view;
+
+    #[test]
+    fn rejection_changes_the_choices_of_a_reviewer_that_could_not_read_yet() {
+        let view = |state: ResultState| {
+            let result = json!({
+                "id": "r", "state": state, "commitment": "ab12", "needs": 2, "approvals": [], "message": "<b>Group",
+            });
+            let is_pending = state == ResultState::Pending;
+            ResultView {
+                result: serde_json::from_value(result).unwrap(),
+                name: "r".into(),
+                changed: None,
+                recipients: Vec::new(),
+                readers: Vec::new(),
+                reason_readers: String::new(),
+                approved: Vec::new(),
+                rejected: (!is_pending).then(|| ("ada".into(), Some("Too detailed".into()))),
+                missing: Vec::new(),
+                awaits_me: false,
+                may_reject: is_pending,
+                transaction: None,
+                run: None,
+            }
+        };
+        let rejected = view(ResultState::Rejected);
+        assert!(rejected.has_ended() && rejected.choices() != view(ResultState::Pending).choices());
+        let html = render(&DecidedResult { shown: &rejected, changed: None }).unwrap();
+        assert!(html.contains("Too detailed</q></p>") && html.contains("Group</q>") && !html.contains("<b>"), "{html}");
+    }
 
     #[test]
     fn approval_view_lists_decisions_and_keeps_form_that_opens_result() {

@@ -13,12 +13,11 @@ pub async fn describe_runs(service: &Service, items: &mut [InboxItem]) {
         if item.kind == InboxKind::JobRejection
             && let Ok(Some(rejection)) = service.job_rejection(&item.id).await
         {
-            // In advice, backticks mark a command that cgs recommends.
-            item.advice = rejection.reason.map(|reason| format!("Reason: {:?}", reason.replace('`', "'")));
+            item.set_reason(rejection.reason.as_deref());
         }
     }
     let mut answers: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for item in items.iter().filter(|item| is_readable_result(item)) {
+    for item in items.iter().filter(|item| is_described(item)) {
         let contract = item.contract.clone().unwrap_or_default();
         answers.entry(contract).or_default().insert(item.id.clone());
     }
@@ -29,7 +28,7 @@ pub async fn describe_runs(service: &Service, items: &mut [InboxItem]) {
                 continue;
             };
             let is_output = |item: &&mut InboxItem| {
-                is_readable_result(item) && item.id == question.id && item.contract.as_ref() == Some(&contract)
+                is_described(item) && item.id == question.id && item.contract.as_ref() == Some(&contract)
             };
             for item in items.iter_mut().filter(is_output) {
                 item.summary = format!("run {} of the job {name}", question.id);
@@ -38,7 +37,7 @@ pub async fn describe_runs(service: &Service, items: &mut [InboxItem]) {
     }
 }
 
-/// [`InboxItem::awaits_others`] depends on the summary, so such an item must keep it.
-fn is_readable_result(item: &InboxItem) -> bool {
-    matches!(item.kind, InboxKind::Review | InboxKind::Result) && !item.awaits_others()
+/// A review that awaits others is not worth a request.
+fn is_described(item: &InboxItem) -> bool {
+    matches!(item.kind, InboxKind::Review | InboxKind::Result | InboxKind::ResultRejection) && !item.awaits_others()
 }

@@ -155,19 +155,28 @@ impl Agenda {
             .collect()
     }
 
-    /// Returns the caller's tasks that the inbox does not list, and the members that have not joined.
+    /// Returns the caller's tasks that the inbox does not list, the contracts that it has suspended, and the members
+    /// that have not joined.
     pub fn reminders<'a>(&'a self, inbox: &'a Inbox) -> impl Iterator<Item = &'a ListedTask> {
         let is_reminder = |listed: &&ListedTask| {
-            let is_invitation = matches!(listed.task.action, TaskAction::Join { .. });
-            is_invitation || (listed.task.awaits(&self.me) && !inbox.items.iter().any(|item| listed.is(item)))
+            self.is_standing_reminder(&listed.task)
+                || (listed.task.awaits(&self.me) && !inbox.items.iter().any(|item| listed.is(item)))
         };
         self.tasks.iter().filter(is_reminder)
     }
 
     /// Returns the tasks for which the caller waits.
     pub fn awaited(&self) -> impl Iterator<Item = &ListedTask> {
-        let tasks = self.tasks.iter();
-        tasks.filter(|listed| !listed.task.awaits(&self.me) && !matches!(listed.task.action, TaskAction::Join { .. }))
+        self.tasks.iter().filter(|listed| !listed.task.awaits(&self.me) && !self.is_standing_reminder(&listed.task))
+    }
+
+    /// Returns whether the caller is reminded of a task although nobody waits for the caller to do it.
+    fn is_standing_reminder(&self, task: &Task) -> bool {
+        match task.action {
+            TaskAction::Join { .. } => true,
+            TaskAction::GiveConsent => task.is_for(&self.me),
+            _ => false,
+        }
     }
 
     /// Returns the blocked runs that the caller has requested.
@@ -184,7 +193,8 @@ impl Agenda {
 
 /// Returns whether an inbox item only informs the caller, and so is no task.
 pub fn is_notice(item: &InboxItem) -> bool {
-    matches!(item.kind, InboxKind::Result | InboxKind::JobRejection | InboxKind::Software)
+    matches!(item.kind, InboxKind::Result | InboxKind::JobRejection | InboxKind::ResultRejection | InboxKind::Software)
+        || item.is_data_removal()
 }
 
 impl ListedTask {
@@ -193,5 +203,20 @@ impl ListedTask {
         let subject = self.task.action.subject();
         let is_same_contract = item.kind != InboxKind::Review || item.contract == self.contract;
         subject.is_some() && subject == Subject::of_item(item) && is_same_contract
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn suspension_reminds_its_author_and_keeps_the_others_waiting() {
+        for (me, expected) in [("ada", (1, 0)), ("birch", (0, 1))] {
+            let task = Task::for_each(TaskAction::GiveConsent, &["ada".to_owned()], &Names::default());
+            let tasks = vec![ListedTask { contract: Some("study".into()), task }];
+            let agenda = Agenda { me: me.into(), tasks, ..Agenda::default() };
+            assert_eq!((agenda.reminders(&Inbox::default()).count(), agenda.awaited().count()), expected);
+        }
     }
 }

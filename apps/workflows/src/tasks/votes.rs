@@ -15,6 +15,8 @@ pub(super) struct OpenVote {
     /// The contract of the first action that has one.
     pub(super) contract: Option<String>,
     pub(super) missing: Vec<String>,
+    /// Whether a vote against it has ruled the proposal out.
+    is_rejected: bool,
     is_majority_enough: bool,
     needs_image: bool,
 }
@@ -30,6 +32,7 @@ impl OpenVote {
         missing.retain(|id| !log.iter().any(|entry| entry.kind == "ballot" && entry.by.as_ref() == Some(id)));
         let voters = members.iter().filter(|member| member.decides() && missing.contains(&member.id)).count();
         Ok(Self {
+            is_rejected: Box::pin(service.blocking_ballot(&proposal, &actions, &log, members)).await.is_some(),
             is_majority_enough: is_majority_enough(service, &proposal, &actions, voters).await?,
             proposal,
             contract: actions.iter().find_map(|action: &Action| contract_of(action)).map(str::to_owned),
@@ -38,7 +41,7 @@ impl OpenVote {
         })
     }
 
-    /// Returns the open proposals that lack the vote of an active member.
+    /// Returns the open proposals that can still be accepted, and lack the vote of an active member.
     pub(super) async fn read_all(service: &Service, members: &[Member]) -> client::Result<Vec<Self>> {
         let open = unless_refused(service.open_proposals().await)?.unwrap_or_default();
         let reads = open.into_iter().take(MAX_OPEN_PROPOSALS);
@@ -47,7 +50,7 @@ impl OpenVote {
         for vote in &mut votes {
             vote.missing.retain(|id| members.iter().any(|member| member.id == *id && member.is_active()));
         }
-        votes.retain(|vote| !vote.missing.is_empty());
+        votes.retain(|vote| !vote.is_rejected && !vote.missing.is_empty());
         Ok(votes)
     }
 

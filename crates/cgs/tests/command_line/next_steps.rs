@@ -82,8 +82,28 @@ fn checklist_leads_from_invitation_to_withdrawal() {
     assert_prints(&founder, "contract show trial", "ada withdrew consent");
     assert_eq!(founder.run_json("contract list")[0]["state"], "Accepted");
     assert!(!ada.run_line("status --verbose").expect_exit(0).contains("your turn"));
+    assert_prints(&ada, "status", "you have suspended trial");
     ada.run_json("consent give trial");
     assert_eq!(founder.run_json("contract list")[0].get("suspendedBy"), None);
+}
+
+#[test]
+#[ignore = "slow"]
+fn rejected_admission_is_reported_to_its_proposer_and_awaits_no_vote() {
+    let (_scratch, _node, founder) = open_service();
+    let ada = founder.with_member("ada");
+    write_keys("dune", &founder.directory);
+    let proposed = founder.run_json("member add dune --cert dune_cert.pem");
+    let id = proposed["proposal"]["proposalId"].as_str().unwrap();
+    assert_eq!(founder.inbox()[0]["kind"], "proposal");
+    ada.run_json(&format!("review {id} --reject --reason mismatch"));
+
+    let status = founder.run_json("status");
+    let [item] = status["inbox"].as_array().unwrap().as_slice() else { panic!("{status:#}") };
+    assert_eq!([&item["kind"], &item["byName"], &item["advice"]], ["proposalRejection", "ada", "Reason: \"mismatch\""]);
+    assert_eq!(status["tasks"], json!([]));
+    founder.paste(item["next"][1].as_str().unwrap()).expect_exit(0);
+    assert_eq!(founder.inbox(), json!([]));
 }
 
 #[test]

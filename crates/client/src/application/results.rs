@@ -66,10 +66,22 @@ pub struct CleanRoomResult {
     /// The reasons that reviewers gave for their decisions, keyed by member ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reasons: BTreeMap<String, String>,
+    /// The rejecting reviewer's message for the requester. `None` in listings.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
     /// Whether the service stores the encrypted file, as it does for the answer to a question. See
     /// [`Service::result_content`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_content: bool,
+}
+
+/// What a reviewer writes with a decision. Neither text is public in the ledger.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ReviewNotes<'a> {
+    /// For the reviewers that can read the result first. After a release, its recipients can read it too.
+    pub reason: Option<&'a str>,
+    /// For the requester, who cannot read the reason for a rejection. An approval has no message.
+    pub message: Option<&'a str>,
 }
 
 /// A clean room's description of a result.
@@ -236,7 +248,8 @@ impl Service {
         reason: Option<&str>,
     ) -> Result<CleanRoomResult> {
         let (share, _) = self.fetch_reviewer_share(contract, &result.id).await?;
-        self.decide_result(contract, result, ("approve", reason), Some(STANDARD.encode(&*share))).await
+        let notes = ReviewNotes { reason, message: None };
+        self.decide_result(contract, result, ("approve", notes), Some(STANDARD.encode(&*share))).await
     }
 
     /// Rejects the version of a result that was shown to the reviewer. Rejection is final and deletes the result's key.
@@ -248,16 +261,16 @@ impl Service {
         &self,
         contract: &str,
         result: &CleanRoomResult,
-        reason: Option<&str>,
+        notes: ReviewNotes<'_>,
     ) -> Result<CleanRoomResult> {
-        self.decide_result(contract, result, ("reject", reason), None).await
+        self.decide_result(contract, result, ("reject", notes), None).await
     }
 
     async fn decide_result(
         &self,
         contract: &str,
         result: &CleanRoomResult,
-        (decision, reason): (&str, Option<&str>),
+        (decision, notes): (&str, ReviewNotes<'_>),
         share: Option<String>,
     ) -> Result<CleanRoomResult> {
         let payload = json!({
@@ -266,7 +279,8 @@ impl Service {
         let mut body = self.signed_body(MESSAGE_TYPE, payload).await?;
         if let Some(body) = body.as_object_mut() {
             add_some(body, "share", share);
-            add_some(body, "reason", reason);
+            add_some(body, "reason", notes.reason);
+            add_some(body, "message", notes.message);
         }
         let path = result_path(contract, &result.id, &format!("/{decision}"))?;
         self.connection().post(&path, Body::Json(body)).await?.json("the result")

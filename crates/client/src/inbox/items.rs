@@ -52,6 +52,9 @@ struct InboxEntry {
     actions: Vec<Action>,
     #[serde(default)]
     action_count: usize,
+    /// Whether another member has voted against the proposal.
+    #[serde(default)]
+    opposed: bool,
 }
 
 impl Service {
@@ -136,11 +139,16 @@ impl Service {
     async fn describe_entries(&self, entries: Vec<InboxEntry>, members: &[Member]) -> Result<Vec<InboxItem>> {
         let names = Names::new(members);
         let mut items = Vec::new();
+        let mut opposed = Vec::new();
         // For each contract with results, the sequence number from which their steps must be read.
         let mut starts: BTreeMap<String, Option<u64>> = BTreeMap::new();
         for entry in entries {
-            let from = entry.openable_from;
+            let (from, is_opposed) = (entry.openable_from, entry.opposed);
             let Some(item) = entry.into_item(&names) else { continue };
+            if is_opposed {
+                opposed.push(Box::pin(self.settle_opposed(item, members, &names)));
+                continue;
+            }
             if let (InboxKind::Result, Some(contract)) = (item.kind, &item.contract) {
                 let start = starts.entry(contract.clone()).or_insert(from);
                 *start = from.min(*start);
@@ -148,7 +156,8 @@ impl Service {
             items.push(item);
         }
         let opened = starts.iter().map(|(contract, from)| self.opened_results(contract, *from)).collect();
-        let opened = join_all(opened).await;
+        let (opened, settled) = tokio::join!(join_all(opened), join_all(opposed));
+        items.extend(settled.into_iter().flatten());
         let opened: BTreeMap<String, BTreeSet<String>> = opened.into_iter().collect::<Result<_>>()?;
         let is_opened = |item: &InboxItem| {
             let opened = item.contract.as_ref().and_then(|contract| opened.get(contract));
@@ -237,6 +246,9 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
         | InboxKind::Rules
         | InboxKind::Rehearsal
         | InboxKind::JobRejection
+        | InboxKind::ProposalRejection
+        | InboxKind::ResultRejection
+        | InboxKind::MissingKey
         | InboxKind::Pause
         | InboxKind::Rollback
         | InboxKind::Certificate
@@ -262,7 +274,9 @@ impl InboxEntry {
         let summary = match kind {
             InboxKind::Membership => MEMBERSHIP_SUMMARY.to_owned(),
             InboxKind::Resume => RESUME_SUMMARY.to_owned(),
-            InboxKind::Proposal => summarize_first_actions(&self.actions, self.action_count),
+            InboxKind::Proposal | InboxKind::ProposalRejection => {
+                summarize_first_actions(&self.actions, self.action_count)
+            }
             InboxKind::UserDocument | InboxKind::JobRejection => {
                 let contract = self.contract_id.as_deref().unwrap_or_default();
                 match protocol::jobs::parse_document_id(contract, &self.id) {
@@ -270,7 +284,15 @@ impl InboxEntry {
                     None => format!("user document {}", self.id),
                 }
             }
-            InboxKind::Review | InboxKind::Result => format!("result {}", self.name.as_ref().unwrap_or(&self.id)),
+            InboxKind::Review | InboxKind::Result | InboxKind::ResultRejection => {
+                format!("result {}", self.name.as_ref().unwrap_or(&self.id))
+            }
+            InboxKind::MissingKey => match (self.id.as_str(), &self.contract_id) {
+                ("oidc", None) => "the approved token signing key".to_owned(),
+                ("signing", None) => "the approved payload signing key".to_owned(),
+                ("ca", Some(contract)) => format!("the approved CA key of {contract}"),
+                _ => return None,
+            },
             InboxKind::Removal | InboxKind::OwnRemoval => {
                 let member = self.member_id.as_deref().map(|id| names.of(id)).unwrap_or_default();
                 let until = self.until.unwrap_or_default();
@@ -338,24 +360,30 @@ impl InboxEntry {
         };
         let by_name = self.by.as_ref().map(|by| names.of(by).to_owned());
         Some(InboxItem {
+            // The service withholds a result's name until it is the caller's turn.
+            awaits_others: kind == InboxKind::Review && self.name.is_none(),
+            name: if kind == InboxKind::Blocked { self.secret_name().map(str::to_owned) } else { self.name },
+            until: self.until,
             contract: self.contract_id,
             by: self.by,
             by_name,
-            since: self.since.filter(|_| kind == InboxKind::JobRejection),
+            since: self.since.filter(|_| matches!(kind, InboxKind::JobRejection | InboxKind::ResultRejection)),
             ..InboxItem::new(kind, self.id, summary)
         })
     }
 }
 
 impl InboxEntry {
+    /// Returns the deleted secret's ID without its owner.
+    fn secret_name(&self) -> Option<&str> {
+        self.name.as_deref().map(|id| id.split_once('_').map_or(id, |(_, name)| name))
+    }
+
     /// Describes why a contract's clean rooms are blocked, from the error code that they receive.
     fn describe_block(&self) -> String {
         match self.id.as_str() {
             "ContractDisabled" => "withdrawal of consent".to_owned(),
-            "SecretNotFound" => {
-                let id = self.name.as_deref().unwrap_or_default();
-                format!("deletion of secret {}", id.split_once('_').map_or(id, |(_, name)| name))
-            }
+            "SecretNotFound" => format!("deletion of secret {}", self.secret_name().unwrap_or_default()),
             "PartyMissing" => "loss of a party's voting membership".to_owned(),
             "ContractEnded" => "signature that a party dated after the contract's expiry".to_owned(),
             "RecoveryNotConfirmed" => "recovery that another party has not confirmed".to_owned(),
@@ -431,6 +459,16 @@ mod tests {
     fn overdue_removal_explains_it_needs_signed_request() {
         let due = describe_removal("ada", 1_800_000_000, true);
         assert!(due.contains("due since 2027-01-15") && due.contains("signs a request"), "{due}");
+    }
+
+    #[test]
+    fn review_awaits_others_only_while_the_name_is_withheld() {
+        for (name, awaits_others) in [(Some("totals"), false), (Some("february"), false), (None, true)] {
+            let entry = json!({"kind": "review", "id": "february", "contractId": "study", "name": name});
+            let item = serde_json::from_value::<InboxEntry>(entry).unwrap().into_item(&Names::default()).unwrap();
+            assert_eq!(item.awaits_others(), awaits_others, "{name:?}");
+            assert_eq!(json!(item).get("awaitsOthers").is_some(), awaits_others);
+        }
     }
 
     #[test]

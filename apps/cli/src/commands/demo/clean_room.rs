@@ -172,7 +172,7 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
     // reviewers have approved.
     for party in [&scenario.birch, &scenario.ada] {
         let opened = open(party).await?;
-        let after = ResultVerdict::Approve.sign(party, CONTRACT, &opened, None).await?;
+        let after = ResultVerdict::Approve.sign(party, CONTRACT, &opened, client::ReviewNotes::default()).await?;
         let state = if after.state == ResultState::Approved { "Approved" } else { "one more approval needed" };
         party.print_step(format!("reviews the weights and approves the result: {state}")).await?;
     }

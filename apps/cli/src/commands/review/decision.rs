@@ -1,11 +1,14 @@
 //! One decision of any kind: how it is loaded, shown, asked for and signed.
 
-use client::{Ballot, UserBallot};
+use client::{Ballot, ReviewNotes, UserBallot};
 use toolkit::{
     error::{Result, bail},
     output::confirmation,
 };
-use workflows::decisions::{CarryOffer, OwnFiles, Subject};
+use workflows::{
+    decisions::{CarryOffer, OwnFiles, Subject},
+    results::MESSAGE_READERS,
+};
 
 use super::{
     Item, Review, carry_over::CarriedItem, document::ProposedDocument, proposal, result::PendingResult,
@@ -20,7 +23,11 @@ use crate::{
 #[derive(Debug, Clone)]
 pub(super) enum Verdict {
     Approve(Option<String>),
-    Reject(Option<String>),
+    /// Only the rejection of a result can have a message, which is for its requester.
+    Reject {
+        reason: Option<String>,
+        message: Option<String>,
+    },
 }
 
 /// What waits for a decision, as it was when it was loaded. Exactly this is shown and signed.
@@ -37,7 +44,7 @@ impl Verdict {
     pub(super) fn participle(&self) -> &'static str {
         match self {
             Self::Approve(_) => "approved",
-            Self::Reject(_) => "rejected",
+            Self::Reject { .. } => "rejected",
         }
     }
 
@@ -48,13 +55,15 @@ impl Verdict {
     fn ballot(&self) -> UserBallot {
         match self {
             Self::Approve(_) => UserBallot::Accepted,
-            Self::Reject(_) => UserBallot::Rejected,
+            Self::Reject { .. } => UserBallot::Rejected,
         }
     }
 
-    fn reason(&self) -> Option<&str> {
-        let (Self::Approve(reason) | Self::Reject(reason)) = self;
-        reason.as_deref()
+    fn notes(&self) -> ReviewNotes<'_> {
+        match self {
+            Self::Approve(reason) => ReviewNotes { reason: reason.as_deref(), message: None },
+            Self::Reject { reason, message } => ReviewNotes { reason: reason.as_deref(), message: message.as_deref() },
+        }
     }
 }
 
@@ -173,15 +182,17 @@ impl Decision {
         if answer != Some(false) {
             return Ok(answer.map(|_| Verdict::Approve(None)));
         }
-        let question = match self {
+        let (reason, message) = match self {
             Self::Result(result) => {
                 context.note(result.reason_note(session).await?);
-                "Reason (optional):"
+                let reason = ask_optional("Reason (optional):")?;
+                context.note(format!("note: {MESSAGE_READERS}"));
+                (reason, ask_optional("Message for the requester (optional):")?)
             }
-            _ if self.takes_reason() => "Reason (optional, public in the ledger):",
-            _ => return Ok(Some(Verdict::Reject(None))),
+            _ if self.takes_reason() => (ask_optional("Reason (optional, public in the ledger):")?, None),
+            _ => (None, None),
         };
-        Ok(Some(Verdict::Reject(confirmation::ask_line(question)?.filter(|reason| !reason.is_empty()))))
+        Ok(Some(Verdict::Reject { reason, message }))
     }
 
     /// Returns whether the service records a rejection.
@@ -200,7 +211,11 @@ impl Decision {
 
     /// Signs the verdict, and prints what follows.
     pub(super) async fn sign(&self, verdict: &Verdict, session: &Session, context: &Context) -> Result {
-        let reason = verdict.reason();
+        let notes = verdict.notes();
+        let reason = notes.reason;
+        if notes.message.is_some() && !matches!(self, Self::Result(_)) {
+            bail!("nothing was signed, because only the rejection of a result has a message. Use --reason");
+        }
         let is_recorded = match self {
             Self::Proposal(..) | Self::Result(_) => true,
             Self::Document(_) => !verdict.is_approval(),
@@ -221,9 +236,13 @@ impl Decision {
                 "nothing was signed. The upgrade cannot happen without you, so ask the operator to stop its nodes"
             ),
             Self::Document(document) => Box::pin(document.sign(verdict.ballot(), reason, session, context)).await?,
-            Self::Result(result) => Box::pin(result.sign(verdict.ballot(), reason, session, context)).await?,
+            Self::Result(result) => Box::pin(result.sign(verdict.ballot(), notes, session, context)).await?,
             Self::CarryOver(item) => Box::pin(item.sign(verdict.ballot(), session, context)).await?,
         };
         context.show(&(), || format!("you {} it. {next}", verdict.participle()))
     }
+}
+
+fn ask_optional(question: &str) -> Result<Option<String>> {
+    Ok(confirmation::ask_line(question)?.filter(|answer| !answer.is_empty()))
 }

@@ -1,6 +1,6 @@
 //! The review of a result that a clean room has submitted.
 
-use client::{CleanRoomResult, ResultState, UserBallot};
+use client::{CleanRoomResult, ResultState, ReviewNotes, UserBallot};
 use crypto::shell_word;
 use toolkit::{
     error::{CliError, Result},
@@ -87,7 +87,7 @@ impl PendingResult {
     pub(super) async fn sign(
         &self,
         ballot: UserBallot,
-        reason: Option<&str>,
+        notes: ReviewNotes<'_>,
         session: &Session,
         context: &Context,
     ) -> Result<String> {
@@ -96,7 +96,7 @@ impl PendingResult {
             UserBallot::Accepted => ResultVerdict::Approve,
             _ => ResultVerdict::Reject,
         };
-        let after = verdict.sign(session, contract, &self.result, reason).await?;
+        let after = verdict.sign(session, contract, &self.result, notes).await?;
         Ok(match after.state {
             ResultState::Pending => {
                 let (terms, names) = readers::terms_and_names(contract, session).await?;
