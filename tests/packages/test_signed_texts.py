@@ -60,8 +60,9 @@ def test_amendment_leads_with_its_marked_changes(everybody: Partners, browser: B
     shown = ada.run("cgs review long-2")
     lines = [line for line in shown.splitlines() if line]
     assert lines[1].startswith("Changes to the text of long: 1 of 120 clauses"), shown
-    assert lines[2] == "  | 120. The host [-must not-]{+may+} sell the results."
-    assert "[-2097;-]{+2098;+}" in lines[4] and len(lines) < 20, shown
+    assert lines[2] == "  | 119. The parties keep record 119."
+    assert lines[4] == "  | 120. The host [-must not-]{+may+} sell the results."
+    assert "[-2097;-]{+2098;+}" in lines[6] and len(lines) < 22, shown
     page = browser.source(page_of(ada, "long-2"))
     assert page.index("<del>must not</del> <ins>may</ins>") < page.index("<ins>2098;</ins>") < page.index("record 1.")
 

@@ -197,7 +197,7 @@ pub fn extend(document: &mut Value, pointer: &str, members: Value) {
 pub fn display_or_location(file: Option<&Path>, document: &Value) -> String {
     match file {
         Some(file) => format!("data written to {}", file.display()),
-        None => text_diff::lines(document),
+        None => text_diff::count_blanks(&text_diff::lines(document)).into_owned(),
     }
 }
 

@@ -29,6 +29,7 @@ pub fn show_file<T: Serialize>(output: Printer, value: &T, text: Result<&str, St
 
 /// Formats text that another party has written. Each line gets a margin, so that it cannot imitate this program's output.
 pub fn quoted(text: &str) -> String {
+    let text = text_diff::count_blanks(text);
     text.lines().map(|line| format!("  | {}\n", workflows::jobs::visible_script(line))).collect()
 }
 
@@ -41,6 +42,12 @@ pub fn format_now() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn blanks_cannot_push_quoted_words_out_of_sight() {
+        let text = format!("Forbidden{}unless{}Ada agrees", " ".repeat(900), "\n".repeat(100));
+        assert_eq!(quoted(&text), "  | Forbidden [900 blanks] unless\n  | [99 blank lines]\n  | Ada agrees\n");
+    }
 
     #[test]
     fn ids_and_dates_are_short() {

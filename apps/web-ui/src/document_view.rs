@@ -1,7 +1,6 @@
 //! Renders a document as a "sheet" of numbered clauses, and shows word-level differences between two versions.
 
 mod clauses;
-mod emphasis;
 mod full_page;
 mod json;
 mod language;

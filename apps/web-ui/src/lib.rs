@@ -22,10 +22,10 @@
 //! - A form carries a digest of the content that its page displayed, which is compared with the current state. A form
 //!   that restores consent also carries the transaction at which it was rendered.
 //! - A page with signing forms returns a typed `ApprovalView`, built from the values that its template renders.
-//! - Every string passes through one escaper (`text::Html`), which also reveals hidden characters and direction
-//!   changes.
-//! - Document layout (`document_view`) never adds, moves or omits a character, so the signed text is the displayed
-//!   text. The only exception is the Markdown mark (`#`) before a line that is set as a heading.
+//! - Every string passes through one escaper (`text::Html`), which also reveals hidden characters, direction changes
+//!   and long runs of blanks.
+//! - Document layout (`document_view`) never moves or omits a word or a number, so the signed text is the displayed
+//!   text. It omits only the Markdown signs that it replaces with formatting, and never scrolls sideways.
 //! - Only a contract's Agreement tab shows its text, terms and policy. Consent is therefore given only there, and only
 //!   that tab tells the profile that the owner has seen them.
 //! - Other members see only an organisation's name. Authors are shown only for the member's own writes (`colleagues`).

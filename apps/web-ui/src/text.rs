@@ -18,14 +18,14 @@ pub(crate) use time::{
 /// Characters that are percent-encoded in a URL path segment. Dots are included, because `..` would escape the path.
 const ESCAPED: &percent_encoding::AsciiSet = &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
-/// HTML escaper that also reveals invisible characters and characters that change the text direction, because most
-/// displayed text comes from other parties. `askama.toml` applies this escaper to every template value.
+/// HTML escaper that also reveals invisible characters, changes of the text direction and long runs of blanks, because
+/// most displayed text comes from other parties. `askama.toml` applies this escaper to every template value.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Html;
 
 impl Escaper for Html {
     fn write_escaped_str<W: fmt::Write>(&self, dest: W, string: &str) -> fmt::Result {
-        askama::filters::Html.write_escaped_str(dest, &text_diff::visible(string))
+        askama::filters::Html.write_escaped_str(dest, &text_diff::visible(&text_diff::count_blanks(string)))
     }
 }
 

@@ -37,6 +37,38 @@ pub fn indent_continuation_lines(text: &str, by: usize) -> String {
     text.replace('\n', &format!("\n{}", " ".repeat(by.min(MAX_INDENT))))
 }
 
+/// Maximum width of a run of blanks that is displayed, in columns.
+const MAX_BLANK_COLUMNS: usize = 64;
+
+/// Maximum number of consecutive line breaks that are displayed.
+const MAX_LINE_BREAKS: usize = 8;
+
+/// Replaces each long run of blanks or of blank lines with its length, such as `[900 blanks]`, because the run could
+/// push the following words out of sight. This is no part of [`visible`], which also receives cgs's own padding.
+pub fn count_blanks(text: &str) -> Cow<'_, str> {
+    let is_wide =
+        |blanks: &str| blanks.chars().map(|c| if c == '\t' { 8 } else { 1 }).sum::<usize>() > MAX_BLANK_COLUMNS;
+    let count = |blanks: &str| match is_wide(blanks) {
+        true => format!(" [{} blanks] ", blanks.chars().count()),
+        false => blanks.to_owned(),
+    };
+    let is_tall = |run: &str| run.matches('\n').count() > MAX_LINE_BREAKS;
+    let runs = text.split(|c: char| !c.is_whitespace());
+    if !runs.clone().any(|run| !run.is_empty() && (is_tall(run) || run.split('\n').any(is_wide))) {
+        return Cow::Borrowed(text);
+    }
+    let mut shown = String::new();
+    let mut separators = text.chars().filter(|c| !c.is_whitespace());
+    for run in runs {
+        shown += &match run.rsplit_once('\n').filter(|_| is_tall(run)) {
+            Some((lines, indent)) => format!("\n[{} blank lines]\n{}", lines.matches('\n').count(), count(indent)),
+            None => run.split('\n').map(count).collect::<Vec<_>>().join("\n"),
+        };
+        shown.extend(separators.next());
+    }
+    Cow::Owned(shown)
+}
+
 /// Escapes characters that a terminal would interpret or hide: escape sequences, bidirectional controls and invisible
 /// characters. Much of what cgs displays was written by untrusted parties.
 ///
@@ -156,6 +188,15 @@ mod tests {
         assert_eq!(shorten("größe", 5), "größe");
         assert_eq!(shorten("größe", 4), "größ…");
         assert_eq!(shorten("", 0), "");
+    }
+
+    #[test]
+    fn long_runs_of_blanks_are_counted() {
+        for blanks in [" ".repeat(900), "\u{a0}".repeat(900), "\t".repeat(900), " \u{3000}\u{2003}".repeat(300)] {
+            assert_eq!(count_blanks(&format!("No sale{blanks}unless\n")), "No sale [900 blanks] unless\n");
+        }
+        assert_eq!(count_blanks(&format!("No\n{}  unless", " \n".repeat(50))), "No\n[50 blank lines]\n  unless");
+        assert!(matches!(count_blanks("§\u{a0}1\n\n\n\t\ta        b"), Cow::Borrowed(_)));
     }
 
     #[test]

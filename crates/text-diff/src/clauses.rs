@@ -2,7 +2,9 @@
 
 mod matching;
 
-pub(crate) use matching::{ClauseAlignment, InsertedClause};
+pub(crate) use matching::{ClauseAlignment, InsertedClause, are_alike, sorted_words};
+
+use crate::{Block, BlockKind, Role, blocks::BlockReader, citation::assign_citations, markdown::Layout, outline};
 
 /// A paragraph, or a part of a paragraph that starts with its own number.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,6 +15,14 @@ pub struct Clause<'a> {
     pub number: String,
     /// The clause text that follows the number.
     pub text: &'a str,
+    /// What a reader sees of [`Self::text`].
+    pub blocks: Vec<Block>,
+    pub role: Role,
+    /// What follows the word "clause" in a reference, such as `3`, `3.2 under “2. Duties”` or `“3. Fees”`. A paragraph
+    /// without a number has the citation of the clause or section that contains it, or else an empty one.
+    pub citation: String,
+    /// The level of the Markdown heading that starts the clause, if any.
+    pub(crate) heading: Option<usize>,
     /// The number exactly as written, including the surrounding punctuation and whitespace.
     pub(crate) mark: &'a str,
     /// Line breaks and other whitespace after the clause.
@@ -28,14 +38,27 @@ impl Clause<'_> {
 
     /// Returns the width of the whitespace in front of the clause's own number.
     pub fn indent(&self) -> usize {
-        crate::outline::indent(self.mark)
+        outline::indent(self.mark)
+    }
+
+    /// Returns whether the clause starts with a number in any form, such as `3.`, `3.1` or `Article 3`.
+    pub fn is_numbered(&self) -> bool {
+        outline::number(self).is_some()
+    }
+
+    /// Returns the first line after the clause's own number, without Markdown's signs.
+    pub fn opening(&self) -> String {
+        let cells = self.blocks.first().into_iter().flat_map(|block| &block.cells);
+        cells.map(|cell| outline::first_line(&cell.text)).collect::<Vec<_>>().join(" ")
     }
 }
 
-/// Splits a document into clauses at blank lines and at lines that start with a number. If the document has neither,
-/// each line is a clause.
+/// Splits a document into clauses at blank lines, Markdown headings and lines that start with a number. If the document
+/// has no blank lines and no numbers, each line is a clause. A table or a code block is never split.
 pub fn clauses(text: &str) -> Vec<Clause<'_>> {
-    let starts = clause_offsets(text);
+    let layout = Layout::new(text);
+    let mut reader = BlockReader::new(&layout);
+    let starts = clause_offsets(&layout);
     let has_numbers = starts.iter().any(|start| text.get(*start..).is_some_and(|rest| first_number(rest).is_some()));
     let ends = starts.iter().skip(1).copied().chain([text.len()]);
     let clause = |(at, (start, end)): (usize, (&usize, usize))| {
@@ -47,24 +70,38 @@ pub fn clauses(text: &str) -> Vec<Clause<'_>> {
         };
         let (mark, text) = whole.split_at_checked(length)?;
         let gap = block.get(whole.len()..)?;
-        Some(Clause { number, text, mark, gap })
+        let blocks = reader.read(start + length..start + whole.len());
+        let heading = match blocks.first().map(|block| block.kind) {
+            Some(BlockKind::Heading { level }) => Some(level),
+            _ => None,
+        };
+        Some(Clause { number, text, blocks, role: Role::Clause, citation: String::new(), heading, mark, gap })
     };
-    starts.iter().zip(ends).enumerate().filter_map(clause).collect()
+    let mut clauses: Vec<Clause<'_>> = starts.iter().zip(ends).enumerate().filter_map(clause).collect();
+    outline::assign_roles(&mut clauses);
+    assign_citations(&mut clauses);
+    clauses
 }
 
-fn clause_offsets(text: &str) -> Vec<usize> {
-    let has_gaps = text.trim().lines().any(|line| line.trim().is_empty());
-    let is_list = !has_gaps && !text.lines().any(|line| leading_number(line).is_some());
+/// Returns whether two passages share enough words for one to be an edit of the other.
+pub fn is_rewording(one: &str, other: &str) -> bool {
+    are_alike(&sorted_words(one), &sorted_words(other))
+}
+
+fn clause_offsets(layout: &Layout<'_>) -> Vec<usize> {
+    let has_gaps = layout.text.trim().lines().any(|line| line.trim().is_empty());
+    let is_list = !has_gaps && !layout.text.lines().any(|line| leading_number(line).is_some());
     let mut starts = Vec::new();
-    let mut at = 0;
     let mut is_after_gap = true;
-    for line in text.split_inclusive('\n') {
-        let is_empty = line.trim().is_empty();
-        if !is_empty && (is_after_gap || is_list || leading_number(line).is_some()) {
-            starts.push(at);
+    for line in &layout.lines {
+        let source = layout.source(line.range.clone());
+        let is_empty = source.trim().is_empty();
+        let is_heading = matches!(line.kind, BlockKind::Heading { .. });
+        let is_start = is_after_gap || is_list || is_heading || leading_number(source).is_some();
+        if !is_empty && (starts.is_empty() || (is_start && !line.is_joined)) {
+            starts.push(line.range.start);
         }
         is_after_gap = is_empty;
-        at += line.len();
     }
     starts
 }
@@ -155,6 +192,11 @@ mod tests {
             ["|Contract", "1|Purpose. We\n   train.", "2|Data", "§ 3|Ends 2027. 5 people", "4.2|Rest\n2027 is later"]
         );
         assert!(clauses("\n \n").is_empty());
+    }
+
+    #[test]
+    fn markdown_heading_starts_a_clause_and_code_is_not_split() {
+        assert_eq!(numbered("1. Use\n## Law\n\n```\na\n\n2. b\n```"), ["1|Use", "|## Law", "|```\na\n\n2. b\n```"]);
     }
 
     #[test]

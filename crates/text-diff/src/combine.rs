@@ -14,8 +14,8 @@ use crate::diff::{common_ends, editable};
 pub struct Conflict {
     /// JSON field names that lead to the conflict. Empty for a plain text document.
     pub path: Vec<String>,
-    /// The clause's number in the base version. For new clauses, the number of the preceding clause. `None` for a
-    /// conflict between JSON values.
+    /// The clause's [citation](crate::Clause::citation) in the base version. For new clauses, the preceding clause's
+    /// citation. `None` for a conflict between JSON values.
     pub clause: Option<String>,
     /// The text in the base version, or `None` if the text is new.
     pub before: Option<String>,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
 
-use crate::{Clause, Role, clauses, roles};
+use crate::{Clause, clauses};
 
 /// Time limit for the clause-level diff of two documents.
 const TIMEOUT: Duration = Duration::from_millis(50);
@@ -29,42 +29,40 @@ impl TimeLimit {
 }
 
 /// One row of a diff: the corresponding clauses from the old and new versions.
-pub struct ClausePair<'a, 'b> {
-    pub before: Option<&'b Clause<'a>>,
-    pub after: Option<&'b Clause<'a>>,
+pub struct ClausePair<'a> {
+    pub before: Option<Clause<'a>>,
+    pub after: Option<Clause<'a>>,
     /// Index of the clause in the new version.
     pub at: Option<usize>,
     /// Whether the number has changed for another reason than a clause that was added or removed above it.
     pub is_renumbered: bool,
-    pub role: Role,
 }
 
-impl<'a, 'b> ClausePair<'a, 'b> {
+impl<'a> ClausePair<'a> {
     /// Returns the new version of the clause, or the old version if the clause was removed.
-    pub fn clause(&self) -> Option<&'b Clause<'a>> {
-        self.after.or(self.before)
+    pub fn clause(&self) -> Option<&Clause<'a>> {
+        self.after.as_ref().or(self.before.as_ref())
     }
 
     pub fn is_same(&self) -> bool {
-        let pair = self.before.zip(self.after);
+        let pair = self.before.as_ref().zip(self.after.as_ref());
         !self.is_renumbered && pair.is_some_and(|(before, after)| before.text == after.text)
     }
 
     /// Returns the old and the new text, with their numbers if those differ.
     pub fn texts(&self) -> [String; 2] {
-        [self.before, self.after]
-            .map(|clause| clause.map(|clause| clause_text(clause, self.is_renumbered)).unwrap_or_default())
+        [&self.before, &self.after]
+            .map(|clause| clause.as_ref().map(|clause| clause_text(clause, self.is_renumbered)).unwrap_or_default())
     }
 }
 
 /// Reports the clauses that count as unchanged although their numbers have shifted, because that redirects references.
 pub fn describe_renumbering(before: &str, after: &str, limit: TimeLimit) -> Option<String> {
-    let [before, after] = [before, after].map(clauses);
-    let rows = pair_clauses(&before, &after, limit);
+    let rows = pair_clauses(before, after, limit);
     let numbers = rows
         .iter()
         .filter(|row| !row.is_renumbered)
-        .filter_map(|row| row.before?.own_number().zip(row.after?.own_number()));
+        .filter_map(|row| row.before.as_ref()?.own_number().zip(row.after.as_ref()?.own_number()));
     let mut shifted = numbers.filter(|(old, new)| old != new);
     let (old, new) = shifted.next()?;
     let more = match shifted.count() {
@@ -75,36 +73,26 @@ pub fn describe_renumbering(before: &str, after: &str, limit: TimeLimit) -> Opti
 }
 
 /// Pairs up the corresponding clauses of two versions of a document.
-pub fn pair_clauses<'a, 'b>(
-    before: &'b [Clause<'a>],
-    after: &'b [Clause<'a>],
-    limit: TimeLimit,
-) -> Vec<ClausePair<'a, 'b>> {
-    let [old_counted, new_counted] = [before, after].map(sequential_flags);
-    let roles = roles(after);
+pub fn pair_clauses<'a>(before: &'a str, after: &'a str, limit: TimeLimit) -> Vec<ClausePair<'a>> {
+    let [before, after] = [before, after].map(clauses);
+    let changes = compare(&before, &after, limit);
+    let [mut old, mut new] =
+        [before, after].map(|clauses| sequential_flags(&clauses).into_iter().zip(clauses).enumerate());
     let mut rows = Vec::new();
-    for change in compare(before, after, limit) {
-        let old = before.get(change.old_range()).unwrap_or_default();
-        let new = after.get(change.new_range()).unwrap_or_default();
-        let both = old.len().max(new.len());
-        let row = |place: usize| {
-            let before = old.get(place);
-            let after = new.get(place);
-            let is_counted = |counted: &[bool], start: usize| counted.get(start + place).copied().unwrap_or_default();
-            let are_counted = is_counted(&old_counted, change.old_range().start)
-                && is_counted(&new_counted, change.new_range().start);
-            let pair = before.zip(after);
-            let at = after.map(|_| change.new_range().start + place);
-            ClausePair {
-                before,
-                after,
-                at,
-                is_renumbered: pair
-                    .is_some_and(|(before, after)| has_significant_number_change(before, after, are_counted)),
-                role: at.and_then(|at| roles.get(at)).copied().unwrap_or(Role::Clause),
-            }
-        };
-        rows.extend((0..both).map(row));
+    for change in changes {
+        let (removed, added) = (change.old_range().len(), change.new_range().len());
+        for place in 0..removed.max(added) {
+            let before = if place < removed { old.next().map(|(_, before)| before) } else { None };
+            let (at, after) = if place < added { new.next().unzip() } else { (None, None) };
+            let is_renumbered = match (&before, &after) {
+                (Some((was_counted, before)), Some((is_counted, after))) => {
+                    has_significant_number_change(before, after, *was_counted && *is_counted)
+                }
+                _ => false,
+            };
+            let [before, after] = [before, after].map(|side| side.map(|(_, clause)| clause));
+            rows.push(ClausePair { before, after, at, is_renumbered });
+        }
     }
     rows
 }
@@ -198,8 +186,7 @@ mod tests {
     #[test]
     fn moving_a_clause_below_another_changes_it() {
         for moved in ["1. Use\n   2. Sale\n", "1. Use\n1.1. Sale\n"] {
-            let [before, after] = ["1. Use\n2. Sale\n", moved].map(clauses);
-            let rows = pair_clauses(&before, &after, TimeLimit::start());
+            let rows = pair_clauses("1. Use\n2. Sale\n", moved, TimeLimit::start());
             assert_eq!(rows.iter().map(ClausePair::is_same).collect::<Vec<_>>(), [true, false]);
         }
     }

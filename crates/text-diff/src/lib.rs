@@ -10,22 +10,41 @@
 //! A contract is either JSON or plain text, and JSON can contain multi-line strings. [`lines()`] preserves the line
 //! breaks in those strings, so that [`changes`] shows a one-line edit as a one-line diff.
 
+#[cfg(feature = "clauses")]
+mod blocks;
+#[cfg(feature = "clauses")]
+mod citation;
+#[cfg(feature = "clauses")]
 mod clauses;
+#[cfg(feature = "clauses")]
 mod combine;
+#[cfg(feature = "clauses")]
 mod comparison;
 mod diff;
+#[cfg(feature = "clauses")]
 mod excerpts;
+#[cfg(feature = "clauses")]
+mod markdown;
+#[cfg(feature = "clauses")]
 mod outline;
 mod prose;
-pub mod text_table;
+#[cfg(feature = "clauses")]
+mod relevance;
+#[cfg(feature = "clauses")]
 mod words;
 
-pub use clauses::{Clause, clauses};
-pub use combine::{Conflict, Decision, MergeOutcome, combine, has_markers, merge};
-pub use comparison::{ClausePair, TimeLimit, describe_renumbering, identities, pair_clauses};
 pub use diff::{changes, changes_within, documents, editable, lines, texts};
-pub use excerpts::{Excerpt, excerpts};
-pub use outline::{Mark, Role, first_line, heading_mark, mark, roles, title};
 pub use prose::sentence;
-pub use strict_input::visible::{indent_continuation_lines, is_right_to_left, one_line, visible, visible_in_json};
-pub use words::{DiffSegment, diff_segments, mark_words};
+pub use strict_input::visible::{
+    count_blanks, indent_continuation_lines, is_right_to_left, one_line, visible, visible_in_json,
+};
+#[cfg(feature = "clauses")]
+pub use {
+    blocks::{Block, BlockKind, Style, StyledText},
+    clauses::{Clause, clauses, is_rewording},
+    combine::{Conflict, Decision, MergeOutcome, combine, has_markers, merge},
+    comparison::{ClausePair, TimeLimit, describe_renumbering, identities, pair_clauses},
+    excerpts::{Context, Excerpt, excerpts, relevant_clauses},
+    outline::{Role, title},
+    words::{DiffSegment, diff_segments, mark_words},
+};

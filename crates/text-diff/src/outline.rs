@@ -1,7 +1,10 @@
 //! Detects the visible structure of a document: its title, headings and sub-clause markers. The structure is used only
 //! for layout and never affects what is compared or signed.
 
-use crate::clauses::{Clause, heading_number};
+use crate::{
+    BlockKind,
+    clauses::{Clause, heading_number},
+};
 
 /// Maximum length of a title or heading, in characters.
 const MAX_HEADLINE_CHARS: usize = 120;
@@ -29,19 +32,17 @@ pub enum Role {
 /// Returns the first line of a document if it looks like a title.
 pub fn title(text: &str) -> Option<&str> {
     let clauses = crate::clauses(text);
-    let first = clauses.first()?;
-    (clauses.len() > 1 && is_title(first)).then(|| first_line(first.text))
+    clauses.first().filter(|first| first.role == Role::Title).map(|first| first_line(first.text))
 }
 
-/// Returns the structural role of each clause in a document.
-pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
+/// Sets the structural role of each clause in a document.
+pub(crate) fn assign_roles(clauses: &mut [Clause<'_>]) {
     let has_title = clauses.len() > 1 && clauses.first().is_some_and(is_title);
     let has_numbers = clauses.iter().any(|clause| level(clause) > 0);
-    let mut roles = vec![Role::Clause; clauses.len()];
     // Walk the clauses backwards, because a clause is a heading only if body text or a subheading follows it. Short
     // list items look like headings, but are followed by neither.
     let mut next: Option<Role> = None;
-    for (clause, role) in clauses.iter().zip(&mut roles).rev() {
+    for clause in clauses.iter_mut().rev() {
         let level = level(clause);
         let is_marked = level > 0 || !has_numbers || is_all_caps(first_line(clause.text));
         let has_own_text = clause.text.trim_end().contains('\n');
@@ -51,40 +52,29 @@ pub fn roles(clauses: &[Clause<'_>]) -> Vec<Role> {
                 Some(Role::Heading { level: below }) => below > level,
                 Some(Role::Title) | None => false,
             };
-        if let Some((signs, _)) = heading_mark(clause.text) {
-            *role = Role::Heading { level: signs - 1 };
-            next = Some(*role);
-        } else if is_marked && is_headline(clause.text) && mark(clause.text).is_none_or(|mark| mark.level == 0) {
+        if let Some(level) = clause.heading {
+            clause.role = Role::Heading { level: level - 1 };
+            next = Some(clause.role);
+        } else if is_marked && has_headline(clause) && mark(clause.text).is_none_or(|mark| mark.level == 0) {
             // Track this clause as a heading even if no text follows it, so that a list item does not count as body
             // text for the preceding item.
             let found = Role::Heading { level };
             next = Some(found);
             if has_text_below {
-                *role = found;
+                clause.role = found;
             }
         } else {
             next = Some(Role::Clause);
         }
     }
-    if let Some(first) = roles.first_mut().filter(|_| has_title) {
-        *first = Role::Title;
+    if let Some(first) = clauses.first_mut().filter(|_| has_title) {
+        first.role = Role::Title;
     }
-    roles
 }
 
 /// Returns the first line of a clause, which is the heading if the clause has one.
-pub fn first_line(text: &str) -> &str {
+pub(crate) fn first_line(text: &str) -> &str {
     text.lines().next().unwrap_or_default().trim()
-}
-
-/// Returns the number of `#` signs that start a Markdown heading, and the length of the whole mark. Words in lower case
-/// are no heading, because YAML and scripts write their comments like that.
-pub fn heading_mark(line: &str) -> Option<(usize, usize)> {
-    let rest = line.trim_start_matches('#');
-    let signs = line.len() - rest.len();
-    let words = rest.strip_prefix(' ')?.trim_start_matches(' ');
-    let is_heading = (1..=6).contains(&signs) && words.starts_with(|c: char| !c.is_lowercase() && !c.is_whitespace());
-    is_heading.then_some((signs, line.len() - words.len()))
 }
 
 pub(crate) fn indent(line: &str) -> usize {
@@ -92,11 +82,16 @@ pub(crate) fn indent(line: &str) -> usize {
 }
 
 fn is_title(first: &Clause<'_>) -> bool {
-    first.own_number().is_none() && level(first) == 0 && mark(first.text).is_none() && is_headline(first.text)
+    first.own_number().is_none() && level(first) == 0 && mark(first.text).is_none() && has_headline(first)
+}
+
+fn has_headline(clause: &Clause<'_>) -> bool {
+    let first = clause.blocks.first().filter(|block| !block.is_quoted);
+    first.is_some_and(|block| !matches!(block.kind, BlockKind::Row | BlockKind::Code)) && is_headline(clause.text)
 }
 
 /// Returns whether the first line of a clause looks like a title or a heading.
-fn is_headline(text: &str) -> bool {
+pub(crate) fn is_headline(text: &str) -> bool {
     let line = first_line(text);
     let mut below = text.trim_end().lines().skip(1);
     let most = match below.next().map(str::trim_start) {
@@ -122,32 +117,35 @@ fn is_all_caps(line: &str) -> bool {
 
 /// Returns the number of components in a clause's number: 2 for `4.1`, or 0 if the clause is unnumbered.
 pub(crate) fn level(clause: &Clause<'_>) -> usize {
-    let parts = |number: &str| number.split('.').filter(|part| !part.is_empty()).count();
-    let own = clause.own_number().or_else(|| heading_number(first_line(clause.text)));
+    number(clause).map_or(0, |number| number.split('.').filter(|part| !part.is_empty()).count())
+}
+
+/// Returns the number that starts a clause, whether it is the clause's own number or a part of its text.
+pub(crate) fn number<'a>(clause: &'a Clause<'_>) -> Option<&'a str> {
     let section = || {
         let mark = mark(clause.text).filter(|mark| mark.level == 0)?;
-        clause.text.get(..mark.length)
+        Some(clause.text.get(..mark.length)?.trim().trim_end_matches('.'))
     };
-    own.or_else(section).map(parts).unwrap_or_default()
+    clause.own_number().or_else(|| heading_number(first_line(clause.text))).or_else(section)
 }
 
 /// The number or bullet that starts a sub-clause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Mark {
+pub(crate) struct Mark {
     /// Length of the marker in bytes, including the whitespace after it.
-    pub length: usize,
+    pub(crate) length: usize,
     /// Nesting level: 0 for sections such as `1.1`, 1 for `(a)`, `2)` and `–`, and 2 for `(iv)` and indented bullets.
-    pub level: usize,
+    pub(crate) level: usize,
 }
 
 /// Maximum length of a sub-clause number in characters, excluding parentheses. This is enough for `(xviii)`.
 const MAX_MARK_CHARS: usize = 5;
 
 /// Characters that start a list item.
-const BULLETS: [char; 7] = ['•', '·', '–', '—', '-', '*', '▪'];
+const BULLETS: [char; 8] = ['•', '·', '–', '—', '-', '*', '+', '▪'];
 
 /// Returns the sub-clause marker at the start of a line, if any.
-pub fn mark(line: &str) -> Option<Mark> {
+pub(crate) fn mark(line: &str) -> Option<Mark> {
     let start = line.len() - line.trim_start_matches(' ').len();
     let rest = line.get(start..)?;
     let end = rest.find(char::is_whitespace)?;
@@ -214,7 +212,7 @@ mod tests {
 
     fn headings(text: &str) -> Vec<(usize, &str)> {
         let all = clauses(text);
-        let found = all.iter().zip(roles(&all)).filter_map(|(clause, role)| match role {
+        let found = all.iter().filter_map(|clause| match clause.role {
             Role::Heading { level } => Some((level, first_line(clause.text))),
             _ => None,
         });
@@ -232,6 +230,7 @@ mod tests {
             headings("# Lease\n\n## Data.\n\n1. They stay.\n\n### Fields\n"),
             [(1, "## Data."), (2, "### Fields")]
         );
+        assert_eq!(headings("They stay.\n\nLaw\n---\n\n### eIDAS\n"), [(1, "Law"), (2, "### eIDAS")]);
         assert!(headings("a: 1\n\n# network: none\n\n#1 is us.\n").is_empty());
         // Neither list items nor clauses that are full sentences count as headings.
         assert!(headings("1. Apples\n2. Pears").is_empty() && headings("1. Purpose.\n\n2. Data.\n").is_empty());

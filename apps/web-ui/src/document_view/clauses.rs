@@ -2,13 +2,15 @@
 
 use askama::filters::Safe;
 use serde_json::Value;
-use text_diff::{Clause, ClausePair, Excerpt, Role, clauses as split, identities, pair_clauses, roles};
+use text_diff::{
+    Clause, ClausePair, Context, Excerpt, Role, clauses as split, identities, pair_clauses, relevant_clauses,
+};
 
 use super::{
     Difference, SheetFrame, TimeLimit, json,
     language::attributes,
-    typeset::Typesetter,
-    word_diff::{inline, inline_segments, mark, side_by_side},
+    typeset::{typeset, typeset_change},
+    word_diff::side_by_side,
 };
 use crate::text::escape;
 
@@ -19,7 +21,9 @@ pub(super) const MAX_INLINE_UNCHANGED: usize = 4;
 /// A clause prepared for rendering as an HTML list item.
 pub(super) struct ClauseItem {
     /// The number that the author has given the clause, if any.
-    pub(super) number: String,
+    number: String,
+    /// How a reader would cite the clause, if it has a number.
+    pub(super) citation: Option<String>,
     /// Whether the clause is written from right to left, or `None` if it inherits the document's direction, as a clause
     /// without letters does.
     is_right_to_left: Option<bool>,
@@ -27,7 +31,7 @@ pub(super) struct ClauseItem {
     pub(super) id: Option<String>,
     pub(super) role: Role,
     /// The clause text as HTML, possibly with changes marked.
-    pub(super) words: String,
+    words: String,
     /// Two versions of the clause side by side, as HTML. If set, this is shown instead of `words`, without the layout
     /// of sub-clauses and tables.
     sides: Option<String>,
@@ -36,9 +40,10 @@ pub(super) struct ClauseItem {
 }
 
 impl ClauseItem {
-    pub(super) fn new(clause: &Clause<'_>, role: Role, words: String) -> Self {
+    fn new(clause: &Clause<'_>, words: String) -> Self {
         Self {
             number: clause.own_number().unwrap_or_default().to_owned(),
+            citation: clause.is_numbered().then(|| clause.citation.clone()),
             is_right_to_left: text_diff::is_right_to_left(clause.text),
             class: match clause.indent() {
                 0..2 => Vec::new(),
@@ -46,7 +51,7 @@ impl ClauseItem {
                 _ => vec!["deeper"],
             },
             id: None,
-            role,
+            role: clause.role,
             words,
             sides: None,
             beside: String::new(),
@@ -58,30 +63,35 @@ impl ClauseItem {
         self
     }
 
-    /// Creates a placeholder for a run of collapsed, unchanged clauses.
-    pub(super) fn gap(clauses: usize) -> Self {
-        let words = match clauses {
-            1 => "1 unchanged clause".to_owned(),
-            clauses => format!("{clauses} unchanged clauses"),
-        };
+    /// Creates a placeholder for a run of unchanged clauses that are not shown.
+    pub(super) fn gap(clauses: usize, class: &'static str) -> Self {
+        match clauses {
+            1 => Self::remark("1 unchanged clause", class),
+            clauses => Self::remark(&format!("{clauses} unchanged clauses"), class),
+        }
+    }
+
+    /// Creates an item that is no part of the text.
+    fn remark(text: &str, class: &'static str) -> Self {
         Self {
             number: String::new(),
+            citation: None,
             is_right_to_left: None,
-            class: vec!["gap"],
+            class: vec![class],
             id: None,
             role: Role::Clause,
-            words,
+            words: escape(text),
             sides: None,
             beside: String::new(),
         }
     }
 
-    fn html(&self, typesetter: &mut Typesetter) -> String {
+    fn html(&self) -> String {
         let beside = &self.beside;
         let direction = self.is_right_to_left.map_or("", direction);
         let words = match &self.sides {
             Some(sides) => sides.clone(),
-            None => format!("<p>{}</p>", typesetter.set(&self.words, self.role)),
+            None => format!("<p>{}</p>", self.words),
         };
         let number = escape(&self.number);
         let class = match self.class.as_slice() {
@@ -95,9 +105,7 @@ impl ClauseItem {
 
 /// Renders plain text as an HTML list of numbered clauses.
 pub(super) fn sheet(text: &str) -> String {
-    let clauses = split(text);
-    let items = clauses.iter().zip(roles(&clauses));
-    list(text, items.map(|(clause, role)| ClauseItem::new(clause, role, escape(clause.text))))
+    list(text, split(text).iter().map(|clause| marked_item(clause, false)))
 }
 
 /// Renders clauses as a list with the overall writing direction of `text`. Clauses without letters inherit that
@@ -108,14 +116,13 @@ pub(super) fn list(text: &str, items: impl Iterator<Item = ClauseItem>) -> Strin
 
 /// Like [`list`], but `frame` selects whether the list itself or an enclosing element is styled as a sheet of paper.
 pub(super) fn list_with_frame(text: &str, items: impl Iterator<Item = ClauseItem>, frame: SheetFrame) -> String {
-    let mut typesetter = Typesetter::default();
     let is_right_to_left = text_diff::is_right_to_left(text) == Some(true);
     let render = |mut item: ClauseItem| {
         // Left to right is the direction of the page, so it only has to be stated within a right-to-left text.
         if !is_right_to_left && item.is_right_to_left == Some(false) {
             item.is_right_to_left = None;
         }
-        item.html(&mut typesetter)
+        item.html()
     };
     let items: String = items.map(render).collect();
     let language = attributes(text);
@@ -141,15 +148,23 @@ pub(crate) struct MarkedDocument {
 
 impl ClauseItem {
     /// Returns the clause as a list item with its changes marked inline.
-    pub(super) fn inline(pair: &ClausePair<'_, '_>, limit: TimeLimit) -> Option<Self> {
-        let [before, after] = pair.texts();
-        let words = if pair.is_same() { escape(&after) } else { inline(&before, &after, limit) };
-        Some(Self::new(pair.clause()?, pair.role, words))
+    pub(super) fn inline(pair: &ClausePair<'_>, limit: TimeLimit) -> Option<Self> {
+        let words = match (&pair.before, &pair.after) {
+            (Some(_), Some(after)) if pair.is_same() => typeset(after, None),
+            (Some(before), Some(after)) => {
+                let numbers = [("del", before), ("ins", after)].into_iter().filter(|_| pair.is_renumbered);
+                let numbers = numbers
+                    .filter_map(|(tag, clause)| Some(format!("<{tag}>{}.</{tag}> ", escape(clause.own_number()?))));
+                numbers.collect::<String>() + &typeset_change(before, after, limit)
+            }
+            (before, _) => typeset(pair.clause()?, Some(if before.is_some() { "del" } else { "ins" })),
+        };
+        Some(Self::new(pair.clause()?, words))
     }
 
     /// Returns a list item that shows both versions of the clause side by side if they differ. `left` and `right` label
     /// the versions.
-    pub(super) fn sides(pair: &ClausePair<'_, '_>, (left, right): (&str, &str), limit: TimeLimit) -> Option<Self> {
+    pub(super) fn sides(pair: &ClausePair<'_>, (left, right): (&str, &str), limit: TimeLimit) -> Option<Self> {
         if pair.is_same() {
             return Self::inline(pair, limit).map(Self::mark_unchanged);
         }
@@ -162,7 +177,8 @@ impl ClauseItem {
         let both = side(left, &one) + &side(right, &other);
         Some(Self {
             sides: Some(format!(r#"<div class="sides">{both}</div>"#)),
-            ..Self::new(pair.clause()?, Role::Clause, String::new())
+            role: Role::Clause,
+            ..Self::new(pair.clause()?, String::new())
         })
     }
 }
@@ -175,59 +191,56 @@ pub(crate) fn mark_new_clauses(data: &Value, is_new: impl Fn(&str) -> bool) -> M
         return MarkedDocument { html: Safe(json::sheet(data)), changes };
     };
     let clauses = split(text);
-    let items = clauses.iter().zip(roles(&clauses)).zip(&identities);
-    let items = items.map(|((clause, role), identity)| marked_item(clause, role, is_new(identity)));
+    let items = clauses.iter().zip(&identities).map(|(clause, identity)| marked_item(clause, is_new(identity)));
     MarkedDocument { html: Safe(list(text, items)), changes }
 }
 
 /// Returns a list item for a clause, marked in full as an insertion if `is_new` is set.
-pub(super) fn marked_item(clause: &Clause<'_>, role: Role, is_new: bool) -> ClauseItem {
-    let words = if is_new { mark("ins", clause.text) } else { escape(clause.text) };
-    ClauseItem::new(clause, role, words)
+pub(super) fn marked_item(clause: &Clause<'_>, is_new: bool) -> ClauseItem {
+    ClauseItem::new(clause, typeset(clause, is_new.then_some("ins")))
 }
 
 /// Renders a clause-by-clause diff of two plain-text documents.
 pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Difference {
-    let all = if after.is_empty() { before } else { after };
-    let before = split(before);
-    let after = split(after);
-    let rows = pair_clauses(&before, &after, limit);
-    let is_changed: Vec<bool> = rows.iter().map(|row| !row.is_same()).collect();
-    let changes = is_changed.iter().filter(|is_changed| **is_changed).count();
-    let total = rows.len();
-    let is_shown = visible_clauses(&is_changed);
-    let is_partial = is_shown.contains(&false);
-    let items = rows.iter().zip(is_shown).filter(|(_, is_shown)| *is_shown).filter_map(|(row, _)| {
-        let item = ClauseItem::inline(row, limit)?;
-        Some(if row.is_same() { item.mark_unchanged() } else { item })
-    });
-    Difference { changed: Safe(list(all, items)), is_partial, changes, total }
+    let rows = pair_clauses(before, after, limit);
+    let changes = rows.iter().filter(|row| !row.is_same()).count();
+    let is_shown = visible_clauses(&rows);
+    let mut items = Vec::new();
+    let mut omitted = 0;
+    for (row, is_shown) in rows.iter().zip(&is_shown) {
+        if !is_shown {
+            omitted += 1;
+            continue;
+        }
+        items.extend((omitted > 0 && !items.is_empty()).then(|| ClauseItem::gap(omitted, "remark")));
+        omitted = 0;
+        let item = ClauseItem::inline(row, limit);
+        items.extend(if row.is_same() { item.map(ClauseItem::mark_unchanged) } else { item });
+    }
+    let changed = Safe(list(if after.is_empty() { before } else { after }, items.into_iter()));
+    Difference { changed, is_partial: is_shown.contains(&false), changes, total: rows.len() }
 }
 
-/// Renders the changed clauses of `text`, each below its place.
-pub(crate) fn excerpt_list(text: &str, excerpts: Vec<Excerpt>) -> String {
-    let item = |Excerpt { place, segments }| {
-        let place = if place.is_empty() { place } else { format!(r#"<p class="same">In {}</p>"#, escape(&place)) };
-        let words = Typesetter::default().set(&inline_segments(segments), Role::Clause);
-        format!(r#"<li data-n="" dir="auto">{place}<p>{words}</p></li>"#)
+/// Renders the changed clauses of `text`, each below its place and within its context.
+pub(crate) fn excerpt_list(text: &str, excerpts: Vec<Excerpt<'_>>) -> String {
+    let context = |context: &Context<'_>| match context {
+        Context::Clause(clause) => marked_item(clause, false).mark_unchanged(),
+        Context::Omitted(count) => ClauseItem::gap(*count, "remark"),
     };
-    format!(
-        r#"<ol class="sheet clauses"{}>{}</ol>"#,
-        attributes(text),
-        excerpts.into_iter().map(item).collect::<String>()
-    )
+    let mut items = Vec::new();
+    for Excerpt { above, place, change, below, limit } in excerpts {
+        items.extend(above.iter().map(context));
+        items.extend((!place.is_empty()).then(|| ClauseItem::remark(&format!("In {place}"), "remark")));
+        items.extend(ClauseItem::inline(&change, limit));
+        items.extend(below.iter().map(context));
+    }
+    list(text, items.into_iter())
 }
 
-/// Returns, for each clause, whether it is initially visible. Changed clauses and their neighbours are visible. If only
-/// a few clauses are unchanged, all are visible.
-pub(super) fn visible_clauses(is_changed: &[bool]) -> Vec<bool> {
-    let changes = is_changed.iter().filter(|is_changed| **is_changed).count();
-    let shows_all = is_changed.len() - changes <= MAX_INLINE_UNCHANGED;
-    let is_near = |at: usize| {
-        let around = is_changed.get(at.saturating_sub(1)..(at + 2).min(is_changed.len()));
-        shows_all || around.unwrap_or_default().contains(&true)
-    };
-    (0..is_changed.len()).map(is_near).collect()
+/// Returns, for each row, whether it is initially visible. If only a few clauses are unchanged, all are visible.
+pub(super) fn visible_clauses(rows: &[ClausePair<'_>]) -> Vec<bool> {
+    let shows_all = rows.iter().filter(|row| row.is_same()).count() <= MAX_INLINE_UNCHANGED;
+    if shows_all { vec![true; rows.len()] } else { relevant_clauses(rows) }
 }
 
 #[cfg(test)]
@@ -279,6 +292,19 @@ mod tests {
         );
         assert!(changed.contains(r#"<li data-n="3" class="same">"#) && !changed.contains("Clause 2"), "{changed}");
         assert!(found.is_partial);
+    }
+
+    #[test]
+    fn every_view_of_a_moved_clause_shows_the_clauses_that_it_passes() {
+        let items: String = (1..=9).map(|item| format!("- use {item}\n\n")).collect();
+        let before = format!("Ada may:\n\n- count\n\nAda must not:\n\n{items}- keep");
+        let after = format!("Ada may:\n\n- count\n\n{items}Ada must not:\n\n- keep");
+        let amendment = excerpt_list(&after, text_diff::excerpts(&before, &after, TimeLimit::start()).0);
+        for html in [amendment, difference(&before, &after).changed.0] {
+            assert!(html.contains("use 5") && html.contains("<ins>Ada must not:</ins>"), "{html}");
+        }
+        let beside = super::super::full_page::sides(("", &before), ("", &after), TimeLimit::start());
+        assert!(!beside.contains("far"), "{beside}");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use askama::filters::Safe;
 use serde_json::Value;
-use text_diff::{Role, clauses as split, first_line, heading_mark, pair_clauses, roles};
+use text_diff::{ClausePair, Role, clauses as split, pair_clauses};
 
 use super::{
     SheetFrame, TimeLimit,
@@ -59,16 +59,11 @@ impl DocumentView {
         let Value::String(text) = data else {
             return Self { html: render_json_document(data, since, signatures, limit), headings: None };
         };
-        let clauses = split(text);
         let (shown, words): (Vec<ShownClause>, _) = match since {
             ComparisonBaseline::Version(before, words) => {
                 let (before, _) = text_diff::editable(before);
-                let before = split(&before);
-                let rows = pair_clauses(&before, &clauses, limit);
-                let shown = rows.iter().filter_map(|row| {
-                    Some(ShownClause { is_changed: !row.is_same(), at: row.at, item: ClauseItem::inline(row, limit)? })
-                });
-                (shown.collect(), words.as_str())
+                let rows = pair_clauses(&before, text, limit);
+                (compared_clauses(&rows, |row| ClauseItem::inline(row, limit)), words.as_str())
             }
             _ => {
                 let is_new = |at: usize, identities: &[String]| match since {
@@ -78,10 +73,10 @@ impl DocumentView {
                     _ => false,
                 };
                 let identities = identities(data);
-                let items = clauses.iter().zip(roles(&clauses)).enumerate();
-                let shown = items.map(|(at, (clause, role))| {
+                // Without the previous text, it is unknown which clauses a change affects, so none is collapsed.
+                let shown = split(text).into_iter().enumerate().map(|(at, clause)| {
                     let is_changed = is_new(at, &identities);
-                    ShownClause { is_changed, at: Some(at), item: marked_item(clause, role, is_changed) }
+                    ShownClause { is_changed, is_relevant: true, at: Some(at), item: marked_item(&clause, is_changed) }
                 });
                 (shown.collect(), "")
             }
@@ -137,16 +132,8 @@ fn render_json_document(
 
 /// Renders two labelled documents side by side, using one column where they agree and two where they differ.
 pub(super) fn sides(left: (&str, &str), right: (&str, &str), limit: TimeLimit) -> String {
-    let one = split(left.1);
-    let other = split(right.1);
-    let shown = pair_clauses(&one, &other, limit).into_iter().filter_map(|row| {
-        Some(ShownClause {
-            is_changed: !row.is_same(),
-            at: row.at,
-            item: ClauseItem::sides(&row, (left.0, right.0), limit)?,
-        })
-    });
-    let shown: Vec<ShownClause> = shown.collect();
+    let rows = pair_clauses(left.1, right.1, limit);
+    let shown = compared_clauses(&rows, |row| ClauseItem::sides(row, (left.0, right.0), limit));
     let changes = shown.iter().filter(|shown| shown.is_changed).count();
     let differ = if changes == 1 { "differs" } else { "differ" };
     let note = match changes {
@@ -163,9 +150,21 @@ struct ShownClause {
     /// Index of the clause in the document, or `None` if the clause was removed.
     at: Option<usize>,
     is_changed: bool,
+    /// Whether the clause has changed, or must be read with a change.
+    is_relevant: bool,
 }
 
-/// A document in which only the changed clauses, their neighbours and their headings are initially expanded.
+fn compared_clauses(
+    rows: &[ClausePair<'_>],
+    render: impl Fn(&ClausePair<'_>) -> Option<ClauseItem>,
+) -> Vec<ShownClause> {
+    let shown = rows.iter().zip(visible_clauses(rows)).filter_map(|(row, is_relevant)| {
+        Some(ShownClause { item: render(row)?, at: row.at, is_changed: !row.is_same(), is_relevant })
+    });
+    shown.collect()
+}
+
+/// A document in which only the changed clauses, their context and their headings are initially expanded.
 struct FoldedDocument {
     /// HTML shown above the document: a summary of the changes, a link to the first change, and the toggle for the
     /// collapsed clauses.
@@ -185,7 +184,7 @@ impl FoldedDocument {
         let mut hidden = 0;
         for ((one, id), is_open) in shown.into_iter().zip(ids).zip(&is_open) {
             if *is_open && hidden > 0 {
-                items.push(ClauseItem::gap(hidden));
+                items.push(ClauseItem::gap(hidden, "gap"));
                 hidden = 0;
             }
             let mut item = one.item;
@@ -201,12 +200,12 @@ impl FoldedDocument {
                 let words = if is_last { "First change" } else { "Next change" };
                 item.beside = format!(r##"<a class="next" href="#{next}">{words}</a>"##);
             }
-            item.beside += &render_comments(one.at, &item.number, beside);
+            item.beside += &render_comments(one.at, item.citation.as_deref(), beside);
             item.id = Some(id);
             items.push(item);
         }
         if hidden > 0 {
-            items.push(ClauseItem::gap(hidden));
+            items.push(ClauseItem::gap(hidden, "gap"));
         }
         Self {
             note: render_change_summary(note, &changed, is_open.contains(&false)),
@@ -233,14 +232,13 @@ fn render_change_summary(note: &str, changed: &[String], is_folded: bool) -> Str
     format!(r#"<p class="changes">{}.{link}</p>{fold}"#, escape(note))
 }
 
-/// Returns, for each clause, whether it is initially expanded. This applies to changed clauses, their neighbours, the
+/// Returns, for each clause, whether it is initially expanded. This applies to changed clauses, their context, the
 /// headings above them, and clauses with comments. If nothing changed, all clauses are expanded.
 fn expanded_clauses(shown: &[ShownClause], beside: &ClauseAnnotations) -> Vec<bool> {
-    let is_changed: Vec<bool> = shown.iter().map(|clause| clause.is_changed).collect();
-    if !is_changed.contains(&true) {
+    if !shown.iter().any(|clause| clause.is_changed) {
         return vec![true; shown.len()];
     }
-    let mut is_open = visible_clauses(&is_changed);
+    let mut is_open: Vec<bool> = shown.iter().map(|clause| clause.is_relevant).collect();
     let mut heading = None;
     for (place, one) in shown.iter().enumerate() {
         if matches!(one.item.role, Role::Title | Role::Heading { .. }) {
@@ -276,10 +274,10 @@ pub(crate) fn clause_id(at: usize) -> String {
 }
 
 /// Renders the link for commenting on a clause, followed by the clause's existing comments.
-fn render_comments(at: Option<usize>, number: &str, beside: &ClauseAnnotations) -> String {
+fn render_comments(at: Option<usize>, citation: Option<&str>, beside: &ClauseAnnotations) -> String {
     let Some(at) = at else { return String::new() };
     let link = |address: &String| {
-        let number = if number.is_empty() { "this clause".to_owned() } else { format!("clause {}", escape(number)) };
+        let number = citation.map_or_else(|| "this clause".to_owned(), |name| format!("clause {}", escape(name)));
         let id = clause_id(at);
         format!(
             r##"<a class="say" href="{address}?on={at}#{id}"><span>Comment</span><span class="unseen"> on {number}</span></a>"##
@@ -293,15 +291,12 @@ fn render_comments(at: Option<usize>, number: &str, beside: &ClauseAnnotations) 
 /// page that shows the document, or empty for the current page.
 pub(crate) fn headings(text: &str, page: &str) -> Option<Safe<String>> {
     let clauses = split(text);
-    let roles = roles(&clauses);
-    let found = clauses.iter().zip(&roles).enumerate();
+    let found = clauses.iter().enumerate();
     let mut found: Vec<(usize, usize, String)> = found
-        .filter_map(|(at, (clause, role))| match role {
+        .filter_map(|(at, clause)| match clause.role {
             Role::Heading { level } => {
                 let number = clause.own_number().map(|number| format!("{number} ")).unwrap_or_default();
-                let line = first_line(clause.text);
-                let words = line.get(heading_mark(line).map_or(0, |(_, length)| length)..)?;
-                Some((at, *level, number + words.trim_matches('*')))
+                Some((at, level, number + &clause.opening()))
             }
             _ => None,
         })

@@ -2,7 +2,7 @@
 
 use askama::filters::Safe;
 use similar::ChangeTag;
-use text_diff::{DiffSegment, diff_segments};
+use text_diff::diff_segments;
 
 use super::TimeLimit;
 use crate::text::escape;
@@ -14,21 +14,28 @@ pub(crate) fn words(before: &str, after: &str, limit: TimeLimit) -> Safe<String>
 
 /// Renders deletions and insertions inline, in a single run of text.
 pub(super) fn inline(before: &str, after: &str, limit: TimeLimit) -> String {
-    let whole = || {
-        let one = |tag: &str, text: &str| {
-            if text.is_empty() { String::new() } else { mark(tag, text) }
-        };
-        format!("{} {}", one("del", before), one("ins", after)).trim().to_owned()
-    };
-    diff_segments(before, after, limit).map_or_else(whole, inline_segments)
+    inline_with(before, after, limit, escape)
 }
 
-pub(super) fn inline_segments(pieces: Vec<DiffSegment>) -> String {
+/// Like [`inline`], but `render` writes the HTML for the consecutive parts of `after`.
+pub(super) fn inline_with(
+    before: &str,
+    after: &str,
+    limit: TimeLimit,
+    mut render: impl FnMut(&str) -> String,
+) -> String {
+    let Some(pieces) = diff_segments(before, after, limit) else {
+        return format!("{} {}", mark("del", before), mark_html("ins", &render(after))).trim().to_owned();
+    };
     let mut html = String::new();
     for (tag, text) in pieces {
         match tag {
-            ChangeTag::Equal => html += &escape(&text),
-            ChangeTag::Insert => html += &mark("ins", &text),
+            ChangeTag::Equal => html += &render(&text),
+            // Indentation decides what a line belongs to, so a changed line break gets a sign.
+            ChangeTag::Insert if text.contains('\n') && text.trim().is_empty() => {
+                html += &format!("<ins>¶</ins>{}", render(&text));
+            }
+            ChangeTag::Insert => html += &mark_html("ins", &render(&text)),
             ChangeTag::Delete => {
                 html += &mark("del", &text);
                 // Separate the deleted word from the inserted word, which would otherwise run together.
@@ -53,16 +60,17 @@ pub(super) fn side_by_side(left: &str, right: &str, limit: TimeLimit) -> [String
     [side(ChangeTag::Insert), side(ChangeTag::Delete)]
 }
 
-/// Escapes `text` and wraps it in `tag`, leaving leading and trailing whitespace outside the element.
-pub(super) fn mark(tag: &str, text: &str) -> String {
-    let words = text.trim();
-    if words.is_empty() {
-        return escape(text);
+fn mark(tag: &str, text: &str) -> String {
+    mark_html(tag, &escape(text))
+}
+
+/// Wraps `html` in `tag`, leaving leading and trailing whitespace outside the element.
+pub(super) fn mark_html(tag: &str, html: &str) -> String {
+    let words = html.trim();
+    match html.split_once(words).filter(|_| !words.is_empty()) {
+        Some((before, after)) => format!("{before}<{tag}>{words}</{tag}>{after}"),
+        None => html.to_owned(),
     }
-    let start = text.len() - text.trim_start().len();
-    let before = text.get(..start).unwrap_or_default();
-    let after = text.get(start + words.len()..).unwrap_or_default();
-    format!("{}<{tag}>{}</{tag}>{}", escape(before), escape(words), escape(after))
 }
 
 #[cfg(test)]

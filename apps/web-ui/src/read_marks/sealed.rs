@@ -1,14 +1,15 @@
 //! Highlights changes in sealed text. The service keeps only its latest version, so the member agent stores digests of
-//! the clauses that each viewer has seen. Any new or changed clause is highlighted in full.
+//! the clauses that each viewer has seen. Any new, changed or moved clause is highlighted in full.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
 
 use super::shown;
 use crate::{
     context::PartContext,
-    document_view::{self, MarkedDocument},
+    document_view::{self, MarkedDocument, TimeLimit},
 };
 
 /// Length of a truncated clause digest, which is enough to distinguish the clauses of one contract.
@@ -52,12 +53,22 @@ impl SealedClauses {
         Some(self.compare_with(&known, text))
     }
 
-    fn compare_with(&self, known: &[String], text: &Value) -> SealedChanges {
+    fn compare_with(&self, earlier: &[String], text: &Value) -> SealedChanges {
         let now: BTreeSet<String> = self.digests.iter().cloned().collect();
-        let known: BTreeSet<String> = known.iter().cloned().collect();
+        let mut known: BTreeSet<String> = earlier.iter().cloned().collect();
+        let removed = known.difference(&now).count();
+        // A clause in another place can have another meaning, so it counts as new.
+        let deadline = Some(TimeLimit::start().0);
+        for run in capture_diff_slices_deadline(Algorithm::Patience, earlier, self.digests.as_slice(), deadline) {
+            for change in run.iter_changes(earlier, self.digests.as_slice()) {
+                if change.tag() == ChangeTag::Insert {
+                    known.remove(change.value_ref());
+                }
+            }
+        }
         SealedChanges {
             text: document_view::mark_new_clauses(text, |clause| !known.contains(&digest(clause))),
-            removed: known.difference(&now).count(),
+            removed,
             known,
             has_clauses: text.is_string(),
         }
@@ -102,6 +113,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn moved_clause_of_a_sealed_text_is_highlighted() {
+        let known = SealedClauses::new("trial", &json!("May:\n\nMust not:\n\nSell.\n\nIdentify.\n\nKeep.")).digests;
+        let now = json!("May:\n\nSell.\n\nIdentify.\n\nMust not:\n\nKeep.");
+        let changed = SealedClauses::new("trial", &now).compare_with(&known, &now);
+        assert!(changed.is_changed() && changed.text.html.0.contains("<ins>Must not:</ins>"));
+    }
 
     #[test]
     fn sealed_text_changes_are_detected_from_digests() {

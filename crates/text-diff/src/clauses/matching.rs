@@ -278,7 +278,7 @@ fn unique_positions<'a>(clauses: &[&'a str]) -> HashMap<&'a str, Option<usize>> 
     places
 }
 
-fn sorted_words(text: &str) -> Vec<&str> {
+pub(crate) fn sorted_words(text: &str) -> Vec<&str> {
     let mut words: Vec<_> = text.split_whitespace().collect();
     words.sort_unstable();
     words
@@ -287,7 +287,7 @@ fn sorted_words(text: &str) -> Vec<&str> {
 /// Returns whether two clauses share at least half of their words, in which case one is treated as an edit of the
 /// other. Takes sorted word lists and ignores word order, because a longest common subsequence would take quadratic
 /// time.
-fn are_alike(one: &[&str], other: &[&str]) -> bool {
+pub(crate) fn are_alike(one: &[&str], other: &[&str]) -> bool {
     let is_enough = |common: usize| 4 * common >= one.len() + other.len();
     if !is_enough(one.len().min(other.len())) {
         return false;

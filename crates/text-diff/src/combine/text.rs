@@ -31,7 +31,7 @@ impl Merge<'_> {
         loop {
             let end = versions.rewritten_at(at).filter(|places| places.start == at).map(|places| places.end);
             let clauses = versions.base.get(at..end.unwrap_or(at + 1)).unwrap_or_default();
-            let own_number = clauses.iter().map(|clause| clause.number.as_str()).find(|own| !own.is_empty());
+            let own_number = clauses.iter().map(|clause| clause.citation.as_str()).find(|own| !own.is_empty());
             if let Some(end) = end {
                 number = own_number.unwrap_or(number);
                 merged += &self.merge_rewritten_range(number, &versions, at..end);
@@ -40,8 +40,6 @@ impl Merge<'_> {
             }
             merged += &self.merge_insertions(number, &versions, at);
             let Some(before) = clauses.first() else { break };
-            // An unnumbered paragraph belongs to the preceding clause, so its conflicts are reported under that
-            // clause's number.
             number = own_number.unwrap_or(number);
             let has_moved = versions.mine.moved(at).is_some() || versions.theirs.moved(at).is_some();
             if !has_moved {
@@ -155,7 +153,7 @@ impl Merge<'_> {
         let others = other.kept(source).or_else(|| other.moved(source));
         let others = others.map(|clause| clause.text.to_owned());
         let [mine, theirs] = if is_mine { [own, others] } else { [others, own] };
-        let text = self.merge_or_resolve(&before.number, [Some(before.text.to_owned()), mine, theirs]);
+        let text = self.merge_or_resolve(&before.citation, [Some(before.text.to_owned()), mine, theirs]);
         text.map(|text| [clause.mark, &text, gap].concat()).unwrap_or_default()
     }
 

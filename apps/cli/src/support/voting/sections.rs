@@ -170,8 +170,8 @@ mod tests {
             removed: phrase("people: 1; only approved"),
             added: phrase("people: 9; only approved"),
         };
-        let texts =
-            ["must not", "may"].map(|verb| json!(format!("1. Data stay.\n\n2. The host {verb} sell the results.\n")));
+        let texts = ["must not", "may"]
+            .map(|verb| json!(format!("1. Data stay.\n\n2. Ada pays.\n\n3. The host {verb} sell the results.\n")));
         let replacement = Replacement {
             replaced: "study".into(),
             changes: Some(vec![change]),
@@ -182,8 +182,11 @@ mod tests {
             has_limits: false,
         };
         let shown = format_sections(&Section::of_replacement(replacement), &people());
-        assert!(shown.starts_with("\nChanges to the text of study: 1 of 2 clauses."), "{shown}");
-        assert!(shown.contains("  | 2. The host [-must not-]{+may+} sell the results.\n"), "{shown}");
+        assert!(shown.starts_with("\nChanges to the text of study: 1 of 3 clauses."), "{shown}");
+        assert!(
+            shown.contains("  | 2. Ada pays.\n  | \n  | 3. The host [-must not-]{+may+} sell the results.\n"),
+            "{shown}"
+        );
         assert!(shown.contains("people: [-1;-]{+9;+} only approved") && !shown.contains("Data stay"), "{shown}");
     }
 
