@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use strict_input::visible::shorten;
+use text_diff::{Clause, is_rewording};
 use workflows::{CurrentText, Seal, TextKind};
 
 use crate::{
@@ -43,12 +44,15 @@ pub(super) fn prefix_of(contract: &str) -> String {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StoredComment {
     pub(super) comment: String,
-    /// The clause number, or empty for a comment on the whole contract.
+    /// The clause's citation, or empty if it has no number or the comment is on the whole contract.
     #[serde(default)]
     pub(super) clause: String,
     /// The opening words of the clause.
     #[serde(default)]
     pub(super) words: String,
+    /// The opening words of the following clause, which tell an edited clause from one that took its place.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
     /// The draft version that the author was viewing.
     #[serde(default)]
     version: String,
@@ -83,26 +87,70 @@ pub(super) struct ListedComment {
     change: Option<Change>,
 }
 
+/// What identifies a clause in another version of the text.
+pub(super) struct ClauseAnchor {
+    /// The clause's citation, or empty if it has no number.
+    pub(super) citation: String,
+    words: String,
+    /// The opening words with their Markdown signs, as cgs 0.4 stores them.
+    source: String,
+}
+
+impl ClauseAnchor {
+    /// Returns an anchor for each clause of a plain text. Other formats have none.
+    pub(super) fn list(data: &Value) -> Vec<Self> {
+        let anchor = |clause: &Clause<'_>| {
+            let source = quote(clause.text);
+            Self {
+                citation: if clause.is_numbered() { clause.citation.clone() } else { String::new() },
+                words: Some(quote(&clause.opening())).filter(|words| !words.is_empty()).unwrap_or(source.clone()),
+                source,
+            }
+        };
+        data.as_str().map(text_diff::clauses).unwrap_or_default().iter().map(anchor).collect()
+    }
+}
+
 impl StoredComment {
+    /// Returns an empty comment on the clause at index `at`, or on the whole contract if there is no such clause.
+    fn on_clause(clauses: &[ClauseAnchor], at: Option<usize>) -> Self {
+        let Some((at, clause)) = at.and_then(|at| Some((at, clauses.get(at)?))) else {
+            return Self::default();
+        };
+        let next = Some(words_after(clauses, at).to_owned());
+        Self { clause: clause.citation.clone(), words: clause.words.clone(), next, at: Some(at), ..Self::default() }
+    }
+
     /// Returns the index of the commented clause in the current text, and whether its opening words are unchanged.
     /// Returns `None` for a comment on the whole contract or on a removed clause.
-    pub(super) fn locate_clause(&self, clauses: &[text_diff::Clause<'_>]) -> Option<(usize, bool)> {
+    pub(super) fn locate_clause(&self, clauses: &[ClauseAnchor]) -> Option<(usize, bool)> {
         if self.words.is_empty() {
             return None;
         }
         // Several clauses may start with the same words, so choose the nearest to the original position.
         let distance = |at: usize| (at.abs_diff(self.at.unwrap_or_default()), at);
-        let nearest = |fits: &dyn Fn(&text_diff::Clause<'_>) -> bool| {
-            let places = clauses.iter().enumerate().filter(|(_, clause)| fits(clause));
+        let nearest = |fits: &dyn Fn(usize, &ClauseAnchor) -> bool| {
+            let places = clauses.iter().enumerate().filter(|(at, clause)| fits(*at, clause));
             places.map(|(at, _)| at).min_by_key(|at| distance(*at))
         };
-        let is_same = |clause: &text_diff::Clause<'_>| quote(clause.text) == self.words;
-        let has_number = |clause: &text_diff::Clause<'_>| !self.clause.is_empty() && clause.number == self.clause;
-        nearest(&|clause| is_same(clause) && has_number(clause))
-            .or_else(|| nearest(&is_same))
+        let is_same = |clause: &ClauseAnchor| clause.words == self.words || clause.source == self.words;
+        let has_number = |clause: &ClauseAnchor| !self.clause.is_empty() && clause.citation == self.clause;
+        // A number or a position alone proves nothing, because it passes to the successor of a removed clause.
+        let is_edited = |at: usize, clause: &ClauseAnchor| {
+            let (is_in_place, next) = (self.at == Some(at), self.next.as_deref());
+            next != Some(clause.words.as_str())
+                && ((is_in_place && next == Some(words_after(clauses, at)))
+                    || ((is_in_place || has_number(clause)) && is_rewording(&self.words, &clause.words)))
+        };
+        nearest(&|_, clause| is_same(clause) && has_number(clause))
+            .or_else(|| nearest(&|_, clause| is_same(clause)))
             .map(|at| (at, true))
-            .or_else(|| nearest(&has_number).map(|at| (at, false)))
+            .or_else(|| nearest(&is_edited).map(|at| (at, false)))
     }
+}
+
+fn words_after(clauses: &[ClauseAnchor], at: usize) -> &str {
+    clauses.get(at + 1).map_or("", |next| &next.words)
 }
 
 /// Lists a contract's comments, oldest first.
@@ -235,7 +283,7 @@ pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new):
     let content = json!([visit.session.member_id(), stored, new.after]).to_string();
     let digest = crypto::sha256_hex(&content);
     let document = prefix_of(&id) + digest.get(..12).unwrap_or_default();
-    let clauses = now.data.as_str().map(text_diff::clauses).unwrap_or_default();
+    let clauses = ClauseAnchor::list(&now.data);
     let place = stored.locate_clause(&clauses).map_or_else(|| "comments".to_owned(), |(at, _)| clause_id(at));
     let contract = id.clone();
     let written = visit
@@ -266,16 +314,8 @@ async fn comment_for_clause(
             Err(other) => return Err(other),
         }
     };
-    let clauses = data.as_str().map(text_diff::clauses).unwrap_or_default();
-    let at = new.clause.parse::<usize>().ok().filter(|at| *at < clauses.len());
-    let clause = at.and_then(|at| clauses.get(at));
-    Ok(StoredComment {
-        clause: clause.map(|clause| clause.number.clone()).unwrap_or_default(),
-        words: clause.map(|clause| quote(clause.text)).unwrap_or_default(),
-        version: new.version.clone(),
-        at,
-        ..StoredComment::default()
-    })
+    let comment = StoredComment::on_clause(&ClauseAnchor::list(&data), new.clause.parse().ok());
+    Ok(StoredComment { version: new.version.clone(), ..comment })
 }
 
 /// Returns an empty reply anchored to the same clause as its parent comment, or `None` if the parent does not exist.
@@ -331,7 +371,7 @@ mod tests {
 
     #[test]
     fn comment_is_located_at_its_clause() {
-        let place = |stored: &StoredComment, text: &str| stored.locate_clause(&text_diff::clauses(text));
+        let place = |stored: &StoredComment, text: &str| stored.locate_clause(&ClauseAnchor::list(&text.into()));
         let stored = |clause: &str, words: &str, at: usize| StoredComment {
             clause: clause.into(),
             words: words.into(),
@@ -344,9 +384,23 @@ mod tests {
         assert_eq!(place(&stored("", "(a) If a party", 4), text), Some((3, true)));
         // The clause was moved, changed or removed.
         assert_eq!(place(&stored("7", "Law", 9), text), Some((4, true)));
-        assert_eq!(place(&stored("2", "Fields", 2), text), Some((2, false)));
+        let on_fields = StoredComment::on_clause(&ClauseAnchor::list(&text.replace("Data", "Fields").into()), Some(2));
+        assert_eq!(place(&on_fields, text), Some((2, false)));
+        assert_eq!(place(&stored("2", "Data stay", 7), text), Some((2, false)));
         assert_eq!(place(&stored("", "Fields", 2), text), None);
         assert_eq!(place(&StoredComment::default(), text), None);
+    }
+
+    #[test]
+    fn comment_on_a_removed_item_moves_to_no_other_item() {
+        let text =
+            "## 2. Duties\n\n2. Claims come.\n3. Rows stay.\n   2. **Logs** are excluded.\n   3. Keys are excluded.";
+        let comment = StoredComment::on_clause(&ClauseAnchor::list(&text.into()), Some(3));
+        assert_eq!((comment.clause.as_str(), comment.words.as_str()), ("3.2 under “2. Duties”", "Logs are excluded."));
+        let place = |from: &str, to: &str| comment.locate_clause(&ClauseAnchor::list(&text.replace(from, to).into()));
+        assert_eq!(place("   2. **Logs** are excluded.\n", ""), None);
+        assert_eq!(place("**Logs** are excluded.\n   3. ", ""), None);
+        assert_eq!(place("**Logs** are excluded.", "Nothing leaves."), Some((3, false)));
     }
 
     #[test]

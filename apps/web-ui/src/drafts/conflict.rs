@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use askama::{Template, filters::Safe};
 use axum::response::Response;
 use http::StatusCode;
+use itertools::Itertools;
 use serde_json::Value;
 use text_diff::{Conflict, Decision, combine};
 use workflows::{Seal, TextKind};
@@ -199,7 +200,7 @@ fn headline(conflicts: &[Conflict]) -> String {
         let clause = conflict.clause.clone().filter(|clause| !clause.is_empty() && conflict.path.is_empty())?;
         conflict.before.is_some().then_some(clause)
     };
-    let clauses: Option<Vec<String>> = conflicts.iter().map(changed).collect();
+    let clauses: Option<Vec<String>> = conflicts.iter().map(changed).unique().collect();
     match (clauses.as_deref(), conflicts) {
         (Some([clause]), _) => format!("You both changed clause {clause}."),
         (Some(clauses), _) if clauses.len() > MAX_LISTED_NAMES => {
@@ -234,6 +235,13 @@ mod tests {
         assert_eq!(headline_of(&json!("a\n\nb"), &more("c"), &more("d")), "You both added text in the same place.");
         let of = |days: u32| json!({ "days": days });
         assert_eq!(headline_of(&of(1), &of(2), &of(3)), "You both changed the same passage.");
+    }
+
+    #[test]
+    fn conflict_in_a_table_is_named_by_its_section() {
+        let text =
+            |fee: u32| json!(format!("## 2. Duties\n\n2. Rows stay.\n\n## 3. Fees\n\n| Fee |\n|-|\n| {fee} |\n"));
+        assert_eq!(headline_of(&text(1), &text(2), &text(3)), "You both changed clause “3. Fees”.");
     }
 
     #[test]

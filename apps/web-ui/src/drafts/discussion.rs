@@ -8,7 +8,7 @@ use client::ContractState;
 use serde_json::Value;
 use workflows::{CurrentText, Seal};
 
-use super::comments::{CommentView, MAX_SHOWN, list_comments, read};
+use super::comments::{ClauseAnchor, CommentView, MAX_SHOWN, list_comments, read};
 use crate::{
     FormPermission,
     context::PageContext,
@@ -120,8 +120,7 @@ impl Discussions {
         }
         let earlier = all.len().saturating_sub(MAX_SHOWN);
         let comments = read(now, all.split_off(earlier), visit).await?;
-        let clauses = now.data.as_str().map(text_diff::clauses).unwrap_or_default();
-        let discussions = group_into_threads(comments, &clauses);
+        let discussions = group_into_threads(comments, &ClauseAnchor::list(&now.data));
         let form_token = visit.site.form_token();
         let html = |discussion: &Discussion, is_at_clause: bool| {
             let one = DiscussionView { now, discussion, is_at_clause, may_write, form_token };
@@ -161,9 +160,9 @@ impl Discussions {
 }
 
 /// Groups replies under their parent comments. A reply whose parent was removed starts its own thread.
-fn group_into_threads(comments: Vec<CommentView>, clauses: &[text_diff::Clause<'_>]) -> Vec<Discussion> {
+fn group_into_threads(comments: Vec<CommentView>, clauses: &[ClauseAnchor]) -> Vec<Discussion> {
     let mut discussions: Vec<Discussion> = Vec::new();
-    for comment in comments {
+    for mut comment in comments {
         let answered = comment.stored.to.as_ref().and_then(|to| {
             let has_it = |discussion: &&mut Discussion| discussion.comments.iter().any(|parent| parent.id == *to);
             discussions.iter_mut().find(has_it)
@@ -174,11 +173,15 @@ fn group_into_threads(comments: Vec<CommentView>, clauses: &[text_diff::Clause<'
                 discussion.is_settled = comment.stored.settled.unwrap_or_default();
                 discussion.comments.push(comment);
             }
-            None => discussions.push(Discussion {
-                place: comment.stored.locate_clause(clauses),
-                is_settled: comment.stored.settled.unwrap_or_default(),
-                comments: vec![comment],
-            }),
+            None => {
+                let place = comment.stored.locate_clause(clauses);
+                // The clause may have been renumbered since.
+                if let Some(clause) = place.and_then(|(at, _)| clauses.get(at)) {
+                    comment.stored.clause.clone_from(&clause.citation);
+                }
+                let is_settled = comment.stored.settled.unwrap_or_default();
+                discussions.push(Discussion { place, is_settled, comments: vec![comment] });
+            }
         }
     }
     discussions
@@ -190,7 +193,9 @@ fn clause_choices(data: &Value) -> Vec<ClauseChoice> {
     let clauses = data.as_str().map(text_diff::clauses).unwrap_or_default();
     let clause = |(at, clause): (usize, &text_diff::Clause<'_>)| ClauseChoice {
         at,
-        label: format!("{} {}", clause.number, first_words(clause.text)).trim().to_owned(),
+        label: format!("{} {}", clause.own_number().unwrap_or_default(), first_words(&clause.opening()))
+            .trim()
+            .to_owned(),
     };
     clauses.iter().enumerate().map(clause).collect()
 }
@@ -228,6 +233,7 @@ mod tests {
             labels,
             ["1 Purpose".to_owned(), format!("2 {}", "x".repeat(80)), "3 The data stay here. …".to_owned()]
         );
+        assert_eq!(clause_choices(&json!("# Deal\n\n## 2. **Duties**"))[1].label, "2. Duties");
         assert!(clause_choices(&json!({"a": 1})).is_empty());
     }
 

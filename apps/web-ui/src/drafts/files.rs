@@ -1,8 +1,6 @@
 //! Downloads and uploads drafts as files. A downloaded text has its version in its name, so that edits made by others in
 //! the meantime can be merged. A contract can also be any other file, of which only the name and the digest are kept.
 
-use std::collections::BTreeSet;
-
 use client::{ContractState, Service, TxId, sealed_commitment};
 use crypto::ExposedKey;
 use futures_util::future::join_all;
@@ -42,7 +40,9 @@ pub(super) async fn download(kind: TextKind, visit: PageContext, id: String) -> 
         let why = "Only the parties can read it, and you are not a party.";
         return Err(Refusal::new(StatusCode::FORBIDDEN, "The text is sealed.", why));
     }
-    let (text, _) = text_diff::editable(&now.data);
+    // An accepted text is downloaded as it was signed, so that its digest is the one in the audit report.
+    let is_signed = now.state == ContractState::Accepted && now.seal == Seal::None;
+    let text = if is_signed { now.recorded_text() } else { text_diff::editable(&now.data).0 };
     let disposition = format!("attachment; filename=\"{}-{}.txt\"", file_stem(&id), now.version);
     Ok(page::download("text/plain; charset=utf-8", disposition, text.into_bytes()))
 }
@@ -108,9 +108,9 @@ async fn find_nearest_version(now: &CurrentText, service: &Service, text: &str) 
 /// Returns the version most similar to `text`. `versions` must be newest first. Ties go to the oldest version, so that
 /// a clause changed in both the file and a later version becomes a conflict instead of being silently overwritten.
 fn most_similar_version<'a>(text: &str, versions: &'a [(String, Value)]) -> Option<&'a str> {
-    let of_file: BTreeSet<String> = lines::normalized_lines(text).into_iter().collect();
+    let of_file = lines::normalized_lines(text);
     let difference = |data: &Value| {
-        let of_version = lines::normalized_lines(&text_diff::editable(data).0).into_iter().collect();
+        let of_version = lines::normalized_lines(&text_diff::editable(data).0);
         of_file.symmetric_difference(&of_version).count()
     };
     let (_, oldest) = versions.iter().rev().min_by_key(|(_, data)| difference(data))?;
@@ -126,7 +126,7 @@ pub(super) async fn upload(kind: TextKind, visit: PageContext, id: String, form:
         return Err(Refusal::conflict("This text cannot be edited.", locked_reason(&now).unwrap_or_default()));
     }
     let present = EditedText::from_current(&now);
-    let (mut text, name) = match Upload::read(&form, kind) {
+    let (text, name) = match Upload::read(&form, kind) {
         Ok((Upload::Text(text), name)) => (text, name),
         Ok((Upload::File(file), _)) => {
             let remarks = vec![sentence(&file.advice())];
@@ -162,12 +162,12 @@ pub(super) async fn upload(kind: TextKind, visit: PageContext, id: String, form:
     let version = version.map_or(now.version.clone(), |version| version.to_string());
     let mut effect = None;
     if now.data.is_string() {
-        let base =
-            if version == now.version { now.data.clone() } else { merge_base(visit.service(), &now, &version).await? };
-        text = lines::restore_spacing(&text_diff::editable(&base).0, &text);
         // For the preview, first merge in any edits that others have saved since the file's version.
         let mine = Value::from(text.as_str());
-        let after = if version == now.version { mine } else { merge(&base, &mine, &now.data).0 };
+        let after = match version == now.version {
+            true => mine,
+            false => merge(&merge_base(visit.service(), &now, &version).await?, &mine, &now.data).0,
+        };
         effect = Some(UploadPreview::new(&now.data, &after));
     }
     let changed = EditedText {
