@@ -22,9 +22,11 @@ use crate::{
         matching::DelegateName, release,
     },
     authorisation::{authorise, require_active_member},
+    drafts,
     key_age::KeyInUse,
     proposals::proposals_for,
     records::{self, JsonFields, invalid},
+    terms,
     trusted_host::require_hardware,
 };
 
@@ -182,6 +184,20 @@ pub fn endorse(
 pub(crate) fn trusted_keys(tx: &mut Tx, contract: &str, now: u64) -> Result<Vec<KeyInUse>> {
     let authority = Authority::read(tx, contract)?;
     Ok(authority.map_or_else(Vec::new, |authority| authority.trusted_keys(to_seconds(now))))
+}
+
+/// Returns the contracts, apart from replaced ones, for which the members have voted a key that nobody has generated.
+pub(crate) fn missing_keys(tx: &mut Tx) -> Result<Vec<String>> {
+    let mut missing = Vec::new();
+    for contract in drafts::ids(tx, SETTINGS.name) {
+        if let Some(request) = voted_request(tx, &contract)?
+            && terms::latest(tx, &contract)? == contract
+            && Authority::read(tx, &contract)?.is_none_or(|authority| authority.request != request)
+        {
+            missing.push(contract);
+        }
+    }
+    Ok(missing)
 }
 
 /// Returns the ID of the CA key request that the members voted for, or `None` if the CA is not enabled.

@@ -22,7 +22,7 @@ use crate::{
 };
 pub use owner_tokens::{access_grant, get_owner_identity};
 pub use rotation::generate_key;
-pub(crate) use rotation::{published_keys, replace_stale_key};
+pub(crate) use rotation::{is_key_missing, published_keys, replace_stale_key};
 pub(crate) use subjects::{FEDERATION, claim_subject};
 pub use token::issue_token;
 

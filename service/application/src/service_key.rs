@@ -136,6 +136,15 @@ impl ServiceKey {
         Err(ApiError::new(503, codes::KEY_BEING_REPLACED, message).with_header("retry-after", "1"))
     }
 
+    /// Returns the ID of the voted request, if the key is enabled and the stored key pair is not for that request.
+    pub(crate) fn unmet_request(&self, tx: &mut Tx) -> Result<Option<String>> {
+        if !self.is_enabled(tx) {
+            return Ok(None);
+        }
+        let request = self.setting(tx, b"generateSigningKeyRequestId").unwrap_or_default();
+        Ok(self.stored(tx)?.is_none_or(|pair| pair.request != request).then_some(request))
+    }
+
     /// Checks that the caller may trigger key generation, and returns the ID of the voted request.
     ///
     /// # Errors

@@ -54,6 +54,11 @@ pub(crate) fn replace_stale_key(tx: &mut Tx, context: &AttestedContext) -> Resul
     Ok(true)
 }
 
+/// Returns whether the members have voted for a key that nobody has generated.
+pub(crate) fn is_key_missing(tx: &mut Tx) -> Result<bool> {
+    Ok(KEY.unmet_request(tx)?.is_some())
+}
+
 pub(crate) fn keys_in_use(tx: &mut Tx) -> Result<Vec<KeyInUse>> {
     Ok(KEY.current(tx)?.iter().map(KeyPair::in_use).collect())
 }

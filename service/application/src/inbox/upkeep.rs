@@ -7,8 +7,9 @@ use protocol::{action_names, tables::ISSUER_FAILURES};
 use serde_json::{Value, json};
 
 use crate::{
-    proposals,
+    ca, oidc, proposals,
     records::CONSTITUTION,
+    signing,
     terms::{self, Terms},
     unconfirmed_members,
 };
@@ -22,6 +23,7 @@ pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Valu
     let mut items: Vec<Value> = confirmation_item(tx, me).into_iter().collect();
     items.extend(terms::last_signed_date(tx, me)?.and_then(|date| future_date_item(date, me, clock)));
     items.extend(failing_issuers(tx)?);
+    items.extend(missing_keys(tx));
     items.extend(outdated_constitution_item(tx)?);
     Ok(items)
 }
@@ -51,6 +53,18 @@ fn failing_issuers(tx: &mut Tx) -> Result<Vec<Value>> {
     Ok(items)
 }
 
+/// Returns an inbox item for each key that the members have approved but nobody has generated. An invalid key record is
+/// reported when the key is used, and must not hide the rest of the inbox.
+fn missing_keys(tx: &mut Tx) -> Vec<Value> {
+    let shared = [("oidc", oidc::is_key_missing(tx)), ("signing", signing::is_key_missing(tx))];
+    let shared = shared.into_iter().filter(|(_, is_missing)| matches!(is_missing, Ok(true)));
+    let shared = shared.map(|(key, _)| json!({ "kind": "missingKey", "id": key }));
+    let contracts = ca::missing_keys(tx).unwrap_or_default().into_iter();
+    shared
+        .chain(contracts.map(|contract| json!({ "kind": "missingKey", "id": "ca", "contractId": contract })))
+        .collect()
+}
+
 /// Returns an inbox item if the service still uses the constitution shipped with an older version of cgs, which
 /// requires every member's vote to reopen the service after all nodes are lost. Custom constitutions are left to their
 /// authors.
@@ -71,7 +85,7 @@ mod tests {
     use super::*;
     use crate::{
         records::UNCONFIRMED_RECOVERY,
-        testing::{sign_at, world},
+        testing::{input, member, run_attested, sign_at, with_policy, world},
     };
 
     fn kinds(tx: &mut Tx, now: i64) -> Vec<String> {
@@ -113,6 +127,28 @@ mod tests {
         }
         assert_eq!(kinds(&mut tx, 9), ["rollback"]);
         assert_eq!(refusal(&mut tx, "removed"), None);
+    }
+
+    #[test]
+    fn approved_key_is_listed_until_it_is_generated() {
+        let mut tx = with_policy();
+        let missing = |tx: &mut Tx| missing_keys(tx).iter().map(|item| item["id"].clone()).collect::<Vec<_>>();
+        let (caller, input) = (member("active"), input("contractId", "c", "", b""));
+        assert!(missing(&mut tx).is_empty());
+        // The second token key only waits to take over.
+        tx.put("public:ccf.gov.oidc_issuer", "keyWaitingTime", "86400");
+        for request in ["1", "2"] {
+            for table in ["public:ccf.gov.oidc_issuer", "public:ccf.gov.signing"] {
+                tx.put(table, "enabled", "true");
+                tx.put(table, "generateSigningKeyRequestId", request);
+            }
+            tx.put("public:ccf.gov.ca", "c", json!({"enabled": "true", "requestId": request}).to_string());
+            assert_eq!(missing(&mut tx), ["oidc", "signing", "ca"]);
+            run_attested(&mut tx, |tx, context| oidc::generate_key(tx, &caller, &input, context)).unwrap();
+            run_attested(&mut tx, |tx, context| signing::generate_key(tx, &caller, &input, context)).unwrap();
+            run_attested(&mut tx, |tx, context| ca::generate_key(tx, &caller, &input, context)).unwrap();
+            assert!(missing(&mut tx).is_empty());
+        }
     }
 
     #[test]

@@ -96,6 +96,14 @@ pub(crate) fn replace_stale_key(tx: &mut Tx, context: &AttestedContext) -> Resul
     Ok(true)
 }
 
+/// Returns whether the members have voted for a key that nobody has generated.
+pub(crate) fn is_key_missing(tx: &mut Tx) -> Result<bool> {
+    let Some(request) = KEY.unmet_request(tx)? else {
+        return Ok(false);
+    };
+    Ok(stored_next_key(tx)?.is_none_or(|next| next.pair.request != request))
+}
+
 /// Returns the keys in the key set at `now`, in seconds since the Unix epoch.
 pub(crate) fn published_keys(tx: &mut Tx, now: u64) -> Result<Vec<KeyInUse>> {
     let mut keys: Vec<KeyInUse> = KEY.current(tx)?.iter().map(KeyPair::in_use).collect();
