@@ -19,6 +19,7 @@ mod records;
 mod section;
 mod signed_file;
 mod signing;
+mod succession;
 mod text;
 
 use client::{InboxItem, InboxKind, UserDocument};
@@ -32,7 +33,7 @@ pub use outlook::failure_reason;
 pub use proposal::{OwnFiles, ProposalDecision, describe_changes};
 pub use section::{ChangedRecord, Content, Section};
 pub use signed_file::{OwnCopy, SignedFile, UnusableFile, copy_obstacle};
-pub use signing::{DocumentBallot, ProposalBallot, SignError};
+pub use signing::{DocumentBallot, ProposalBallot, SignError, VoteOutcome};
 pub use text::ProposedText;
 
 /// Something that waits for a decision.

@@ -12,6 +12,8 @@
 //! | `owner_store` | The storage that a profile uploads encrypted files to |
 //! | `terms` | Contract terms in plain language |
 //! | `versions` | The contracts that have replaced a contract, and which of them its name stands for |
+//! | `annexes` | The annexes that a replacement keeps |
+//! | `service_keys` | Generates the keys that a vote has approved |
 //! | `purpose` | Whether a contract is for jobs or for queries |
 //! | `privacy` | Budget amounts in plain language, and what a privacy budget permits |
 //! | `actions`, `phrase` | Describes a proposal's actions as a [`Phrase`] |
@@ -50,6 +52,7 @@
 mod absent;
 mod actions;
 pub mod analyses;
+pub mod annexes;
 pub mod answers;
 mod batches;
 mod changes;
@@ -82,6 +85,7 @@ mod remarks;
 pub mod restart;
 pub mod results;
 pub mod risks;
+pub mod service_keys;
 pub mod tables;
 pub mod tasks;
 pub mod terms;

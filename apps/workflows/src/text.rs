@@ -266,11 +266,15 @@ impl CurrentText {
         self.whole.get("data").unwrap_or(&self.data)
     }
 
-    /// Returns the hex SHA-256 digest of the [recorded](Self::recorded) content, as shown in audit reports.
-    pub fn digest(&self) -> String {
+    /// Returns the [recorded](Self::recorded) content as the text whose digest audit reports show.
+    pub fn recorded_text(&self) -> String {
         let recorded = self.recorded();
-        let text = recorded.as_str().map_or_else(|| handler::to_js_text(recorded), str::to_owned);
-        crypto::sha256_hex(&text)
+        recorded.as_str().map_or_else(|| handler::to_js_text(recorded), str::to_owned)
+    }
+
+    /// Returns the hex SHA-256 digest of [`Self::recorded_text`].
+    pub fn digest(&self) -> String {
+        crypto::sha256_hex(self.recorded_text())
     }
 
     /// Returns the fields that a proposal of this contract or document would sign: its version, data, purpose,

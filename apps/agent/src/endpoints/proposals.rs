@@ -8,7 +8,7 @@ use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use strict_input::json::unquoted;
-use workflows::decisions::{OwnCopy, ProposedText, copy_obstacle};
+use workflows::decisions::{OwnCopy, ProposedText, VoteOutcome, copy_obstacle};
 
 use super::{
     events::{load, rewrite_next_link},
@@ -76,24 +76,33 @@ async fn vote_with_script(call: Call) -> EndpointResult {
     Ok(Reply::json(&cast(&call, call.param("id"), ballot).await?))
 }
 
-/// Submits a ballot. Unless it is a rejection, a contract in a file needs the digest of the voter's copy (D166).
+/// Submits a ballot. Unless it is a rejection, a contract in a file needs the digest of the voter's copy (D166). A
+/// deciding vote also generates the keys that the proposal approves.
 pub(super) async fn cast(call: &Call, proposal: &str, ballot: &Value) -> Result<Answer, Failure> {
+    let mut approved = None;
     if !matches!(Ballot::from_script(ballot.text("ballot").unwrap_or_default().to_owned()), Ballot::Reject) {
         let service = call.upstream.service().await?;
-        let texts = ProposedText::read_all(&service.proposal_actions(proposal).await?, &service).await?;
+        let actions = service.proposal_actions(proposal).await?;
+        let texts = ProposedText::read_all(&actions, &service).await?;
         let copy = call.field("copySha256").map(|digest| OwnCopy { sha256: unquoted(digest), text: None });
         if let Some(why) = copy_obstacle(&texts, copy.as_ref()) {
             let message =
                 format!("Nothing was signed, because {why}. The field copySha256 takes the digest of a file.");
             return Err(Failure::invalid("CopyMismatch", message));
         }
+        approved = Some((actions, service));
     }
-    call.upstream.ballot(proposal, ballot).await.map_err(|why| {
+    let answer = call.upstream.ballot(proposal, ballot).await.map_err(|why| {
         why.with_remedy(&format!(
             "To review the risks and vote, open the agent's page /ui/proposals/{proposal}.{}",
             hosted_app::withdrawal_advice(proposal).unwrap_or_default()
         ))
-    })
+    })?;
+    if let (Some((actions, service)), Ok(after)) = (approved, answer.json("the proposal")) {
+        // The response has CCF's fields only, so the inbox reports a key that could not be generated.
+        VoteOutcome::complete(after, &actions, &service).await;
+    }
+    Ok(answer)
 }
 
 /// Returns each member's vote on a proposal: `accepted`, `rejected`, or the script of a custom ballot.

@@ -9,7 +9,7 @@ use toolkit::{
 
 use crate::{
     context::{Context, Session},
-    support::{service_key::propose_and_generate, voting::ProposeOptions},
+    support::{service_key, voting::ProposeOptions},
 };
 
 /// Subcommands.
@@ -109,12 +109,7 @@ async fn propose(action: &str, change: &CaChange, session: &Session, context: &C
     let contract = &change.contract;
     session.require_accepted(contract).await?;
     let action = Action::new(action, json!({ "contractId": contract }));
-    let make = async || {
-        let request = session.generate_authority_key(contract).await?;
-        Ok::<_, CliError>(json!({ "requestId": request }))
-    };
-    let next = format!("cgs ca generate-key {contract}");
-    propose_and_generate(action, change.proposing, make, &next, session, context).await
+    service_key::propose(action, change.proposing, session, context).await
 }
 
 /// Returns a warning if the CA certificate is an older one without the keyUsage extension, which strict verifiers

@@ -1,14 +1,13 @@
-//! Keys that the service holds on behalf of clean rooms. Members vote to enable or rotate a key, and any member can
-//! then ask the service to generate it.
+//! Commands for the keys that the service holds on behalf of clean rooms.
 
-use client::Action;
-use protocol::JsonFields as _;
-use serde_json::{Value, json};
+use client::{Action, GeneratedKey, IssuerKey};
+use serde_json::json;
 use toolkit::{
-    error::{CliError, Result, bail},
+    error::{Result, bail},
     files::extend,
     time_format::format_minute,
 };
+use workflows::service_keys::{KeyGeneration, NewKey, ServiceKey};
 
 use crate::{
     context::{Context, Session},
@@ -46,15 +45,6 @@ impl ServiceKeyKind {
             Self::Signing => session.signing().await?.enabled,
         })
     }
-
-    /// Asks the service to generate the key. Returns `{reqId, kid}`, plus `signsFrom` if the key becomes active only
-    /// later.
-    async fn generate(self, session: &Session) -> Result<Value> {
-        Ok(match self {
-            Self::Issuer => json!(session.make_issuer_key().await?),
-            Self::Signing => json!(session.generate_signing_key().await?),
-        })
-    }
 }
 
 /// Proposes enabling a key, and generates the key if the proposal is accepted immediately.
@@ -66,7 +56,7 @@ pub(crate) async fn enable(kind: ServiceKeyKind, how: ProposeOptions, session: &
              rotate` to propose a new key"
         );
     }
-    propose(kind, kind.enable_action()?, how, session, context).await
+    propose(kind.enable_action()?, how, session, context).await
 }
 
 /// Proposes the named action, which rotates or replaces a key, and generates the new key if the proposal is accepted
@@ -81,36 +71,15 @@ pub(crate) async fn rotate(
     if !kind.is_enabled(session).await? {
         bail!("there is no key to rotate. Run `cgs {} enable` first", kind.noun());
     }
-    propose(kind, Action::new(action, json!({})), how, session, context).await
+    propose(Action::new(action, json!({})), how, session, context).await
 }
 
-async fn propose(
-    kind: ServiceKeyKind,
-    action: Action,
-    how: ProposeOptions,
-    session: &Session,
-    context: &Context,
-) -> Result {
-    let make = async || kind.generate(session).await;
-    let next = format!("cgs {} generate-key", kind.noun());
-    propose_and_generate(action, how, make, &next, session, context).await
-}
-
-/// Submits a proposal, and runs `make` to generate the key if the proposal is accepted immediately. Otherwise prints
-/// `next`, the command that generates the key later.
-pub(crate) async fn propose_and_generate(
-    action: Action,
-    how: ProposeOptions,
-    make: impl AsyncFnOnce() -> Result<Value>,
-    next: &str,
-    session: &Session,
-    context: &Context,
-) -> Result {
+/// Proposes an action that approves a key, and reports the key if the proposal is accepted immediately.
+pub(crate) async fn propose(action: Action, how: ProposeOptions, session: &Session, context: &Context) -> Result {
     let actions = [action];
     let made = session.propose(&actions).await?;
-    let outcome = how.vote_if_asked(session, made, &actions).await?;
-    let is_accepted = outcome.proposal.state == "Accepted";
-    let key = if is_accepted { Some(make().await?) } else { None };
+    let mut outcome = how.vote_if_asked(session, made, &actions).await?;
+    let key = outcome.keys.pop().map(|generation| generation.outcome).transpose()?;
     let mut value = outcome.value();
     if let Some(key) = &key {
         extend(&mut value, "", json!({ "key": key }));
@@ -119,59 +88,46 @@ pub(crate) async fn propose_and_generate(
         Some(key) => {
             format!("{}\nthe service generated key {}", outcome.text(context), context.complete(&describe(key)))
         }
-        None => format!(
-            "{}\n{}",
-            outcome.text(context),
-            context.complete(&format!("once the proposal is accepted, run: {next}"))
-        ),
+        None => outcome.text(context),
     })?;
     outcome.check()
 }
 
-/// Generates and reports any keys that an accepted proposal calls for. The command that casts the deciding vote does
-/// this, so that no member has to run a separate command afterwards.
-pub(crate) async fn generate_accepted_keys(actions: &[Action], session: &Session, context: &Context) {
-    for action in actions {
-        let contract = action.args.as_ref().and_then(|args| args.text("contractId")).unwrap_or_default();
-        let (made, next) = match action.name.as_str() {
-            "enable_oidc_issuer"
-            | "oidc_issuer_enable_rotate_signing_key"
-            | "oidc_issuer_replace_compromised_signing_key" => {
-                (ServiceKeyKind::Issuer.generate(session).await, "oidc generate-key".to_owned())
-            }
-            "enable_signing" | "signing_enable_rotate_signing_key" => {
-                (ServiceKeyKind::Signing.generate(session).await, "signing generate-key".to_owned())
-            }
-            "enable_ca" | "ca_enable_rotate_signing_key" | "ca_replace_compromised_signing_key" => {
-                let made = session.generate_authority_key(contract).await;
-                let key = made.map(|request| json!({ "requestId": request })).map_err(CliError::from);
-                (key, format!("ca generate-key {}", crypto::shell_word(contract)))
-            }
-            _ => continue,
+/// Reports the keys that a deciding vote has generated, and how to generate any that failed.
+pub(crate) fn report(keys: &[KeyGeneration], context: &Context) {
+    for KeyGeneration { key, outcome } in keys {
+        let next = match key {
+            ServiceKey::Token => "oidc generate-key".to_owned(),
+            ServiceKey::Signing => "signing generate-key".to_owned(),
+            ServiceKey::Authority(contract) => format!("ca generate-key {}", crypto::shell_word(contract)),
         };
-        context.remark(&match made {
-            Ok(key) => format!("the service generated key {}", describe(&key)),
+        context.remark(&match outcome {
+            Ok(key) => format!("the service generated key {}", describe(key)),
             Err(why) => format!("the service has not generated the key yet ({why})\nnext: cgs {next}"),
         });
     }
 }
 
 /// Formats a key's ID and, if the key is not active yet, the step to take before it starts signing.
-pub(crate) fn describe(key: &Value) -> String {
-    let name = key.get("kid").or_else(|| key.get("requestId")).and_then(Value::as_str).unwrap_or_default();
-    match key.get("signsFrom").and_then(Value::as_i64) {
-        None => name.to_owned(),
-        Some(from) => format!(
-            "{name}, which becomes active at {} UTC\nnext: cgs oidc export DIR, and publish the result before then \
+fn describe(key: &NewKey) -> String {
+    match key {
+        NewKey::Token(IssuerKey { kid, signs_from: Some(from), .. }) => format!(
+            "{kid}, which becomes active at {} UTC\nnext: cgs oidc export DIR, and publish the result before then \
              so that verifiers have the new key",
-            format_minute(from)
+            format_minute(*from)
         ),
+        NewKey::Token(IssuerKey { kid, .. }) | NewKey::Signing(GeneratedKey { kid, .. }) => kid.clone(),
+        NewKey::Authority { request_id } => request_id.clone(),
     }
 }
 
 /// Generates a key after its proposal was accepted.
 pub(crate) async fn generate(kind: ServiceKeyKind, session: &Session, context: &Context) -> Result {
-    let key = kind.generate(session).await?;
+    let key = match kind {
+        ServiceKeyKind::Issuer => ServiceKey::Token,
+        ServiceKeyKind::Signing => ServiceKey::Signing,
+    };
+    let key = key.generate(session).await?;
     context.show(&key, || context.complete(&format!("the service has key {}", describe(&key))))
 }
 
@@ -181,9 +137,11 @@ mod tests {
 
     #[test]
     fn delayed_key_advises_publishing_first() {
-        assert_eq!(describe(&json!({"reqId": "1", "kid": "k-1"})), "k-1");
-        assert_eq!(describe(&json!({"requestId": "2"})), "2");
-        let waits = describe(&json!({"reqId": "2", "kid": "k-2", "signsFrom": 1_700_000_000}));
+        let token = |key| describe(&NewKey::Token(serde_json::from_value(key).unwrap()));
+        assert_eq!(token(json!({"reqId": "1", "kid": "k-1"})), "k-1");
+        let authority = NewKey::Authority { request_id: "2".into() };
+        assert_eq!((describe(&authority).as_str(), json!(authority)), ("2", json!({"requestId": "2"})));
+        let waits = token(json!({"reqId": "2", "kid": "k-2", "signsFrom": 1_700_000_000}));
         assert!(
             waits.starts_with("k-2, which becomes active at 2023-11-14 22:13 UTC") && waits.contains("cgs oidc export"),
             "{waits}"

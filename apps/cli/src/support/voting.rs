@@ -97,11 +97,9 @@ impl LoadedProposal {
         let actions = &details.actions;
         let after =
             ballot.sign(session).await.map_err(CliError::for_object("proposal show", short(&details.proposal.id)))?;
-        let outcome = ProposalOutcome::from_actions(actions, after, session).await?;
+        let outcome = ProposalOutcome::from_vote(actions, after, session).await?;
         outcome.show(json!({ "actions": actions }), context)?;
-        if outcome.proposal.state == "Accepted" {
-            service_key::generate_accepted_keys(actions, session, context).await;
-        }
+        service_key::report(&outcome.keys, context);
         node_changes::wait_if_accepted(&outcome.proposal, actions, session, context.reporter()).await?;
         outcome.check()
     }

@@ -13,7 +13,9 @@ const INVITED_DAYS: u8 = 7;
 
 /// Returns the reason that the service has recorded for a failed proposal or ballot.
 pub fn failure_reason(failure: &Value) -> String {
-    failure.text("reason").map_or_else(|| failure.to_string(), client::plain_reason)
+    let reason = failure.text("reason").map_or_else(|| failure.to_string(), client::plain_reason);
+    // The rest of such a message already says which contract cannot be replaced.
+    reason.strip_prefix("terms.replaces: ").unwrap_or(&reason).to_owned()
 }
 
 impl ProposalDetails {
@@ -168,6 +170,10 @@ mod tests {
             (
                 json!({"failure": {"reason": "Error: no such member"}, "wouldBe": "Failed"}),
                 "fail and make no changes: no such member",
+            ),
+            (
+                json!({"failure": {"reason": "Error: terms.replaces: contract 'a' was replaced by 'b'"}}),
+                "make no changes: contract 'a' was replaced",
             ),
             (
                 json!({"voteFailures": {"ada": {"reason": "Error: no such name"}}}),

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{
     Content, OwnCopy, ProposalDetails, ProposedText, Section, SignedFile, Viewer, departures, policies, records,
-    signed_file, signing, text::draft_in,
+    signed_file, signing, succession, text::draft_in,
 };
 use crate::{
     Phrase,
@@ -93,7 +93,7 @@ impl ProposalDecision {
             Ok((checks.unwrap_or_else(failed), sealed_contract?))
         };
         let (mut sections, description, mut policies, (checks, sealed_contract)) = tokio::try_join!(
-            Box::pin(text_sections(&texts, details.proposal.is_open(), own, viewer)),
+            Box::pin(text_sections(&texts, &details, own, viewer)),
             Box::pin(describe(&details, viewer)),
             Box::pin(policies::sections(&details, service)),
             Box::pin(checking)
@@ -146,8 +146,8 @@ impl ProposalDecision {
     }
 }
 
-/// Returns what a proposer cannot read from its own actions: what a replacement changes, and a newcomer's code. Makes no
-/// request for other actions.
+/// Returns what a proposer cannot read from its own actions: what a replacement changes and drops, and a newcomer's
+/// code. Makes no request for other actions.
 pub async fn describe_changes(actions: &[Action], service: &Service) -> client::Result<Vec<Section>> {
     let mut texts = ProposedText::read_all(actions, service).await?;
     texts.retain(|text| text.terms.get("replaces").is_some());
@@ -158,7 +158,9 @@ pub async fn describe_changes(actions: &[Action], service: &Service) -> client::
     let names = client::Names::new(&members);
     let mut sections = Vec::new();
     for text in texts {
-        sections.extend(text.replacement(service, &names).await?.into_iter().flat_map(Section::of_replacement));
+        let succession = Box::pin(succession::sections(&text, actions, service, &names));
+        let (replacement, succession) = tokio::try_join!(text.replacement(service, &names), succession)?;
+        sections.extend(replacement.into_iter().flat_map(Section::of_replacement).chain(succession));
     }
     let newcomers = ProposalDescription::of_newcomers(actions, &members).into_iter();
     sections.extend(newcomers.map(|newcomer| Section::new("Proposed member", Content::Description(newcomer))));
@@ -238,19 +240,25 @@ async fn describe(details: &ProposalDetails, viewer: Viewer<'_>) -> client::Resu
 
 async fn text_sections(
     texts: &[ProposedText],
-    is_open: bool,
+    details: &ProposalDetails,
     own: OwnFiles<'_>,
     viewer: Viewer<'_>,
 ) -> client::Result<Vec<Section>> {
+    let Viewer { service, names, .. } = viewer;
+    let is_open = details.proposal.is_open();
     let mut sections = Vec::new();
     for text in texts {
         let budgets =
-            async { if is_open { fetch_renewed_budgets(viewer.service, &text.terms).await } else { Ok(Vec::new()) } };
-        let (replacement, budgets) = tokio::try_join!(text.replacement(viewer.service, viewer.names), budgets)?;
+            async { if is_open { fetch_renewed_budgets(service, &text.terms).await } else { Ok(Vec::new()) } };
+        let succession = Box::pin(async {
+            if is_open { succession::sections(text, &details.actions, service, names).await } else { Ok(Vec::new()) }
+        });
+        let (replacement, budgets, succession) =
+            tokio::try_join!(text.replacement(service, names), budgets, succession)?;
         let is_displayed = |texts: &[Value; 2]| texts.iter().all(|text| SignedFile::from_data(text).is_none());
         let compared = replacement.as_ref().filter(|replacement| replacement.texts.as_ref().is_some_and(is_displayed));
         let compared_with = compared.map(|compared| (compared.replaced.clone(), compared.recorded.clone()));
-        sections.extend(replacement.into_iter().flat_map(Section::of_replacement));
+        sections.extend(replacement.into_iter().flat_map(Section::of_replacement).chain(succession));
         let title = match &text.contract {
             Some(contract) => format!("The document {} of {contract}", text.id),
             None => format!("The {} {}", text.kind.noun(), text.id),

@@ -9,6 +9,7 @@ use super::{ProposalDecision, document::takes_reason};
 use crate::{
     check::unless_refused,
     jobs::{JobVersion, is_job},
+    service_keys::{KeyGeneration, ServiceKey},
 };
 
 /// Why nothing was signed. Each text completes the sentence "Nothing was signed, because".
@@ -33,6 +34,15 @@ pub struct ProposalBallot {
     proposal: String,
     ballot: Ballot,
     reason: Option<String>,
+    /// The keys to generate if this ballot is the deciding one.
+    keys: Vec<ServiceKey>,
+}
+
+/// A proposal after a vote, with the keys that its acceptance has called for.
+#[derive(Debug)]
+pub struct VoteOutcome {
+    pub proposal: Proposal,
+    pub keys: Vec<KeyGeneration>,
 }
 
 /// A ballot on a job, a query or another user document that has passed its checks.
@@ -69,21 +79,46 @@ impl ProposalDecision {
             self.contradiction().map_or(Ok(()), |why| Err(SignError::NotAsExpected(why)))?;
             self.obstacle().map_or(Ok(()), |why| Err(SignError::Invalid(why)))?;
         }
-        Ok(ProposalBallot { proposal: self.details.proposal.id.clone(), ballot, reason: reason.map(str::to_owned) })
+        Ok(ProposalBallot {
+            ballot,
+            ..ProposalBallot::for_own_actions(&self.details.proposal.id, &self.details.actions, reason)
+        })
     }
 }
 
 impl ProposalBallot {
     /// Creates the approval of actions that the caller has composed itself, and so needs no description of.
-    pub fn for_own_actions(proposal: &str, reason: Option<&str>) -> Self {
-        Self { proposal: proposal.to_owned(), ballot: Ballot::Accept, reason: reason.map(str::to_owned) }
+    pub fn for_own_actions(proposal: &str, actions: &[Action], reason: Option<&str>) -> Self {
+        let keys = actions.iter().filter_map(ServiceKey::requested_by).collect();
+        Self { proposal: proposal.to_owned(), ballot: Ballot::Accept, reason: reason.map(str::to_owned), keys }
     }
 
-    pub async fn sign(&self, service: &Service) -> client::Result<Proposal> {
-        match &self.reason {
-            None => service.vote(&self.proposal, &self.ballot).await,
-            Some(reason) => service.vote_with_reason(&self.proposal, &self.ballot, reason).await,
+    /// Submits the ballot. If it is the deciding one, also generates the keys that the proposal approves.
+    pub async fn sign(&self, service: &Service) -> client::Result<VoteOutcome> {
+        let proposal = match &self.reason {
+            None => service.vote(&self.proposal, &self.ballot).await?,
+            Some(reason) => service.vote_with_reason(&self.proposal, &self.ballot, reason).await?,
+        };
+        Ok(VoteOutcome::generate(proposal, self.keys.clone(), service).await)
+    }
+}
+
+impl VoteOutcome {
+    /// Does what [`ProposalBallot::sign`] does after its vote, for a proposal that needed no vote, or whose ballot
+    /// another program has composed.
+    pub async fn complete(proposal: Proposal, actions: &[Action], service: &Service) -> Self {
+        Self::generate(proposal, actions.iter().filter_map(ServiceKey::requested_by).collect(), service).await
+    }
+
+    async fn generate(proposal: Proposal, requested: Vec<ServiceKey>, service: &Service) -> Self {
+        let mut keys = Vec::new();
+        if proposal.state == "Accepted" {
+            for key in requested {
+                let outcome = Box::pin(key.generate(service)).await;
+                keys.push(KeyGeneration { key, outcome });
+            }
         }
+        Self { proposal, keys }
     }
 }
 

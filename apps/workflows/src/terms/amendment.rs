@@ -1,10 +1,26 @@
 //! Builds a replacement from the terms and the policy in force, so that it loses nothing by omission.
 
 use attestation::TrustedOperator;
+use client::{Action, ClientError, Service};
 use protocol::terms::Terms;
 use serde_json::{Map, Value};
 
-use crate::policy_change::PolicyChange;
+use crate::{CurrentText, policy_change::PolicyChange};
+
+/// Returns the actions that propose a draft. A replacement also gets the attestation policy that is in force for the
+/// contract that it replaces.
+pub async fn actions(draft: &CurrentText, service: &Service) -> client::Result<Vec<Action>> {
+    let policy = match draft.known_terms().replaces {
+        Some(replaced) => match service.policy(&replaced).await {
+            // The service reports an unknown contract when the draft is proposed.
+            Err(ClientError::Name { .. } | ClientError::Refused { status: 404, .. }) => Map::new(),
+            policy => policy?.claims,
+        },
+        None => Map::new(),
+    };
+    let policy = copy_policy(&policy).into_iter().map(|change| change.action(&draft.id));
+    Ok(draft.action().into_iter().chain(policy).collect())
+}
 
 /// Returns the terms that replace those of `contract`. The terms in `changes` take the place of their counterparts. A
 /// changed budget keeps whatever the change does not specify.
@@ -74,7 +90,7 @@ pub fn admits_only_trusted_hosts(policy: &Map<String, Value>) -> bool {
 }
 
 /// Returns the changes that give a new contract this policy.
-pub fn copy_policy(policy: &Map<String, Value>) -> Vec<PolicyChange> {
+pub(crate) fn copy_policy(policy: &Map<String, Value>) -> Vec<PolicyChange> {
     let hosts = TrustedOperator::listed_in(policy);
     let mut changes: Vec<PolicyChange> = hosts.iter().map(PolicyChange::for_trusted_host).collect();
     let mut others = policy.clone();

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use client::{Action, ContractState};
+use client::ContractState;
 use itertools::Itertools;
 use protocol::terms::Terms;
 use serde_json::Value;
@@ -36,10 +36,10 @@ use crate::{
 ///   cgs contract amend study --budget "privacy of people: rho 2"
 ///
 /// A new owner, a new text, a first expiry date or first limit needs a replacement, which gets the next
-/// ID, such as study-2. It copies the terms and the attestation policy, and inherits the data, the
-/// consent and the spent budget. An owner that votes at a terminal also decides which of its tables,
-/// queries and jobs carry over. Approved results stay available to their original recipients, under the
-/// old ID.
+/// ID, such as study-2. It copies the terms and the attestation policy, and inherits the annexes, the
+/// data, the consent and the spent budget. An owner that votes at a terminal also decides which of its
+/// tables, queries and jobs carry over. Approved results stay available to their original recipients,
+/// under the old ID.
 ///
 ///   cgs contract amend study --add-owner cedar --vote
 ///   cgs contract amend study,stats --add-owner cedar --vote   # one proposal for each contract
@@ -104,7 +104,7 @@ async fn replace(old: &str, args: &AmendArgs, session: &Session, context: &Conte
     session.require_accepted(old).await?;
     // A replaced contract must be refused before the text is read from standard input.
     let terms = Value::from(amended_terms(old, args, session, context).await?.to_json());
-    let (current, policy) = tokio::try_join!(TextKind::Contract.read(session, old), session.policy_status(old))?;
+    let current = TextKind::Contract.read(session, old).await?;
     let text = match &args.file {
         Some(file) => read_source(&Source { file: file.clone(), text: false }, TextKind::Contract, context)?,
         None if current.seal == Seal::Closed => {
@@ -119,13 +119,7 @@ async fn replace(old: &str, args: &AmendArgs, session: &Session, context: &Conte
         TextTarget::new(TextKind::Contract, &id, session, context).with_details(details).with_purpose(Some(purpose));
     let draft = target.ensure(&text, None).await?;
     check_draft(&draft, (&text, &terms), &current)?;
-    if policy.next.is_some() || !amendment::admits_only_trusted_hosts(&policy.present.claims) {
-        context.note(format!(
-            "warning: {id} gets the attestation policy that is in force, but no deployment and no scheduled policy. A clean room whose measured configuration contains the contract's ID needs a new policy"
-        ));
-    }
-    let policy = amendment::copy_policy(&policy.present.claims).into_iter().map(|change| change.action(&id));
-    let actions: Vec<Action> = draft.action().into_iter().chain(policy).collect();
+    let actions = amendment::actions(&draft, session).await?;
     context.note(format!("proposing {id}, which replaces {old} once all parties have approved it"));
     voting::propose(session, context, &actions, args.extension.proposing).await
 }

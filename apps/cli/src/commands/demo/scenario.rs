@@ -92,7 +92,7 @@ impl<'a> Scenario<'a> {
         helio.print_step("verifies and acknowledges the new service, becoming its first active member").await?;
         let members = [ADA.set_member_action(&of_ada)?, BIRCH.set_member_action(&of_birch)?];
         let proposal = helio.propose(&members).await?;
-        let proposal = ProposalBallot::for_own_actions(&proposal.id, None).sign(&helio).await?;
+        let proposal = ProposalBallot::for_own_actions(&proposal.id, &members, None).sign(&helio).await?.proposal;
         expect(&proposal.state, "Accepted", "the proposal to add two members")?;
         let [ada, birch] = [ADA.name, BIRCH.name];
         helio.print_step(format!("adds {ada} and {birch} as members and sends them invitations")).await?;
@@ -175,7 +175,7 @@ impl<'a> Scenario<'a> {
         self.helio.print_step(format!("proposes the contract (proposal {})", short(&proposal.id))).await?;
         let vote = async |party: &Party| {
             let read = party.contract(CONTRACT).await?;
-            let after = ProposalBallot::for_own_actions(&read.proposal_id, None).sign(party).await?;
+            let after = ProposalBallot::for_own_actions(&read.proposal_id, &[], None).sign(party).await?.proposal;
             party.print_step(format!("reads the proposed contract and votes yes: {}", after.state)).await
         };
         vote(&self.helio).await?;
@@ -272,8 +272,9 @@ impl<'a> Scenario<'a> {
     async fn leave_open_proposals(&self) -> Result {
         let helio = &self.helio;
         let ask = async |action: &str, arguments: Value, reason: &str, wish: &str| {
-            let proposal = helio.propose(&[Action::new(action, arguments)]).await?;
-            ProposalBallot::for_own_actions(&proposal.id, Some(reason)).sign(helio).await?;
+            let actions = [Action::new(action, arguments)];
+            let proposal = helio.propose(&actions).await?;
+            ProposalBallot::for_own_actions(&proposal.id, &actions, Some(reason)).sign(helio).await?;
             helio.keep_pin().await?;
             helio.print_step(format!("proposes {wish}, which the other parties have yet to vote on")).await
         };

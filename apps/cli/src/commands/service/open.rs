@@ -19,15 +19,15 @@ pub(super) async fn run(session: &Session, context: &Context) -> Result {
     if network.service_status == "Open" {
         return context.show(&json!({ "status": "Open" }), || "the service is already open".into());
     }
-    let action = opening_action(session).await?;
-    let is_same = |open: &[Action]| open == std::slice::from_ref(&action);
+    let actions = [opening_action(session).await?];
+    let is_same = |open: &[Action]| open == actions;
     let open = proposals::find_open(session, is_same).await?;
     let proposal = match open {
         Some(proposal) => proposal,
-        None => session.propose(&[action]).await?,
+        None => session.propose(&actions).await?,
     };
-    let ballot = ProposalBallot::for_own_actions(&proposal.id, None);
-    let after = if proposal.is_open() { ballot.sign(session).await? } else { proposal };
+    let ballot = ProposalBallot::for_own_actions(&proposal.id, &actions, None);
+    let after = if proposal.is_open() { ballot.sign(session).await?.proposal } else { proposal };
     ProposalOutcome::fetch(session, after).await?.print(context)
 }
 

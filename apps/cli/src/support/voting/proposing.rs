@@ -8,14 +8,15 @@ use toolkit::{
 };
 use workflows::{
     check::check_actions,
-    decisions::{ProposalBallot, departures::decided_removals, failure_reason, is_majority_enough},
+    decisions::{ProposalBallot, VoteOutcome, departures::decided_removals, failure_reason, is_majority_enough},
     policy_change::as_whole_policy,
+    service_keys::KeyGeneration,
 };
 
 use super::{carry_over, note_changes};
 use crate::{
     context::{Context, Session},
-    support::{gate, personal_data::PublishPersonalDataArgs},
+    support::{gate, personal_data::PublishPersonalDataArgs, service_key},
 };
 
 /// A proposal's state after a request, and the members that have yet to vote.
@@ -23,6 +24,8 @@ use crate::{
 pub(crate) struct ProposalOutcome {
     pub(crate) proposal: Proposal,
     pub(crate) waiting_for: Vec<String>,
+    /// The keys that the request's acceptance of the proposal has called for.
+    pub(crate) keys: Vec<KeyGeneration>,
     /// Whether the proposal could not be applied, or the caller's ballot failed.
     has_failed: bool,
     is_mine: bool,
@@ -121,6 +124,7 @@ pub(crate) async fn finish(
 ) -> Result {
     let outcome = proposing.vote_if_asked(session, made, signed).await?;
     outcome.print(context)?;
+    service_key::report(&outcome.keys, context);
     if proposing.vote && context.is_interactive() {
         Box::pin(carry_over::ask_proposer(&outcome.proposal.id, signed, session, context)).await?;
     }
@@ -148,9 +152,11 @@ impl ProposeOptions {
         made: Proposal,
         actions: &[Action],
     ) -> Result<ProposalOutcome> {
-        let wanted = self.vote && made.is_open();
-        let after = if wanted { ProposalBallot::for_own_actions(&made.id, None).sign(session).await? } else { made };
-        ProposalOutcome::from_actions(actions, after, session).await
+        let after = match self.vote && made.is_open() {
+            true => ProposalBallot::for_own_actions(&made.id, actions, None).sign(session).await?,
+            false => VoteOutcome::complete(made, actions, session).await,
+        };
+        ProposalOutcome::from_vote(actions, after, session).await
     }
 }
 
@@ -161,8 +167,12 @@ impl ProposalOutcome {
         Self::from_actions(&actions, proposal, session).await
     }
 
+    pub(super) async fn from_vote(actions: &[Action], vote: VoteOutcome, session: &Session) -> Result<Self> {
+        Ok(Self { keys: vote.keys, ..Self::from_actions(actions, vote.proposal, session).await? })
+    }
+
     /// Like [`Self::fetch`], but for a proposal whose actions are already known.
-    pub(super) async fn from_actions(actions: &[Action], proposal: Proposal, session: &Session) -> Result<Self> {
+    async fn from_actions(actions: &[Action], proposal: Proposal, session: &Session) -> Result<Self> {
         let me = session.me();
         let is_me = |id: &String| Some(id.as_str()) == me;
         let mut ballot_failures = proposal.vote_failures.iter().flatten();
@@ -171,6 +181,7 @@ impl ProposalOutcome {
             is_mine: is_me(&proposal.proposer_id),
             proposal,
             waiting_for: Vec::new(),
+            keys: Vec::new(),
             awaits_me: false,
             is_majority_enough: false,
             not_joined: Vec::new(),
