@@ -1,5 +1,6 @@
 //! Collaborative drafting of contracts and documents: editing, versions and proposals.
 
+mod amendment;
 mod comments;
 mod compare;
 mod conflict;
@@ -25,11 +26,10 @@ use agent::Failure;
 use askama::Template;
 use axum::extract::{Path, Query};
 use client::{ContractState, EarlierDraft, LogEntry, Service};
+use http::StatusCode;
 use itertools::Itertools;
 use serde::Deserialize;
-use workflows::{
-    CurrentText, Seal, TextKind, check::ProposalFinding, decisions::required_approvers, terms::comparison::Replacement,
-};
+use workflows::{CurrentText, Seal, TextKind, check::check_actions, decisions::required_approvers};
 
 use crate::{
     FormPermission,
@@ -37,11 +37,13 @@ use crate::{
     error_page::{Refusal, Result},
     form::{Form, MultipartForm, seen},
     page::redirect_to,
+    proposals::change::ChangeSection,
     rich_text::RichText,
     routes::Routes,
     text_pages::{TextPage as _, TextPages as _},
     user::{FormAction, FormSection},
 };
+pub(crate) use amendment::changes as amendment_changes;
 pub(crate) use comments::is_comment;
 pub(crate) use discussion::Discussions;
 use edit::approvers;
@@ -50,6 +52,8 @@ pub(crate) use marked::{DraftChanges, UnsuccessfulProposal};
 pub(crate) use naming::suggest_name as free_name;
 use readers::Disclosure;
 pub(crate) use removed::show as show_removed;
+
+const NOT_PARTY: &str = "Only a party to the contract can edit or propose it, and you are not a party.";
 
 pub(crate) fn routes() -> Routes {
     let new = Routes::new()
@@ -130,8 +134,10 @@ struct NextSteps<'a> {
     may_have_reason: bool,
     /// A problem that would prevent the contract's clean room from being deployed.
     mistake: Option<String>,
-    /// The results and terms that a replacement would remove, and who could read results from a copy of the service.
+    /// The findings about a replacement, and who could read results from a copy of the service.
     warnings: Vec<String>,
+    /// The attestation policy that a replacement copies.
+    policy: Option<ChangeSection>,
     obstacle: Option<&'a ProposalObstacle>,
     /// A job is revised in the job form, which checks its code.
     is_job: bool,
@@ -140,7 +146,11 @@ struct NextSteps<'a> {
 impl NextSteps<'_> {
     /// Returns whether the viewer could propose the draft, possibly after changing its terms.
     fn may_propose(&self) -> bool {
-        !self.is_job && self.obstacle.is_none_or(|obstacle| obstacle.is_in_terms)
+        !self.is_job && self.may_edit()
+    }
+
+    fn may_edit(&self) -> bool {
+        may_edit(self.obstacle)
     }
 
     fn consequence(&self) -> RichText {
@@ -168,6 +178,23 @@ impl ProposalObstacle {
     fn in_terms(why: impl Into<String>) -> Self {
         Self { why: why.into(), is_in_terms: true }
     }
+}
+
+/// Returns whether the viewer can change a draft that has this obstacle.
+pub(crate) fn may_edit(obstacle: Option<&ProposalObstacle>) -> bool {
+    obstacle.is_none_or(|obstacle| obstacle.is_in_terms)
+}
+
+/// Refuses to open an editor for a viewer whose changes the service would reject.
+fn require_party(now: &CurrentText, visit: &PageContext) -> Result<()> {
+    if now.kind != TextKind::Contract || is_party(now, visit) {
+        return Ok(());
+    }
+    Err(Refusal::new(StatusCode::FORBIDDEN, "You cannot edit this draft.", NOT_PARTY))
+}
+
+fn is_party(now: &CurrentText, visit: &PageContext) -> bool {
+    visit.session.member_id().is_some_and(|me| now.known_terms().has_party(me) != Some(false))
 }
 
 /// Returns the IDs of the parties whose signatures an accepted contract or document needed, or `None` if all members at
@@ -227,9 +254,12 @@ pub(crate) async fn render_next_steps(
     {
         return Ok(FormSection::default());
     }
-    let mut warnings = workflows::check::check_replacement(&now.known_terms(), visit.service()).await?;
+    let actions = workflows::terms::amendment::actions(now, visit.service()).await?;
+    let mut warnings = match now.known_terms().replaces {
+        Some(_) => Box::pin(check_actions(&actions, visit.service())).await?,
+        None => Vec::new(),
+    };
     if now.kind == TextKind::Contract {
-        warnings.extend(removed_terms(now, visit).await?);
         let exposure = visit.service().copy_exposure(&now.id, now.terms.as_ref()).await?;
         warnings.extend(workflows::risks::rank(exposure.as_slice(), visit.service()).await);
     }
@@ -239,11 +269,13 @@ pub(crate) async fn render_next_steps(
             .iter()
             .filter(|warning| !warning.is_implied)
             .map(|warning| text_diff::sentence(&warning.text))
+            .unique()
             .collect(),
+        policy: amendment::policy(now, &actions),
         now,
         form_token: visit.site.form_token(),
         me: visit.me(),
-        seen: seen(&now.signed()),
+        seen: seen(&(now.signed(), &actions)),
         deciders: voters_sentence(now, visit).await?,
         may_have_reason: now.seal == Seal::None
             && now.kind != TextKind::UserDocument
@@ -254,28 +286,6 @@ pub(crate) async fn render_next_steps(
     Ok(FormSection::new(next.render()?, next.action()))
 }
 
-/// Warns of each term that a draft drops from the contract that it replaces, because its proposer also votes for it.
-async fn removed_terms(now: &CurrentText, visit: &PageContext) -> client::Result<Vec<ProposalFinding>> {
-    let Some(terms) = &now.terms else { return Ok(Vec::new()) };
-    let Some(Replacement { replaced, changes, texts, .. }) =
-        Replacement::fetch(visit.service(), terms, &now.stated_text(), &visit.names).await?
-    else {
-        return Ok(Vec::new());
-    };
-    let removals = changes.into_iter().flatten().filter(|change| !change.removed.is_empty());
-    let warnings = removals.map(|change| {
-        let removed = change.removed.iter().map(workflows::Phrase::plain).join("; ");
-        ProposalFinding::warning(format!(
-            "this draft removes or changes a term of {replaced}. {}: {}",
-            change.label, removed
-        ))
-    });
-    let text = texts
-        .filter(|[before, after]| before != after)
-        .map(|_| ProposalFinding::warning(format!("this draft changes the text of {replaced}")));
-    Ok(text.into_iter().chain(warnings).collect())
-}
-
 /// Returns the reason, if any, why a contract draft cannot be proposed now, so that the page can show it before the
 /// user signs a proposal that the service would reject.
 pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::Result<Option<ProposalObstacle>> {
@@ -283,12 +293,8 @@ pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::
         return Ok(None);
     }
     let known = now.known_terms();
-    let is_party = |me| known.has_party(me) != Some(false);
-    if !visit.session.member_id().is_some_and(is_party) {
-        return Ok(Some(ProposalObstacle {
-            why: "Only a party to the contract can propose it, and you are not a party.".into(),
-            is_in_terms: false,
-        }));
+    if !is_party(now, visit) {
+        return Ok(Some(ProposalObstacle { why: NOT_PARTY.into(), is_in_terms: false }));
     }
     let is_voter = |id: &str| visit.members.iter().any(|member| member.id == id && member.is_counted());
     let ids = known.parties.iter().flatten();

@@ -20,7 +20,9 @@ use client::{
 };
 use futures_util::future::join_all;
 use serde::Deserialize;
-use workflows::decisions::{OwnCopy, OwnFiles, ProposalBallot, ProposalDecision, ProposalDetails, Viewer, Voter};
+use workflows::decisions::{
+    OwnCopy, OwnFiles, ProposalBallot, ProposalDecision, ProposalDetails, Viewer, VoteOutcome, Voter,
+};
 
 use crate::{
     FormPermission,
@@ -144,13 +146,19 @@ pub(crate) async fn sign(
     context: &PartContext,
     ballot: &ProposalBallot,
     acceptance: Acceptance,
-) -> std::result::Result<Proposal, agent::Failure> {
+) -> std::result::Result<VoteOutcome, agent::Failure> {
     context.session.signed(|service| async move { with_gate(acceptance, ballot.sign(&service)).await.0 }).await
 }
 
-/// Returns HTML that explains what a proposal still needs, or how it ended.
+/// Returns HTML that explains what a proposal still needs or how it ended, and why members have rejected it.
 pub(crate) fn lead(details: &ProposalDetails, viewer: Viewer<'_>) -> String {
-    details.outlook(viewer).map_or_else(|| summary(details, viewer.names) + ".", |outlook| phrase(&outlook).0)
+    let outlook = details.outlook(viewer);
+    let outlook = outlook.map_or_else(|| summary(details, viewer.names) + ".", |outlook| phrase(&outlook).0);
+    let against = details.voters().into_iter().filter(|voter| voter.vote == Some(false));
+    let reasons = against.filter_map(|voter| {
+        Some(format!(" {} gave this reason: “{}”", name(viewer.names.of(&voter.id)), name(&voter.reason?)))
+    });
+    std::iter::once(outlook).chain(reasons).collect()
 }
 
 /// Returns all proposals, most recently changed first.
@@ -200,7 +208,8 @@ fn votes(details: &ProposalDetails, context: &PartContext) -> VotesFragment {
         is_me: context.is_me(&voter.id),
         vote: voter.vote,
         time: voter.time,
-        reason: voter.reason,
+        // The page leads with the reasons for a rejection.
+        reason: voter.reason.filter(|_| voter.vote != Some(false)),
         is_needed: voter.is_needed,
     };
     let mut signatures: Vec<Signature> = details.voters().into_iter().map(signature).collect();

@@ -1,7 +1,7 @@
 //! Preserves form input, so that an error page can show users what they wrote.
 
 use axum::{
-    body::{Body, Bytes, HttpBody as _, to_bytes},
+    body::{Body, Bytes, to_bytes},
     extract::{DefaultBodyLimit, FromRequest as _, Multipart, Request},
     middleware::Next,
     response::{IntoResponse as _, Response},
@@ -20,8 +20,9 @@ tokio::task_local! {
 /// Middleware that saves a form's long text fields for the duration of the request. An error page can then show them,
 /// even if the service is unreachable and no handler reads the form.
 pub(crate) async fn save_input(request: Request, next: Next) -> Response {
-    let length = request.body().size_hint().upper();
-    let is_short = length.is_some_and(|length| length <= MAX_SAVED_FORM_BYTES as u64);
+    // The server wraps the body to measure its progress, which hides its size hint.
+    let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let is_short = length.is_some_and(|length: usize| length <= MAX_SAVED_FORM_BYTES);
     if *request.method() != Method::POST || !is_short {
         return next.run(request).await;
     }
@@ -43,6 +44,11 @@ pub(crate) async fn with_saved_input<T>(typed: Vec<String>, answering: impl Futu
 /// Returns the long text fields that the user submitted with the current request.
 pub(crate) fn saved_input() -> Vec<String> {
     SAVED_INPUT.try_with(Clone::clone).unwrap_or_default()
+}
+
+/// Returns whether the current request submits a form, which the browser sends again if the user reloads the response.
+pub(crate) fn is_form() -> bool {
+    SAVED_INPUT.try_with(|_| ()).is_ok()
 }
 
 /// Extracts a form's long text fields for display on an error page, reading at most `most` bytes. Other fields are
@@ -91,7 +97,11 @@ async fn multipart_text_fields(request: Request) -> Vec<(String, String)> {
 
 /// Returns `true` if the named field holds free text that would be tedious to retype.
 pub fn is_long_text(field: &str) -> bool {
-    ["text", "comment", "reason"].contains(&field) || field.starts_with("other-")
+    let is_resolution = field.strip_prefix("other-").is_some_and(|number| number.parse::<usize>().is_ok());
+    ["text", "comment", "reason", "message", "data", "columns"].contains(&field)
+        || ["source.", "choices-"].iter().any(|prefix| field.starts_with(prefix))
+        || field.ends_with("-choices")
+        || is_resolution
 }
 
 pub(crate) fn is_multipart(headers: &HeaderMap) -> bool {

@@ -8,7 +8,7 @@ use client::{
 };
 use protocol::terms::TermsDocument;
 use serde::Deserialize;
-use workflows::data_sets::other_contracts_note;
+use workflows::{data_sets::other_contracts_note, versions::Versions};
 
 use crate::{
     context::{ContractContext, PartContext},
@@ -17,6 +17,7 @@ use crate::{
     form::{Form, check_seen, seen},
     page::{redirect_to, render},
     polling::{self, PollQuery},
+    proposals::list_with_viewer,
     state::Site,
     user::{FormAction, FormSection, is_approval},
 };
@@ -68,6 +69,23 @@ struct ConsentSwitch {
     secret_names: Safe<String>,
     /// The other contracts that can still use the data of a member that has withdrawn consent.
     elsewhere: Option<String>,
+    /// Present if the contract has been replaced. Consent passes to the replacement, so there is no switch.
+    successor: Option<Successor>,
+}
+
+/// The latest version of a replaced contract.
+struct Successor {
+    id: String,
+    /// The parties that have withdrawn consent to it, as HTML.
+    suspended_by: Option<Safe<String>>,
+}
+
+impl Successor {
+    async fn load(view: ContractContext<'_>, replacement: &str) -> client::Result<Self> {
+        let id = Versions::read(view.service(), replacement).await?.latest().to_owned();
+        let withdrawn = view.service().contract_consent(&id).await?.disabled_by;
+        Ok(Self { id, suspended_by: list_with_viewer(&withdrawn, view.context).map(Safe) })
+    }
 }
 
 /// Renders the switch for the Overview tab, which links to the Agreement tab for giving consent again.
@@ -228,6 +246,11 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
     if status.reason.as_ref().is_some_and(|reason| reason.code == NOT_ACCEPTED) {
         return Ok(None);
     }
+    // If the later versions cannot be read, the switch remains, because a withdrawal still reaches the latest.
+    let successor = match terms.as_ref().ok().and_then(|status| status.replaced_by.as_deref()) {
+        Some(replacement) => Box::pin(Successor::load(view, replacement)).await.ok(),
+        None => None,
+    };
     // A withdrawal needs neither. Consent is refused if `seen` does not match the terms and the policy.
     let terms = terms_of(terms).unwrap_or_default();
     let policy = policy.ok();
@@ -251,7 +274,8 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         form_token: view.site.form_token().to_owned(),
         seen,
         read_at: None,
-        mine: is_asked.map(|me| !is_restored && !withdrawn.contains(&me.id)),
+        mine: is_asked.filter(|_| successor.is_none()).map(|me| !is_restored && !withdrawn.contains(&me.id)),
+        successor,
         restored: is_restored.then_some(Verdict::Restored),
         others: view.names_of(others.filter(|id| withdrawn.contains(id))),
         obstacle: status.reason.filter(|reason| reason.code != WITHDRAWN).map(|reason| reason.message),
@@ -298,6 +322,7 @@ mod tests {
             secrets: 0,
             secret_names: Safe(String::new()),
             elsewhere: None,
+            successor: None,
         }
     }
 

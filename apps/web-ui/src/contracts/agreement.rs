@@ -10,7 +10,7 @@ use protocol::JsonFields as _;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::join;
-use workflows::CurrentText;
+use workflows::{CurrentText, annexes::InheritedAnnex};
 
 use super::{
     annexes::{Annex, AnnexCache},
@@ -75,6 +75,10 @@ struct AgreementPage<'a> {
     software: Safe<String>,
     whole: DocumentView,
     annexes: Vec<Annex>,
+    /// The annexes of the contracts that this one replaces.
+    inherited: Vec<InheritedAnnex>,
+    /// What a draft would change in the contract that it replaces.
+    amendment: Vec<ChangeSection>,
     /// The draft's most recent proposal, if it was not accepted.
     ended: Option<UnsuccessfulProposal>,
     policy: Option<AgreedPolicy>,
@@ -90,6 +94,8 @@ struct AgreementPage<'a> {
     next: FormSection,
     /// Why the draft cannot be proposed in its current form.
     obstacle: Option<&'a str>,
+    /// Whether the contract is a draft that the viewer can change.
+    is_editable: bool,
     /// Whether `cgs dev` serves this page.
     is_simulation: bool,
 }
@@ -137,6 +143,8 @@ pub(super) async fn page(visit: &PageContext, annexes: &AnnexCache, now: &Curren
         annexes.for_contract(id, service),
         Box::pin(risks_html(now, status.as_ref(), visit))
     );
+    let (inherited, amendment) =
+        join!(Box::pin(inherited_annexes(now, visit)), Box::pin(drafts::amendment_changes(now, visit)));
     let read = read?;
     let signers = signers?;
     let obstacle = obstacle?;
@@ -175,6 +183,8 @@ pub(super) async fn page(visit: &PageContext, annexes: &AnnexCache, now: &Curren
         software: software?,
         whole: read.render_text(now, &discussions.beside, &signatures),
         annexes: annexes?,
+        inherited: inherited?,
+        amendment: amendment?,
         ended: read.ended,
         policy: AgreedPolicy::from_status(policy, is_agreed, visit.site.runs_without_tee(service).await?)?,
         outputs,
@@ -185,6 +195,7 @@ pub(super) async fn page(visit: &PageContext, annexes: &AnnexCache, now: &Curren
         discussions,
         next: drafts::render_next_steps(now, visit, obstacle.as_ref()).await?,
         obstacle: obstacle.as_ref().map(|obstacle| obstacle.why.as_str()),
+        is_editable: now.state == ContractState::Draft && drafts::may_edit(obstacle.as_ref()),
         is_simulation: visit.site.tools.simulation.is_some(),
     };
     Ok(approval_page(&page))
@@ -202,6 +213,14 @@ impl ApprovalPage for AgreementPage<'_> {
 }
 
 impl AgreementPage<'_> {
+    fn is_replaced(&self) -> bool {
+        self.status.is_some_and(|status| status.replaced_by.is_some())
+    }
+
+    fn is_in_force(&self) -> bool {
+        self.status.is_none_or(|status| status.live) && self.consent.withdrawn.is_empty()
+    }
+
     fn has_only_trusted_hosts(&self) -> bool {
         self.policy.as_ref().is_some_and(|policy| policy.has_only_trusted_hosts)
     }
@@ -218,6 +237,13 @@ impl AgreementPage<'_> {
     /// the same policy on any other service is a real danger.
     fn has_simulated_room(&self) -> bool {
         self.is_simulation && self.may_be_simulation()
+    }
+}
+
+async fn inherited_annexes(now: &CurrentText, visit: &PageContext) -> client::Result<Vec<InheritedAnnex>> {
+    match now.known_terms().replaces {
+        Some(replaced) => workflows::annexes::inherited(visit.service(), &now.id, &replaced).await,
+        None => Ok(Vec::new()),
     }
 }
 

@@ -4,7 +4,7 @@ use askama::{Template, filters::Safe};
 use client::{ClientError, ContractState};
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::{CurrentText, Seal, TextKind, purpose::Purpose};
+use workflows::{CurrentText, Seal, TextKind, check::unless_refused, decisions::SignedFile, purpose::Purpose};
 
 use super::removed;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     document_view::{self, TimeLimit},
     error_page::{Refusal, Result},
     page::{PageLayout, Section, page},
-    text::plain,
+    text::{escape, plain},
     text_pages::TextPage as _,
 };
 
@@ -43,14 +43,20 @@ struct ListedVersion {
     time: Option<i64>,
     author: Option<String>,
     is_agreed: bool,
+    /// The ID of the replaced contract, if this is its agreed text.
+    replaced: Option<String>,
 }
 
 impl ListedVersion {
+    fn name(&self) -> &str {
+        self.replaced.as_ref().unwrap_or(&self.id)
+    }
+
     /// Returns a plain-text label for this version in a drop-down list.
     fn label(&self) -> String {
         let author = self.author.as_ref().map(|author| format!(", {author}")).unwrap_or_default();
         let time = self.time.map(|time| format!(", {}", plain(time))).unwrap_or_default();
-        format!("{}{}{author}{time}", self.id, if self.is_agreed { ", agreed" } else { "" })
+        format!("{}{}{author}{time}", self.name(), if self.is_agreed { ", agreed" } else { "" })
     }
 }
 
@@ -82,13 +88,23 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
             time: draft.time,
             author: draft.by.as_ref().map(|by| authors.get(&by.id, &draft.version).to_owned()),
             is_agreed: false,
+            replaced: None,
         })
         .collect();
+    let agreed = |text: &CurrentText, replaced| ListedVersion {
+        id: text.version.clone(),
+        time: None,
+        author: None,
+        is_agreed: true,
+        replaced,
+    };
     if now.state == ContractState::Accepted {
-        versions.insert(0, ListedVersion { id: now.version.clone(), time: None, author: None, is_agreed: true });
+        versions.insert(0, agreed(&now, None));
     }
-    let total = versions.len();
+    let replaced = read_replaced(&now, &visit).await?;
+    let total = versions.len() + usize::from(replaced.is_some());
     versions.truncate(MAX_VERSIONS);
+    versions.extend(replaced.as_ref().map(|replaced| agreed(replaced, Some(replaced.id.clone()))));
     let known = |id: &str| versions.iter().position(|version| version.id == id);
     // The accepted text is identical to the last draft, so start the default comparison one version earlier.
     let latest = usize::from(now.state == ContractState::Accepted && total > 2);
@@ -100,13 +116,21 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
             "The service may still be indexing its ledger. Try again shortly.",
         ));
     };
-    let (one, other) = tokio::join!(version_text(&now, &left.id, &visit), version_text(&now, &right.id, &visit));
+    let source = |version: &ListedVersion| replaced.as_ref().filter(|_| version.replaced.is_some()).unwrap_or(&now);
+    let (one, other) =
+        tokio::join!(version_text(source(left), &left.id, &visit), version_text(source(right), &right.id, &visit));
     let (one, left_purpose) = one?;
     let (other, right_purpose) = other?;
     // The service keeps only the latest version of sealed text, so show that version alone instead of a comparison.
     let is_sealed = now.seal != Seal::None;
     let sides = if is_sealed {
         document_view::document(&now.data)
+    } else if [&one, &other].into_iter().any(|data| SignedFile::from_data(data).is_some()) {
+        // A file has only a name and a digest to compare.
+        let whole = |version: &ListedVersion, data| {
+            format!("<h2>{}</h2>{}", escape(&version.label()), document_view::document(data).0)
+        };
+        Safe(whole(left, &one) + &whole(right, &other))
     } else {
         document_view::sides((&left.label(), &one), (&right.label(), &other), TimeLimit::start())
     };
@@ -123,6 +147,13 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
             .then(|| [left_purpose, right_purpose].map(|purpose| purpose.map_or("none", Purpose::name))),
         is_sealed,
     }))
+}
+
+/// Returns the accepted contract that `now` replaces, if the two texts can be compared.
+async fn read_replaced(now: &CurrentText, visit: &PageContext) -> client::Result<Option<CurrentText>> {
+    let Some(id) = now.known_terms().replaces.filter(|_| now.seal == Seal::None) else { return Ok(None) };
+    let replaced = unless_refused(TextKind::Contract.read(visit.service(), &id).await)?;
+    Ok(replaced.filter(|replaced| replaced.state == ContractState::Accepted && replaced.seal != Seal::Closed))
 }
 
 async fn version_text(now: &CurrentText, version: &str, visit: &PageContext) -> Result<(Value, Option<Purpose>)> {

@@ -8,14 +8,16 @@ use serde::Deserialize;
 use strict_input::visible::collapse_whitespace;
 use workflows::{
     CurrentText, Seal, TextKind,
+    check::check_actions,
     decisions::{ProposalBallot, SignedFile},
+    terms::amendment,
 };
 
 use super::{
     conflict::{self, MergeOutcome},
     form_page::form_page,
     merge::{EditedText, SaveOutcome, TextChange, locked_reason, parse, save_draft},
-    removed,
+    removed, require_party,
 };
 use crate::{
     context::PageContext,
@@ -50,6 +52,7 @@ pub(super) async fn form(kind: TextKind, visit: PageContext, id: String) -> Resu
         let why = "The text is sealed so that only the parties can read it, and you are not a party.";
         return Err(Refusal::new(StatusCode::FORBIDDEN, "You cannot edit this draft.", why));
     }
+    require_party(&now, &visit)?;
     Ok(render_editor(&visit, kind, &id, &EditedText::from_current(&now), None))
 }
 
@@ -67,10 +70,12 @@ pub(super) async fn save_resolved(
 }
 
 pub(super) async fn save(kind: TextKind, visit: PageContext, id: String, edit: EditedText) -> Result {
-    let data = match parse(&edit.text, edit.json) {
+    let mut data = match parse(&edit.text, edit.json) {
         Ok(data) => data,
         Err(why) => return Ok(render_editor(&visit, kind, &id, &edit, Some(&why))),
     };
+    // The download of a signed text includes its purpose, but a draft keeps its own.
+    kind.take_purpose(&mut data);
     let before = edit.before.as_deref();
     let change = TextChange {
         data,
@@ -126,7 +131,7 @@ pub(super) fn render_editor(
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ProposeDraftForm {
-    /// Digest of the text and terms that the page showed.
+    /// Digest of the text, the terms and the policy that the page showed.
     seen: String,
     #[serde(default)]
     reason: String,
@@ -138,26 +143,32 @@ pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, sign
     if let Some(address) = own_proposal(&now, &visit).await? {
         return Ok(redirect_to(&address));
     }
-    check_seen("The draft", &signed.seen, &now.signed())?;
+    let actions = amendment::actions(&now, visit.service()).await?;
+    check_seen("The draft", &signed.seen, &(now.signed(), &actions))?;
     if now.state != ContractState::Draft {
         let why = format!("This {} is no longer a draft.", kind.noun());
         return Err(Refusal::conflict("Nothing was signed.", why));
     }
     let reason = validate_reason(&signed.reason, now.seal)?;
-    let Some(action) = now.action() else {
+    if kind == TextKind::UserDocument {
         return propose_to_approvers(&visit, &now).await;
-    };
+    }
+    let findings = Box::pin(check_actions(&actions, visit.service())).await?;
+    if let Some(error) = findings.iter().find(|finding| finding.is_error()) {
+        return Err(Refusal::invalid("Nothing was signed.", text_diff::sentence(&error.text)));
+    }
     // The proposal's page asks for the copy of a file.
     let votes = SignedFile::in_data(&now.data).is_none();
     let proposal = visit
         .session
         .signed(|service| async move {
-            let made = service.propose_privately(&PrivateActions::new(&[action])?).await?;
+            let made = service.propose_privately(&PrivateActions::new(&actions)?).await?;
             if made.is_open() && votes {
                 // Only log a failure of the proposer's own vote. The proposal exists regardless, and its page then
                 // prompts for the vote.
                 let ballot = ProposalBallot::for_own_actions(
                     &made.id,
+                    &actions,
                     Some(reason.as_str()).filter(|reason| !reason.is_empty()),
                 );
                 ballot

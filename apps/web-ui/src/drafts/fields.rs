@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use workflows::{
     CurrentText,
     purpose::{MissingTerm, Purpose},
+    terms::presets::add_owner,
 };
 
 use super::questions::BudgetFields;
@@ -234,12 +235,30 @@ impl TermFields {
         if self.private_outputs && with_roles.is_some_and(|roles| roles.first != self.first) {
             return Err("To allow private outputs, select “Reviews first” for everyone except their recipient.".into());
         }
+        if has_results {
+            self.give_roles_to_new_parties(&old, &mut new);
+        }
         let new = Value::from(new);
         match self.purpose.map(|purpose| purpose.check_terms(Some(&new))) {
             Some(Err(MissingTerm::Results)) => Err("Select who approves results and who receives them.".into()),
             Some(Err(MissingTerm::Unit)) => Err("The privacy budget of a contract for queries must be in rho.".into()),
             Some(Err(MissingTerm::Budget)) => Err("A contract for queries needs a privacy budget.".into()),
             _ => Ok(new),
+        }
+    }
+
+    /// Makes each added party an owner, unless the form also changes the roles and so has chosen that party's.
+    fn give_roles_to_new_parties(&self, old: &Map<String, Value>, new: &mut Map<String, Value>) {
+        let before = Self::from_terms("", Some(&old.clone().into()));
+        let has_same_roles =
+            (&self.reviewers, &self.recipients, &self.first) == (&before.reviewers, &before.recipients, &before.first);
+        if !has_same_roles || before.reviewers.is_empty() || self.parties.is_subset(&before.parties) {
+            return;
+        }
+        let mut terms = Terms::from_json_lossy(&new.clone().into());
+        if self.parties.difference(&before.parties).try_for_each(|party| add_owner(&mut terms, party)).is_ok() {
+            let changed = terms.to_json().into_iter();
+            new.extend(changed.filter(|(name, _)| [key::RESULTS, key::BUDGETS].contains(&name.as_str())));
         }
     }
 
@@ -482,6 +501,19 @@ mod tests {
         assert!(query_terms(&[private]).unwrap_err().contains("except their recipient"));
         let results = query_terms(&[private, ("first", "ada"), ("first", "cedar")]).unwrap();
         assert!(!results.looks_early(&Principal::member("birch")));
+    }
+
+    #[test]
+    fn added_party_becomes_an_owner_unless_the_roles_change_too() {
+        let old = fields(&[("purpose", "queries"), ("party", "ada"), ("party", "birch")]).apply(None).unwrap();
+        let mut form = TermFields::from_draft("", Some(&old), Some(Purpose::Queries));
+        form.parties.insert("cedar".into());
+        let mut expected = Terms::parse(&old).unwrap();
+        add_owner(&mut expected, "cedar").unwrap();
+        assert_eq!(Terms::parse(&form.apply(Some(&old)).unwrap()).unwrap(), expected);
+
+        form.recipients.insert("cedar".into());
+        assert_eq!(form.apply(Some(&old)).unwrap()["results"]["reviewers"], json!(["ada", "birch"]));
     }
 
     #[test]

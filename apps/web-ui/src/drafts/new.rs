@@ -4,12 +4,16 @@ use askama::Template;
 use axum::{extract::Query, response::Response};
 use client::{ContractState, Service, TxId, sealed_commitment};
 use itertools::Itertools;
+use protocol::codes;
 use serde::{Deserialize, de::value::MapDeserializer};
 use serde_json::Value;
 use workflows::{
     DraftDetails, TextKind,
     purpose::Purpose,
-    terms::{amendment::has_reviewers, is_sealed},
+    terms::{
+        amendment::{has_reviewers, next_id},
+        is_sealed,
+    },
     title,
 };
 
@@ -18,7 +22,7 @@ use super::{
     fields::TermFields,
     form_page::form_page,
     merge::parse,
-    naming::{is_valid_name, next_name, suggest_name},
+    naming::{is_valid_name, suggest_name},
     readers::{self, Disclosure, DisclosureRequest, NewReaders, has_sealed_text},
     removed,
     terms::{self, Voters, voters},
@@ -29,6 +33,10 @@ use crate::{
     page::{PageLayout, Section, redirect_to},
     text_pages::TextPages as _,
 };
+
+/// The codes with which the service refuses a draft whose name belongs to an accepted contract or document.
+const ACCEPTED_CODES: [&str; 3] =
+    [codes::CONTRACT_ALREADY_ACCEPTED, codes::DOCUMENT_ALREADY_ACCEPTED, codes::USER_DOCUMENT_ALREADY_ACCEPTED];
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
@@ -188,7 +196,7 @@ pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>
     let earlier = terms::read_with_current_terms(visit.service(), &new.after).await?;
     let fields = TermFields::for_replacement(&earlier);
     let (text, _) = text_diff::editable(&earlier.data);
-    let next = NewDraftForm { id: next_name(&earlier.id), text, ..new };
+    let next = NewDraftForm { id: next_id(&earlier.id), text, ..new };
     Ok(render_form(&visit, &next, &fields, None))
 }
 
@@ -217,12 +225,14 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         (after, _) => terms::read_with_current_terms(visit.service(), after).await?.terms,
     };
     let read = parse(&new.text, is_json).and_then(|data| Ok((data, fields.apply(earlier.as_ref())?)));
-    let (data, terms) = match read {
+    let (mut data, terms) = match read {
         Ok((data, terms)) => {
             (data, Some(terms).filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty())))
         }
         Err(why) => return Ok(render_form(&visit, &new, &fields, Some(&why))),
     };
+    // The download of a signed text includes its purpose, but the form chooses that of the draft.
+    new.kind().take_purpose(&mut data);
     if new.kind() == TextKind::Contract && new.unreviewed != "yes" && !has_reviewers(terms.as_ref()) {
         return Ok(render_form(&visit, &new, &fields, Some(terms::NO_REVIEWERS)));
     }
@@ -256,7 +266,7 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         Err(why) if why.status() == 409 && new.is_saved(visit.service(), &sent).await => {
             Ok(redirect_to(&new.kind().address(&new.name())))
         }
-        Err(why) if why.status() == 409 => {
+        Err(why) if why.status() == 409 || why.code().is_some_and(|code| ACCEPTED_CODES.contains(&code.as_str())) => {
             let why = format!("A {} with this name already exists. Choose another name.", new.kind().noun());
             Ok(render_form(&visit, &new, &fields, Some(&why)))
         }

@@ -12,7 +12,7 @@ use super::{
     form_page::form_page,
     merge::locked_reason,
     readers::{self, Disclosure, DisclosureRequest, NewReaders},
-    removed,
+    removed, require_party,
 };
 use crate::{
     context::PageContext,
@@ -91,6 +91,7 @@ pub(super) async fn form(visit: PageContext, Path(id): Path<String>) -> Result {
     if let Some(why) = locked_reason(&now) {
         return Err(Refusal::conflict("The terms cannot be edited.", why));
     }
+    require_party(&now, &visit)?;
     let fields = TermFields::from_draft(&now.version, now.terms.as_ref(), now.purpose);
     Ok(render_form(&visit, &id, &fields, has_parties(&now), (None, None)))
 }

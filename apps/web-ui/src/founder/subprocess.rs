@@ -57,9 +57,10 @@ impl Founder {
             published_address: address,
             require_tee: false,
         };
-        node.write_founding(&founder, ServiceKind::Standard, Some([&certificate, encryption_key]))
-            .map_err(|why| why.to_string())?;
-        let service_certificate = start(&directory, &own_addresses(listen))?;
+        let written = node.write_founding(&founder, ServiceKind::Standard, Some([&certificate, encryption_key]));
+        let started = written.map_err(|why| why.to_string()).and_then(|_| start(&directory, &own_addresses(listen)));
+        // The directory is new, and would otherwise look like that of the service that a later attempt starts.
+        let service_certificate = started.inspect_err(|_| drop(fs::remove_dir_all(&directory)))?;
         Ok(FoundedService { url: format!("https://{address}"), service_certificate, directory })
     }
 }
@@ -132,12 +133,14 @@ fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
     let log = directory.join("node.log");
     let node = Process::spawn(&NODE_ARGS, &log, None, true);
     let mut node = node.map_err(|why| why.to_string())?;
+    let last_line = || {
+        let log = fs::read_to_string(&log).unwrap_or_default();
+        log.lines().last().unwrap_or("Its log is empty.").to_owned()
+    };
     let deadline = Instant::now() + START_TIMEOUT;
     while Instant::now() < deadline {
         if !matches!(node.exit_status(), Ok(None)) {
-            let log = fs::read_to_string(&log).unwrap_or_default();
-            let last = log.lines().last().unwrap_or("Its log is empty.").to_owned();
-            return Err(format!("The service exited during startup: {last}"));
+            return Err(format!("The service exited during startup: {}", last_line()));
         }
         let certificate = fs::read_to_string(directory.join(SERVICE_CERT_FILE)).unwrap_or_default();
         let is_complete = Certificate::from_pem(&certificate).is_ok();
@@ -149,7 +152,7 @@ fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
     }
     // Returning without detaching the node drops it and stops its process, which would otherwise keep running
     // unnoticed.
-    Err(format!("The service is not responding. Check its log in {}.", directory.display()))
+    Err(format!("The service is not responding: {}", last_line()))
 }
 
 #[cfg(test)]

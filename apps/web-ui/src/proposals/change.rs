@@ -88,7 +88,7 @@ pub(crate) async fn parts(decision: &ProposalDecision, visit: &PageContext) -> R
     Ok(parts)
 }
 
-fn render(section: &Section, limit: TimeLimit) -> askama::Result<ChangeSection> {
+pub(crate) fn render(section: &Section, limit: TimeLimit) -> askama::Result<ChangeSection> {
     let mut note = section.note.clone();
     let terms = |facts: Vec<Fact>| Facts { facts }.render();
     let body = match &section.content {

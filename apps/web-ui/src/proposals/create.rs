@@ -373,7 +373,8 @@ async fn submit(
     let private = PrivateActions::new(actions)?;
     let made = visit.session.signed(|service| async move { service.propose_privately(&private).await }).await?;
     if made.is_open() {
-        let ballot = ProposalBallot::for_own_actions(&made.id, Some(reason).filter(|reason| !reason.is_empty()));
+        let ballot =
+            ProposalBallot::for_own_actions(&made.id, actions, Some(reason).filter(|reason| !reason.is_empty()));
         let vote = proposals::sign(visit, &ballot, acceptance);
         if let Err(why) = vote.await {
             // Only log the failure of the proposer's own vote. The proposal exists regardless, and its page will prompt

@@ -69,6 +69,9 @@ impl VoteForm {
             return None;
         }
         let approve = match details.missing_voters() {
+            _ if details.known_effect().is_some_and(|effect| effect.failure.is_some()) => {
+                "If accepted now, the proposal fails and changes nothing. You cannot undo your signature."
+            }
             _ if details.is_majority_enough() => {
                 "The proposal takes effect once enough members have signed. You cannot undo your signature."
             }

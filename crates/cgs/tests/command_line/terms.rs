@@ -180,13 +180,16 @@ fn web_ui_shows_removed_terms_even_if_the_dry_run_fails() {
     with_web_ui(&me, &[], |address| {
         let browser = Browser::open(address);
         let page = browser.get("/ui/contracts/two");
-        assert!(page.contains("removes or changes a term of one. End:"), "{page}");
+        let has_removed_end = |page: &str| {
+            let mut removed = page.split("<del>").filter_map(|rest| rest.split_once("</del>"));
+            removed.any(|(term, _)| term.contains("2099"))
+        };
+        assert!(page.contains("Changes to the terms of one") && has_removed_end(&page), "{page}");
         let made = me.run_json("proposal create failing.json");
         let id = made["proposal"]["proposalId"].as_str().unwrap();
         let page = browser.get(&format!("/ui/proposals/{id}"));
         assert!(page.contains("was replaced by"), "{page}");
-        let mut removed = page.split("<del>").filter_map(|rest| rest.split_once("</del>"));
-        assert!(removed.any(|(term, _)| term.contains("2099")), "{page}");
+        assert!(has_removed_end(&page), "{page}");
     });
 }
 

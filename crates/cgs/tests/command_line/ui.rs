@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is the failure report of a test")]
 
+mod amendments;
+
 use std::{
     io::{BufRead, BufReader, Read, Write},
     net::TcpStream,

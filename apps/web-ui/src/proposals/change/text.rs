@@ -41,9 +41,9 @@ pub(super) async fn parts(
         if is_open {
             let headings =
                 text.data().and_then(Value::as_str).and_then(|words| document_view::headings(words, &address));
-            terms.body.0.extend(
-                headings.map(|Safe(headings)| format!("<nav class=\"about\" aria-label=\"Contents\">{headings}</nav>")),
-            );
+            terms.body.0.extend(headings.map(|Safe(headings)| {
+                format!("<nav class=\"about\" aria-label=\"Contents\"><h3>Sections of the text</h3>{headings}</nav>")
+            }));
             terms.body.0 += &format!("<p class=\"risks\">{}</p>", risks(&visit.site, service).await?);
         }
         parts.push(terms);
