@@ -118,6 +118,11 @@ impl ApprovalRequest {
         choice(self.act, &self.form, &self.fields)
     }
 
+    /// Returns the message for the requester of a rejected result.
+    pub(crate) fn message(&self) -> Option<&str> {
+        self.field("message").filter(|_| self.act == FormPermission::Results && self.choice() == Some("reject"))
+    }
+
     /// Returns the reason that the other parties will see. Returns `None` for forms that ignore a `reason` field.
     pub(crate) fn reason(&self) -> Option<&str> {
         let has_reason = match self.act {
@@ -406,6 +411,13 @@ mod tests {
             };
             assert_eq!(on_job.reason(), expected);
         }
+        let rejection = ApprovalRequest {
+            act: FormPermission::Results,
+            form: "/ui/contracts/a/results/r/reject".into(),
+            fields: vec![("message".into(), "Ask for fewer groups".into())],
+            ..one.clone()
+        };
+        assert_eq!(rejection.message(), Some("Ask for fewer groups"));
         let of_consent = ApprovalRequest { act: FormPermission::Consent, ..with_reason };
         assert_eq!(of_consent.reason(), None);
         let found = |vote: &str, seen: &str| {
