@@ -53,12 +53,14 @@ pub fn count_blanks(text: &str) -> Cow<'_, str> {
         false => blanks.to_owned(),
     };
     let is_tall = |run: &str| run.matches('\n').count() > MAX_LINE_BREAKS;
-    let runs = text.split(|c: char| !c.is_whitespace());
+    // Right-to-left text keeps its directional marks, which would otherwise divide a run invisibly.
+    let is_ink = |c: char| !c.is_whitespace() && !DIRECTIONAL_MARKS.contains(&c);
+    let runs = text.split(is_ink);
     if !runs.clone().any(|run| !run.is_empty() && (is_tall(run) || run.split('\n').any(is_wide))) {
         return Cow::Borrowed(text);
     }
     let mut shown = String::new();
-    let mut separators = text.chars().filter(|c| !c.is_whitespace());
+    let mut separators = text.chars().filter(|c| is_ink(*c));
     for run in runs {
         shown += &match run.rsplit_once('\n').filter(|_| is_tall(run)) {
             Some((lines, indent)) => format!("\n[{} blank lines]\n{}", lines.matches('\n').count(), count(indent)),
@@ -195,6 +197,7 @@ mod tests {
         for blanks in [" ".repeat(900), "\u{a0}".repeat(900), "\t".repeat(900), " \u{3000}\u{2003}".repeat(300)] {
             assert_eq!(count_blanks(&format!("No sale{blanks}unless\n")), "No sale [900 blanks] unless\n");
         }
+        assert_eq!(count_blanks(&format!("לא{}אלא", "  \u{200f}".repeat(300))), "לא [900 blanks] אלא");
         assert_eq!(count_blanks(&format!("No\n{}  unless", " \n".repeat(50))), "No\n[50 blank lines]\n  unless");
         assert!(matches!(count_blanks("§\u{a0}1\n\n\n\t\ta        b"), Cow::Borrowed(_)));
     }

@@ -126,6 +126,13 @@ impl<'a> BlockReader<'a> {
             blocks.push(Block { kind, is_quoted: line.is_quoted, cells });
         }
         blocks.iter_mut().filter_map(|block| block.cells.last_mut()).for_each(StyledText::trim_end);
+        // Thousands of empty quotations or code blocks would push the following words out of sight.
+        let is_blank = |block: &Block| block.cells.iter().all(|cell| cell.text.trim().is_empty());
+        blocks.retain(|block| block.kind == BlockKind::Row || !is_blank(block));
+        if blocks.iter().all(is_blank) && !source.trim().is_empty() {
+            let signs = StyledText { text: source.to_owned(), styles: vec![Style::default(); source.len()] };
+            return vec![Block { kind: BlockKind::Text, is_quoted: false, cells: vec![signs] }];
+        }
         blocks
     }
 
@@ -177,6 +184,14 @@ mod tests {
     fn code_below_a_heading_is_no_part_of_it() {
         let kinds: Vec<BlockKind> = blocks("A.\n\n## B\n```\nc\n```").iter().map(|block| block.kind).collect();
         assert_eq!(kinds, [BlockKind::Text, BlockKind::Heading { level: 2 }, BlockKind::Code]);
+    }
+
+    #[test]
+    fn empty_markdown_takes_no_blank_space() {
+        for filler in [">\n\n", "```\n```\n\n", "```\n \n```\n>\n>\n"] {
+            let all = blocks(&format!("No sale\n\n{}unless", filler.repeat(20)));
+            assert!(all.iter().all(|block| !block.cells[0].text.trim().is_empty()), "{filler:?}: {all:?}");
+        }
     }
 
     #[test]

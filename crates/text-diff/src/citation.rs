@@ -20,15 +20,17 @@ pub(crate) fn assign_citations(clauses: &mut [Clause<'_>]) {
             section = (!is_title).then(|| format!("“{}”", shorten(&clause.opening(), MAX_CHARS)));
         } else if let Some(number) = outline::number(clause) {
             // A single space only aligns `9.` with `10.`.
-            parents.retain(|(indent, _)| indent + 1 < clause.indent());
+            let own = clause.indent();
+            parents.retain(|(indent, _)| indent + 1 < own);
             let number = match parents.last() {
                 Some((_, parent)) if !number.contains('.') => format!("{parent}.{number}"),
                 _ => number.to_owned(),
             };
-            parents.push((clause.indent(), shorten(&number, MAX_CHARS)));
+            parents.push((own, shorten(&number, MAX_CHARS)));
         } else if section.is_some() {
             // In Markdown, only an indented paragraph continues a list item.
-            parents.retain(|(indent, _)| *indent < outline::indent(clause.text));
+            let own = outline::indent(clause.text);
+            parents.retain(|(indent, _)| *indent < own);
         }
         clause.citation = match (parents.last(), &section) {
             (Some((_, number)), Some(section)) => format!("{number} under {section}"),

@@ -46,7 +46,9 @@ impl<'a> Layout<'a> {
         let (styles, is_hidden) = (vec![Style::default(); text.len()], vec![false; text.len()]);
         let mut layout = Self { text, lines: lines.collect(), styles, is_hidden };
         let (mut quote_end, mut text_end, mut row) = (0, 0, 0);
-        for (event, range) in Parser::new_ext(text, Options::ENABLE_TABLES).into_offset_iter() {
+        // The library would end a line at a lone carriage return. Each of its lines would then rescan one of ours.
+        let parsed = text.split("\r\n").map(|part| part.replace('\r', "?")).collect::<Vec<_>>().join("\r\n");
+        for (event, range) in Parser::new_ext(&parsed, Options::ENABLE_TABLES).into_offset_iter() {
             match event {
                 Event::Start(Tag::Heading { level, .. }) => layout.read_heading(range, level as usize),
                 Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(_))) => layout.read_code_block(range),
@@ -262,6 +264,14 @@ mod tests {
         ] {
             assert_eq!(shown(text), expected);
         }
+    }
+
+    #[test]
+    fn lone_carriage_return_ends_no_line() {
+        let text = "***\r".repeat(100_000);
+        let kinds: Vec<BlockKind> = Layout::new(&text).lines.iter().map(|line| line.kind).collect();
+        assert_eq!(kinds, [BlockKind::Text]);
+        assert_eq!(shown("Fees\r\n====\r\nNone."), "Fees\r\nNone.");
     }
 
     #[test]

@@ -12,6 +12,9 @@ use crate::{
 /// everything between the first and the last change is relevant.
 const MAX_PAIRS: usize = 2500;
 
+/// Maximum nesting of [scopes](Scope) that is followed. Beyond that, every clause is relevant.
+const MAX_DEPTH: usize = 32;
+
 /// Punctuation after which a line introduces nothing.
 const CLOSING_PUNCTUATION: [char; 8] = ['.', ',', ';', '!', '?', '|', '。', '؟'];
 
@@ -124,6 +127,9 @@ fn related_rows(version: &[(usize, &Clause<'_>)], is_changed: &[bool]) -> HashSe
         }
     };
     for (at, &(row, clause)) in version.iter().enumerate() {
+        if open.len() > MAX_DEPTH {
+            return version.iter().map(|(row, _)| *row).collect();
+        }
         enter(&mut open, Scope::of_start(clause), row);
         related.extend(open.iter().any(|(_, row)| is_changed(*row)).then_some(row));
         if is_changed(row) {
@@ -132,4 +138,20 @@ fn related_rows(version: &[(usize, &Clause<'_>)], is_changed: &[bool]) -> HashSe
         enter(&mut open, Scope::of_last_line(clause, version.get(at + 1).map(|(_, next)| *next)), row);
     }
     related
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn excessive_nesting_makes_every_clause_relevant() {
+        let related = |depth: usize| {
+            let lead_ins: Vec<String> = (0..depth).map(|at| format!("Fees.\n{}Ada must:", " ".repeat(at))).collect();
+            let text = lead_ins.join("\n\n");
+            let clauses = crate::clauses(&text);
+            related_rows(&clauses.iter().enumerate().collect::<Vec<_>>(), &[]).len()
+        };
+        assert_eq!([related(MAX_DEPTH), related(MAX_DEPTH + 2)], [0, MAX_DEPTH + 2]);
+    }
 }
