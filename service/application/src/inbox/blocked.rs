@@ -1,11 +1,12 @@
 //! Inbox items for contracts whose clean rooms another party has blocked, or deprived of a secret.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{Result, Table};
 use kv::{Tx, TxId, lossy};
 use protocol::{codes, json_record};
 use serde_json::{Value, json};
+use strict_input::visible::shorten;
 
 use super::stops::{self, Stop};
 use crate::{
@@ -15,6 +16,9 @@ use crate::{
     secrets, software,
     terms::{self, EffectiveTerms, WARNING_SECONDS},
 };
+
+/// Maximum length of a secret's ID in an item, in characters.
+const MAX_NAME_CHARS: usize = 200;
 
 /// The last recorded request of a contract's clean rooms.
 struct Activity {
@@ -30,9 +34,10 @@ pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64, has_own_task: bool
         // Skip a contract that cannot be read. It releases nothing, and must not hide the other contracts.
         items.extend(contract_items(tx, &contract, &activity, (me, has_own_task), clock).unwrap_or_default());
     }
+    let mut listed: BTreeSet<String> = items.iter().map(Value::to_string).collect();
     for stop in stops::recent(tx, clock) {
-        let item = stop_item(tx, &stop, me, clock).unwrap_or_default().filter(|item| !items.contains(item));
-        items.extend(item);
+        items
+            .extend(stop_item(tx, &stop, me, clock).unwrap_or_default().filter(|item| listed.insert(item.to_string())));
     }
     items
 }
@@ -44,6 +49,9 @@ fn stop_item(tx: &mut Tx, stop: &Stop, me: &str, clock: u64) -> Result<Option<Va
         return Ok(None);
     }
     match &stop.secret {
+        Some(secret) if EffectiveTerms::read(tx, &contract)?.terms.has_party(owner_of(secret)) == Some(false) => {
+            Ok(None)
+        }
         Some(secret) => deleted_secret_item(tx, &contract, secret, owner_of(secret), me),
         None => Ok(suspension_item(&contract, &option_status::consent_status(tx, &contract, EXECUTION, clock)?)),
     }
@@ -155,8 +163,8 @@ fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &s
 /// Returns the item for a secret that `by` has deleted, unless it has been stored again.
 fn deleted_secret_item(tx: &mut Tx, contract: &str, secret: &str, by: &str, me: &str) -> Result<Option<Value>> {
     let is_stored = terms::lineage(tx, contract)?.iter().any(|holder| secrets::ids(tx, holder).contains(secret));
-    let code = codes::SECRET_NOT_FOUND;
-    let item = || json!({ "kind": "blocked", "id": code, "contractId": contract, "by": by, "name": secret });
+    let (code, name) = (codes::SECRET_NOT_FOUND, shorten(secret, MAX_NAME_CHARS));
+    let item = || json!({ "kind": "blocked", "id": code, "contractId": contract, "by": by, "name": name });
     Ok((by != me && !is_stored).then(item))
 }
 
@@ -281,6 +289,19 @@ mod tests {
         assert_eq!(shown(&tx, "other"), [""; 0]);
         tx.put("secrets-c", "other_visits", r#"{"value":"v"}"#);
         assert_eq!(shown(&tx, "active"), ["blocked SecretNotFound other"]);
+    }
+
+    #[test]
+    fn removals_cannot_flood_an_inbox() {
+        let mut tx = idle_at_level_9();
+        for name in (0..50).map(|at| format!("{at}{}", "x".repeat(500))) {
+            stops::record(&mut tx, "c", Some(&format!("other_{name}")), NOW);
+        }
+        let items = member_items(&mut commit(tx.clone()), "active", NOW, false);
+        let lengths: Vec<usize> = items.iter().map(|item| item.text("name").unwrap().chars().count()).collect();
+        assert_eq!(lengths, [MAX_NAME_CHARS + 1; 10]);
+        tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["active"]}}"#);
+        assert_eq!(shown(&tx, "active"), [""; 0], "the owner is no party");
     }
 
     #[test]
