@@ -1,5 +1,5 @@
 //! The annexes that a replacement keeps. An annex is a member document, which is stored under the contract for which it
-//! was agreed. A replacement keeps the annexes that its predecessor had when the replacement was accepted.
+//! was agreed. A replacement keeps the annexes that its predecessor had when the replacement was proposed.
 
 use client::{Change, ChangeKind, MemberDocument, Service, TxId};
 
@@ -14,38 +14,53 @@ pub struct InheritedAnnex {
     pub contract: String,
 }
 
-/// Returns the annexes that `contract` keeps, or would keep, from the contract that it replaces, oldest first.
-pub async fn inherited(service: &Service, contract: &str, replaced: &str) -> client::Result<Vec<InheritedAnnex>> {
+/// Returns the annexes that a replacement keeps, or would keep, from the contract `replaced`, oldest first.
+/// `proposal` is the ID of the proposal to accept the replacement, if there is one.
+pub async fn inherited(
+    service: &Service,
+    proposal: Option<&str>,
+    replaced: &str,
+) -> client::Result<Vec<InheritedAnnex>> {
     let accepted = unless_refused(service.changes(ChangeKind::AcceptedDocuments).await)?.unwrap_or_default();
     if accepted.is_empty() {
         return Ok(Vec::new());
     }
     let read = async |change: &Change| unless_refused(service.member_document(&change.id).await);
-    let (documents, earlier, contracts) = tokio::join!(
-        fetch_all(accepted.iter().map(read).collect()),
-        replaced_contracts(service, replaced),
-        service.changes(ChangeKind::AcceptedContracts)
-    );
-    let mut versions = vec![contract.to_owned(), replaced.to_owned()];
-    versions.extend(unless_refused(earlier)?.unwrap_or_default());
-    let contracts = contracts?;
-    let documents = accepted.iter().zip(documents?).rev();
-    let kept = documents.filter_map(|(change, document)| kept(document?, change, &versions, &contracts));
-    Ok(kept.collect())
+    let (documents, versions) =
+        tokio::try_join!(fetch_all(accepted.iter().map(read).collect()), cutoffs(service, proposal, replaced))?;
+    Ok(accepted
+        .iter()
+        .zip(documents)
+        .rev()
+        .filter_map(|(change, document)| kept(document?, change, &versions))
+        .collect())
 }
 
-/// `versions` starts with the latest. The parties of a replaced contract can still agree on documents, which must not
-/// bind the parties of its replacement.
-fn kept(
-    document: MemberDocument,
-    acceptance: &Change,
-    versions: &[String],
-    contracts: &[Change],
-) -> Option<InheritedAnnex> {
-    let position = |change: &Change| change.transaction_id.parse::<TxId>().ok();
-    let successor = versions.get(versions.iter().position(|id| *id == document.contract_id)?.checked_sub(1)?)?;
-    let is_late = contracts.iter().any(|change| change.id == *successor && position(change) < position(acceptance));
-    (!is_late).then(|| InheritedAnnex {
+/// Returns `replaced` and the versions before it, each with the transaction that proposed its successor.
+async fn cutoffs(
+    service: &Service,
+    proposal: Option<&str>,
+    replaced: &str,
+) -> client::Result<Vec<(String, Option<TxId>)>> {
+    let earlier = unless_refused(replaced_contracts(service, replaced).await)?.unwrap_or_default();
+    let versions: Vec<String> = std::iter::once(replaced.to_owned()).chain(earlier).collect();
+    let successors = versions.split_last().map(|(_, later)| later).unwrap_or_default();
+    let successors = fetch_all(successors.iter().map(|id| service.contract(id)).collect()).await?;
+    let later = successors.iter().map(|contract| Some(contract.proposal_id.as_str()));
+    let proposals: Vec<Option<&str>> = std::iter::once(proposal).chain(later).collect();
+    let ids: Vec<&str> = proposals.iter().copied().flatten().collect();
+    let made = service.changes_to(&ChangeKind::Proposals, &ids).await?;
+    let position = |id: &str| made.iter().find(|change| change.id == id)?.transaction_id.parse().ok();
+    let cutoff = |id: Option<&str>| id.map(|id| position(id).unwrap_or_default());
+    Ok(versions.into_iter().zip(proposals.into_iter().map(cutoff)).collect())
+}
+
+/// The parties of a replaced contract can agree on documents during and after the vote on its replacement. These must
+/// not bind a new party, which has not seen them.
+fn kept(document: MemberDocument, acceptance: &Change, cutoffs: &[(String, Option<TxId>)]) -> Option<InheritedAnnex> {
+    let (_, cutoff) = cutoffs.iter().find(|(id, _)| *id == document.contract_id)?;
+    let accepted: TxId = acceptance.transaction_id.parse().ok()?;
+    cutoff.is_none_or(|cutoff| accepted < cutoff).then(|| InheritedAnnex {
         title: title(&document.data).map(str::to_owned),
         id: document.id,
         contract: document.contract_id,
@@ -59,14 +74,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn annex_is_kept_only_if_it_was_agreed_before_its_contract_was_replaced() {
+    fn annex_is_kept_only_if_it_was_agreed_before_the_replacement_was_proposed() {
         let change =
             |id: &str, at: &str| serde_json::from_value::<Change>(json!({"id": id, "transactionId": at})).unwrap();
-        let versions = ["draft", "second", "first"].map(str::to_owned);
-        let contracts = [change("second", "2.20"), change("first", "2.5")];
+        let cutoffs = [("second".to_owned(), None), ("first".to_owned(), "2.20".parse().ok())];
         let is_kept = |contract: &str, at: &str| {
             let document = json!({"id": "prices", "state": "Accepted", "contractId": contract, "data": "Prices"});
-            kept(serde_json::from_value(document).unwrap(), &change("prices", at), &versions, &contracts).is_some()
+            kept(serde_json::from_value(document).unwrap(), &change("prices", at), &cutoffs).is_some()
         };
         assert!(is_kept("first", "2.9") && is_kept("second", "2.100"));
         assert!(!is_kept("first", "2.100") && !is_kept("draft", "2.9") && !is_kept("other", "2.9"));

@@ -241,8 +241,9 @@ impl AgreementPage<'_> {
 }
 
 async fn inherited_annexes(now: &CurrentText, visit: &PageContext) -> client::Result<Vec<InheritedAnnex>> {
+    let proposal = Some(now.proposal.as_str()).filter(|id| !id.is_empty());
     match now.known_terms().replaces {
-        Some(replaced) => workflows::annexes::inherited(visit.service(), &now.id, &replaced).await,
+        Some(replaced) => workflows::annexes::inherited(visit.service(), proposal, &replaced).await,
         None => Ok(Vec::new()),
     }
 }

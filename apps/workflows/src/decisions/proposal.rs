@@ -158,7 +158,7 @@ pub async fn describe_changes(actions: &[Action], service: &Service) -> client::
     let names = client::Names::new(&members);
     let mut sections = Vec::new();
     for text in texts {
-        let succession = Box::pin(succession::sections(&text, actions, service, &names));
+        let succession = Box::pin(succession::sections(&text, actions, None, service, &names));
         let (replacement, succession) = tokio::try_join!(text.replacement(service, &names), succession)?;
         sections.extend(replacement.into_iter().flat_map(Section::of_replacement).chain(succession));
     }
@@ -251,7 +251,11 @@ async fn text_sections(
         let budgets =
             async { if is_open { fetch_renewed_budgets(service, &text.terms).await } else { Ok(Vec::new()) } };
         let succession = Box::pin(async {
-            if is_open { succession::sections(text, &details.actions, service, names).await } else { Ok(Vec::new()) }
+            if is_open {
+                succession::sections(text, &details.actions, Some(&details.proposal.id), service, names).await
+            } else {
+                Ok(Vec::new())
+            }
         });
         let (replacement, budgets, succession) =
             tokio::try_join!(text.replacement(service, names), budgets, succession)?;

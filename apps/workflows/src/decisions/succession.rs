@@ -53,6 +53,7 @@ impl Loss {
 pub(super) async fn sections(
     text: &ProposedText,
     actions: &[Action],
+    proposal: Option<&str>,
     service: &Service,
     names: &Names,
 ) -> client::Result<Vec<Section>> {
@@ -64,7 +65,7 @@ pub(super) async fn sections(
         service.contract_option(replaced, "logging"),
         service.contract_option(replaced, "telemetry"),
         service.contract_consent(replaced),
-        Box::pin(annexes::inherited(service, &text.id, replaced))
+        Box::pin(annexes::inherited(service, proposal, replaced))
     );
     let policy = unless_refused(policy)?;
     let annexes = annexes?;

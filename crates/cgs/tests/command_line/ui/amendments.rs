@@ -46,7 +46,11 @@ fn amendment_keeps_policy_and_annexes_and_shows_what_it_drops() {
     let bare = proposal(&me, "contract propose bare");
     let kept = ["Dropped from study", "export logs", "Annexes that carry over", "prices", "starts suspended"];
     let no_policy = "attestation policy, so clean rooms receive no keys";
-    assert_contains(&me.run_line(&format!("proposal show {bare}")).expect_exit(0), &[&kept[..], &[no_policy]].concat());
+    me.run_json("document create afterthought --contract study --file text.json");
+    me.decide("document propose afterthought");
+    let shown = me.run_line(&format!("proposal show {bare}")).expect_exit(0);
+    assert_contains(&shown, &[&kept[..], &[no_policy]].concat());
+    assert!(!shown.contains("afterthought"), "an annex that is agreed during the vote does not carry over: {shown}");
 
     with_web_ui(&me, &[], |address| {
         let browser = Browser::open(address);
