@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{Result, Table};
 use kv::{Tx, TxId, lossy};
-use protocol::{codes, json_record};
+use protocol::{JsonFields, codes, json_record};
 use serde_json::{Value, json};
 use strict_input::visible::shorten;
 
@@ -19,6 +19,9 @@ use crate::{
 
 /// Maximum length of a secret's ID in an item, in characters.
 const MAX_NAME_CHARS: usize = 200;
+
+/// Maximum number of one owner's deletions that are listed for a contract, so that it cannot flood the inboxes.
+const MAX_DELETIONS: usize = 10;
 
 /// The last recorded request of a contract's clean rooms.
 struct Activity {
@@ -35,9 +38,15 @@ pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64, has_own_task: bool
         items.extend(contract_items(tx, &contract, &activity, (me, has_own_task), clock).unwrap_or_default());
     }
     let mut listed: BTreeSet<String> = items.iter().map(Value::to_string).collect();
+    let mut deletions: BTreeMap<[Option<String>; 2], usize> = BTreeMap::new();
     for stop in stops::recent(tx, clock) {
-        items
-            .extend(stop_item(tx, &stop, me, clock).unwrap_or_default().filter(|item| listed.insert(item.to_string())));
+        let Some(item) = stop_item(tx, &stop, me, clock).unwrap_or_default() else { continue };
+        // Only deletions that are still in force count, because others could otherwise displace them.
+        let count = deletions.entry(["contractId", "by"].map(|name| item.text(name).map(str::to_owned))).or_default();
+        *count += usize::from(stop.secret.is_some());
+        if (stop.secret.is_none() || *count <= MAX_DELETIONS) && listed.insert(item.to_string()) {
+            items.push(item);
+        }
     }
     items
 }
@@ -162,7 +171,7 @@ fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &s
 
 /// Returns the item for a secret that `by` has deleted, unless it has been stored again.
 fn deleted_secret_item(tx: &mut Tx, contract: &str, secret: &str, by: &str, me: &str) -> Result<Option<Value>> {
-    let is_stored = terms::lineage(tx, contract)?.iter().any(|holder| secrets::ids(tx, holder).contains(secret));
+    let is_stored = terms::lineage(tx, contract)?.iter().any(|holder| secrets::table(holder).has(tx, secret));
     let (code, name) = (codes::SECRET_NOT_FOUND, shorten(secret, MAX_NAME_CHARS));
     let item = || json!({ "kind": "blocked", "id": code, "contractId": contract, "by": by, "name": name });
     Ok((by != me && !is_stored).then(item))
@@ -171,7 +180,7 @@ fn deleted_secret_item(tx: &mut Tx, contract: &str, secret: &str, by: &str, me: 
 #[cfg(test)]
 mod tests {
     use handler::Input;
-    use protocol::{JsonFields, LEVEL_9, tables::FORMAT};
+    use protocol::{LEVEL_9, tables::FORMAT};
 
     use super::*;
     use crate::{
@@ -302,6 +311,19 @@ mod tests {
         assert_eq!(lengths, [MAX_NAME_CHARS + 1; 10]);
         tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["active"]}}"#);
         assert_eq!(shown(&tx, "active"), [""; 0], "the owner is no party");
+    }
+
+    #[test]
+    fn restored_secrets_and_invented_contracts_displace_no_removal() {
+        let mut tx = idle_at_level_9();
+        stops::record(&mut tx, "c", Some("other_patients"), NOW - 1000);
+        for at in 0..20 {
+            stops::record(&mut tx, &format!("invented{at}"), Some("other_key"), NOW);
+            stops::record(&mut tx, "c", Some(&format!("other_{at}")), NOW);
+            tx.put("secrets-c", format!("other_{at}"), r#"{"value":"v"}"#);
+        }
+        let items = member_items(&mut commit(tx), "active", NOW, false);
+        assert_eq!(items.iter().map(|item| item.text("name")).collect::<Vec<_>>(), [Some("other_patients")]);
     }
 
     #[test]

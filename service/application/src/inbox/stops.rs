@@ -1,8 +1,6 @@
 //! Dates each withdrawal of consent and each deletion of a secret, so that the other parties' inboxes report it
 //! whatever the clean rooms have done. This is only an index: the inbox checks that the stop is still in force.
 
-use std::collections::BTreeMap;
-
 use handler::{
     Table,
     paging::{ordered_ids, ordered_key},
@@ -12,7 +10,7 @@ use protocol::LEVEL_9;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::{format_level::has_level, principal::owner_of, terms::WARNING_SECONDS};
+use crate::{format_level::has_level, records::ACCEPTED_CONTRACTS, terms::WARNING_SECONDS};
 
 /// The latest stop for each contract, and for each of its secrets.
 const STOPS: Table<Stop> = Table::new("stops");
@@ -21,9 +19,6 @@ const STOPS: Table<Stop> = Table::new("stops");
 pub(crate) static INDEX: Index = Index { maps: STOPS.name, keys };
 
 const BY_TIME: &[u8] = b"t";
-
-/// Maximum number of one owner's deletions that are reported for a contract, so that it cannot flood the inboxes.
-const MAX_PER_OWNER: usize = 10;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Stop {
@@ -35,8 +30,9 @@ pub(super) struct Stop {
 }
 
 /// Records a stop, from format level 9. `clock` is the node's clock, in milliseconds since the Unix epoch.
+/// A secret can be stored under any ID (D26), but only an accepted contract has parties to tell.
 pub(crate) fn record(tx: &mut Tx, contract: &str, secret: Option<&str>, clock: u64) {
-    if has_level(tx, LEVEL_9) {
+    if has_level(tx, LEVEL_9) && tx.has(ACCEPTED_CONTRACTS, contract) {
         let stop = Stop { contract: contract.to_owned(), secret: secret.map(str::to_owned), time: clock / 1000 };
         STOPS.put(tx, &json!([contract, secret]).to_string(), &stop);
     }
@@ -46,15 +42,8 @@ pub(crate) fn record(tx: &mut Tx, contract: &str, secret: Option<&str>, clock: u
 pub(super) fn recent(tx: &mut Tx, clock: u64) -> Vec<Stop> {
     let from = (clock / 1000).saturating_sub(WARNING_SECONDS.unsigned_abs());
     let index = tx.index(STOPS.name, &INDEX);
-    let mut counts: BTreeMap<(String, Option<String>), usize> = BTreeMap::new();
-    let is_reported = |stop: &Stop| {
-        let owner = stop.secret.as_deref().map(|secret| owner_of(secret).to_owned());
-        let count = counts.entry((stop.contract.clone(), owner)).or_default();
-        *count += 1;
-        *count <= MAX_PER_OWNER
-    };
     let keys = ordered_ids(&index, BY_TIME, from, u64::MAX).rev();
-    keys.filter_map(|key| STOPS.get(tx, &key).ok()?).filter(is_reported).collect()
+    keys.filter_map(|key| STOPS.get(tx, &key).ok()?).collect()
 }
 
 fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
