@@ -53,8 +53,6 @@ pub fn count_blanks(text: &str) -> Cow<'_, str> {
         false => blanks.to_owned(),
     };
     let is_tall = |run: &str| run.matches('\n').count() > MAX_LINE_BREAKS;
-    // Right-to-left text keeps its directional marks, which would otherwise divide a run invisibly.
-    let is_ink = |c: char| !c.is_whitespace() && !DIRECTIONAL_MARKS.contains(&c);
     let runs = text.split(is_ink);
     if !runs.clone().any(|run| !run.is_empty() && (is_tall(run) || run.split('\n').any(is_wide))) {
         return Cow::Borrowed(text);
@@ -69,6 +67,11 @@ pub fn count_blanks(text: &str) -> Cow<'_, str> {
         shown.extend(separators.next());
     }
     Cow::Owned(shown)
+}
+
+/// Right-to-left text keeps its directional marks, which take no space, so they count as blanks.
+fn is_ink(c: char) -> bool {
+    !c.is_whitespace() && !DIRECTIONAL_MARKS.contains(&c)
 }
 
 /// Escapes characters that a terminal would interpret or hide: escape sequences, bidirectional controls and invisible
@@ -109,7 +112,8 @@ fn is_deceptive(c: char) -> bool {
     let invisible = matches!(c,
         '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}'
         | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{2800}' | '\u{3164}'
-        | '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}' | '\u{e0000}'..='\u{e0fff}');
+        | '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{ffa0}' | '\u{fff0}'..='\u{fffb}'
+        | '\u{1bca0}'..='\u{1bca3}' | '\u{1d173}'..='\u{1d17a}' | '\u{e0000}'..='\u{e0fff}');
     // Do not treat non-ASCII spaces, such as the no-break space, as deceptive, since they are visible as spaces. Word
     // processors insert them, and Japanese text uses a full-width space.
     let is_blank = matches!(c, '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}');
@@ -122,7 +126,7 @@ const DIRECTIONAL_MARKS: [char; 3] = ['\u{200e}', '\u{200f}', '\u{61c}'];
 
 /// Returns whether an invisible character is part of the normal spelling of the surrounding word.
 fn is_spelling(before: Option<char>, c: char, after: Option<char>) -> bool {
-    let Some(before) = before else { return false };
+    let Some(before) = before.filter(|before| is_ink(*before)) else { return false };
     match c {
         // A zero-width joiner or non-joiner controls whether adjacent letters are connected.
         '\u{200c}' | '\u{200d}' if is_joining_script(before) => true,
@@ -190,6 +194,13 @@ mod tests {
         assert_eq!(shorten("größe", 5), "größe");
         assert_eq!(shorten("größe", 4), "größ…");
         assert_eq!(shorten("", 0), "");
+    }
+
+    #[test]
+    fn invisible_character_that_divides_blanks_is_escaped() {
+        for text in ["No\n\u{205f}\u{fe0f}\n", "לא  \u{61c}\u{200c}  אלא", "No\n\u{1d173}\n", "No \u{1bca0} "] {
+            assert!(visible(text).contains("\\u{"), "{text:?}");
+        }
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use strict_input::visible::collapse_whitespace;
+
 use crate::{
     markdown::{Layout, Line},
     outline::{Mark, indent, is_headline, mark},
@@ -129,8 +131,10 @@ impl<'a> BlockReader<'a> {
         // Thousands of empty quotations or code blocks would push the following words out of sight.
         let is_blank = |block: &Block| block.cells.iter().all(|cell| cell.text.trim().is_empty());
         blocks.retain(|block| block.kind == BlockKind::Row || !is_blank(block));
+        blocks.dedup_by(|row, above| is_blank(row) && is_blank(above));
         if blocks.iter().all(is_blank) && !source.trim().is_empty() {
-            let signs = StyledText { text: source.to_owned(), styles: vec![Style::default(); source.len()] };
+            let text = collapse_whitespace(source);
+            let signs = StyledText { styles: vec![Style::default(); text.len()], text };
             return vec![Block { kind: BlockKind::Text, is_quoted: false, cells: vec![signs] }];
         }
         blocks
@@ -192,6 +196,10 @@ mod tests {
             let all = blocks(&format!("No sale\n\n{}unless", filler.repeat(20)));
             assert!(all.iter().all(|block| !block.cells[0].text.trim().is_empty()), "{filler:?}: {all:?}");
         }
+        let table = blocks(&format!("| Sale |\n|-|\n| No |\n{}| unless |", "| |\n".repeat(20)));
+        assert!(table.iter().filter(|row| row.cells.iter().all(|cell| cell.text.is_empty())).count() <= 1, "{table:?}");
+        let quoted = blocks(&format!("No sale\n\n{}\nunless", ">\n".repeat(20)));
+        assert!(quoted.iter().all(|block| !block.cells[0].text.contains('\n')), "{quoted:?}");
     }
 
     #[test]
