@@ -12,9 +12,11 @@ pub struct InheritedAnnex {
     pub title: Option<String>,
     /// The version under which the annex was agreed.
     pub contract: String,
+    /// Whether it was agreed only after that contract's replacement was proposed, and so does not carry over.
+    pub is_late: bool,
 }
 
-/// Returns the annexes that a replacement keeps, or would keep, from the contract `replaced`, oldest first.
+/// Returns the annexes of the contract `replaced`, oldest first, including those that it has inherited.
 /// `proposal` is the ID of the proposal to accept the replacement, if there is one.
 pub async fn inherited(
     service: &Service,
@@ -28,12 +30,9 @@ pub async fn inherited(
     let read = async |change: &Change| unless_refused(service.member_document(&change.id).await);
     let (documents, versions) =
         tokio::try_join!(fetch_all(accepted.iter().map(read).collect()), cutoffs(service, proposal, replaced))?;
-    Ok(accepted
-        .iter()
-        .zip(documents)
-        .rev()
-        .filter_map(|(change, document)| kept(document?, change, &versions))
-        .collect())
+    let documents = accepted.iter().zip(documents).rev();
+    let annexes = documents.filter_map(|(change, document)| to_annex(document?, change, &versions));
+    Ok(annexes.filter(|annex| !annex.is_late || annex.contract == replaced).collect())
 }
 
 /// Returns `replaced` and the versions before it, each with the transaction that proposed its successor.
@@ -57,10 +56,15 @@ async fn cutoffs(
 
 /// The parties of a replaced contract can agree on documents during and after the vote on its replacement. These must
 /// not bind a new party, which has not seen them.
-fn kept(document: MemberDocument, acceptance: &Change, cutoffs: &[(String, Option<TxId>)]) -> Option<InheritedAnnex> {
+fn to_annex(
+    document: MemberDocument,
+    acceptance: &Change,
+    cutoffs: &[(String, Option<TxId>)],
+) -> Option<InheritedAnnex> {
     let (_, cutoff) = cutoffs.iter().find(|(id, _)| *id == document.contract_id)?;
     let accepted: TxId = acceptance.transaction_id.parse().ok()?;
-    cutoff.is_none_or(|cutoff| accepted < cutoff).then(|| InheritedAnnex {
+    Some(InheritedAnnex {
+        is_late: cutoff.is_some_and(|cutoff| accepted >= cutoff),
         title: title(&document.data).map(str::to_owned),
         id: document.id,
         contract: document.contract_id,
@@ -80,7 +84,8 @@ mod tests {
         let cutoffs = [("second".to_owned(), None), ("first".to_owned(), "2.20".parse().ok())];
         let is_kept = |contract: &str, at: &str| {
             let document = json!({"id": "prices", "state": "Accepted", "contractId": contract, "data": "Prices"});
-            kept(serde_json::from_value(document).unwrap(), &change("prices", at), &cutoffs).is_some()
+            let annex = to_annex(serde_json::from_value(document).unwrap(), &change("prices", at), &cutoffs);
+            annex.is_some_and(|annex| !annex.is_late)
         };
         assert!(is_kept("first", "2.9") && is_kept("second", "2.100"));
         assert!(!is_kept("first", "2.100") && !is_kept("draft", "2.9") && !is_kept("other", "2.9"));

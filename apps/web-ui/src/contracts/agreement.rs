@@ -242,10 +242,10 @@ impl AgreementPage<'_> {
 
 async fn inherited_annexes(now: &CurrentText, visit: &PageContext) -> client::Result<Vec<InheritedAnnex>> {
     let proposal = Some(now.proposal.as_str()).filter(|id| !id.is_empty());
-    match now.known_terms().replaces {
-        Some(replaced) => workflows::annexes::inherited(visit.service(), proposal, &replaced).await,
-        None => Ok(Vec::new()),
-    }
+    let Some(replaced) = now.known_terms().replaces else { return Ok(Vec::new()) };
+    let mut annexes = workflows::annexes::inherited(visit.service(), proposal, &replaced).await?;
+    annexes.retain(|annex| !annex.is_late);
+    Ok(annexes)
 }
 
 /// Renders the contract's risks, including whose countersignature it waits for.

@@ -18,7 +18,7 @@ pub(crate) async fn changes(now: &CurrentText, visit: &PageContext) -> Result<Ve
         return Ok(Vec::new());
     }
     let actions = amendment::actions(now, visit.service()).await?;
-    let sections = Box::pin(describe_changes(&actions, visit.service())).await?;
+    let sections = Box::pin(describe_changes(&actions, None, visit.service())).await?;
     let limit = TimeLimit::start();
     sections.iter().map(|section| Ok(change::render(section, limit)?)).collect()
 }

@@ -97,6 +97,14 @@ impl Step {
     pub fn is_pending(&self) -> bool {
         matches!(self, Self::Propose | Self::InVote(_) | Self::Later(_))
     }
+
+    /// Returns the ID of an open proposal for the entry.
+    pub fn proposal(&self) -> Option<&str> {
+        match self {
+            Self::InVote(proposals) => proposals.first().map(String::as_str),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

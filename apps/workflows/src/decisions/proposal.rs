@@ -147,8 +147,12 @@ impl ProposalDecision {
 }
 
 /// Returns what a proposer cannot read from its own actions: what a replacement changes and drops, and a newcomer's
-/// code. Makes no request for other actions.
-pub async fn describe_changes(actions: &[Action], service: &Service) -> client::Result<Vec<Section>> {
+/// code. Makes no request for other actions. `proposal` is the ID of the open proposal, if there is one.
+pub async fn describe_changes(
+    actions: &[Action],
+    proposal: Option<&str>,
+    service: &Service,
+) -> client::Result<Vec<Section>> {
     let mut texts = ProposedText::read_all(actions, service).await?;
     texts.retain(|text| text.terms.get("replaces").is_some());
     if texts.is_empty() && !has_action(actions, &["set_member"]) {
@@ -158,7 +162,7 @@ pub async fn describe_changes(actions: &[Action], service: &Service) -> client::
     let names = client::Names::new(&members);
     let mut sections = Vec::new();
     for text in texts {
-        let succession = Box::pin(succession::sections(&text, actions, None, service, &names));
+        let succession = Box::pin(succession::sections(&text, actions, proposal, service, &names));
         let (replacement, succession) = tokio::try_join!(text.replacement(service, &names), succession)?;
         sections.extend(replacement.into_iter().flat_map(Section::of_replacement).chain(succession));
     }

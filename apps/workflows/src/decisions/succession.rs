@@ -18,6 +18,7 @@ use crate::{
 };
 
 const MEASURED_ID: &str = "a clean room whose measured configuration contains the contract's ID needs a new policy";
+const AGREED_LATE: &str = ", because it was agreed after this proposal was made";
 
 /// Something that the replaced contract has and its replacement lacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +69,7 @@ pub(super) async fn sections(
         Box::pin(annexes::inherited(service, proposal, replaced))
     );
     let policy = unless_refused(policy)?;
-    let annexes = annexes?;
+    let (late, annexes): (Vec<_>, Vec<_>) = annexes?.into_iter().partition(|annex| annex.is_late);
     let is_enabled = |option: Option<client::Status>| option.is_some_and(|option| option.status == Switch::Enabled);
     let is_deployed = unless_refused(deployment)?
         .is_some_and(|spec| !spec.data.is_null() && spec.data.as_object().is_none_or(|fields| !fields.is_empty()));
@@ -86,8 +87,12 @@ pub(super) async fn sections(
         let party = Phrase::default().name(names.of(id));
         party.text(" has withdrawn consent, so ").name(&text.id).text(" starts suspended, even with its vote")
     };
+    let late = late.into_iter().map(|annex| Phrase::new("the annex ").quote(annex.id).text(AGREED_LATE));
     let sections = [
-        Section::list(&format!("Dropped from {replaced}"), losses.into_iter().map(Loss::describe).collect()),
+        Section::list(
+            &format!("Dropped from {replaced}"),
+            losses.into_iter().map(Loss::describe).chain(late).collect(),
+        ),
         is_measured.then(|| Section::statement("Copied attestation policy", MEASURED_ID)),
         Section::list("Annexes that carry over", annexes.into_iter().map(describe_annex).collect()),
         Section::list("Suspension", withdrawn.iter().map(suspension).collect()),

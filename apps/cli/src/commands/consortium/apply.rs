@@ -69,7 +69,7 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
             };
             for (entry, has_say) in planned.open_entries(me) {
                 if has_say && args.proposing.votes() && matches!(entry.step, Step::Propose | Step::InVote(_)) {
-                    voting::note_changes(&entry.actions, session, context).await?;
+                    voting::note_changes(&entry.actions, entry.step.proposal(), session, context).await?;
                 }
             }
             let proposer = CommandProposer { session, context };

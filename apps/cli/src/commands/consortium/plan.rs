@@ -129,8 +129,8 @@ impl ConsortiumPlan {
                 text.extend(budgets.iter().map(|budget| format!("budget {}\n", one_line(&budget.to_string()))));
             }
             if entry.step.is_pending() {
-                text +=
-                    format_sections(&describe_changes(&entry.actions, session).await?, &comparison.people).trim_start();
+                let sections = describe_changes(&entry.actions, entry.step.proposal(), session).await?;
+                text += format_sections(&sections, &comparison.people).trim_start();
             }
             terms.push(text);
         }

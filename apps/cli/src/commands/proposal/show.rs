@@ -120,7 +120,7 @@ pub(crate) async fn describe(
         )
     })?;
     if context.output.is_json() && proposal.is_open() {
-        voting::note_changes(&details.actions, session, context).await?;
+        voting::note_changes(&details.actions, Some(&proposal.id), session, context).await?;
     }
     loaded.warn(context);
     if proposal.is_open() {

@@ -76,7 +76,7 @@ async fn check_before_proposing(actions: &[Action], session: &Session, context: 
     if let Some(error) = findings.iter().find(|finding| finding.is_error()) {
         return Err(CliError::usage(error.text.clone()));
     }
-    note_changes(actions, session, context).await?;
+    note_changes(actions, None, session, context).await?;
     gate::print(&findings, context);
     Ok(())
 }
@@ -85,7 +85,7 @@ async fn check_before_proposing(actions: &[Action], session: &Session, context: 
 /// verbatim.
 pub(crate) async fn print_findings(actions: &[Action], session: &Session, context: &Context) -> Result {
     let findings = check_actions(actions, session).await?;
-    note_changes(actions, session, context).await?;
+    note_changes(actions, None, session, context).await?;
     gate::print(&findings, context);
     Ok(())
 }

@@ -79,8 +79,13 @@ pub(crate) fn format_sections<'a>(sections: impl IntoIterator<Item = &'a Section
 }
 
 /// Prints to standard error what a proposer cannot read from its own actions.
-pub(crate) async fn note_changes(actions: &[Action], session: &Session, context: &Context) -> Result {
-    let sections = describe_changes(actions, session).await?;
+pub(crate) async fn note_changes(
+    actions: &[Action],
+    proposal: Option<&str>,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let sections = describe_changes(actions, proposal, session).await?;
     if !sections.is_empty() {
         // These sections contain no member IDs.
         context.note(format_sections(&sections, &MemberDirectory::new(Vec::new())).trim());

@@ -50,7 +50,10 @@ fn amendment_keeps_policy_and_annexes_and_shows_what_it_drops() {
     me.decide("document propose afterthought");
     let shown = me.run_line(&format!("proposal show {bare}")).expect_exit(0);
     assert_contains(&shown, &[&kept[..], &[no_policy]].concat());
-    assert!(!shown.contains("afterthought"), "an annex that is agreed during the vote does not carry over: {shown}");
+    for shown in [shown, me.run_line(&format!("proposal show {bare} --output json")).err] {
+        let (dropped, carried) = shown.split_once("Annexes that carry over").unwrap();
+        assert!(dropped.contains("afterthought") && !carried.contains("afterthought"), "{shown}");
+    }
 
     with_web_ui(&me, &[], |address| {
         let browser = Browser::open(address);
