@@ -301,7 +301,7 @@ impl Context {
         let outcome = self.run(source, profile.clone(), false, work).await;
         let pending = profiles.pending_withdrawals(&profile).unwrap_or_default();
         let is_enforced = |withdrawal| profiles.enforces_withdrawal(&profile, withdrawal).unwrap_or(false);
-        if let Err(CliError::Client(why)) = &outcome
+        if let Some(why) = outcome.as_ref().err().and_then(CliError::client_error)
             && withdrawals.iter().all(is_enforced)
             && withdrawals.iter().any(|withdrawal| pending.contains(withdrawal))
         {
@@ -399,7 +399,7 @@ impl Context {
         }
         let session = Session { service, profile };
         let (_, outcome) = tokio::join!(self.versions(&session), Box::pin(work(&session)));
-        if let Err(CliError::Client(ClientError::Unreachable { .. })) = &outcome {
+        if let Some(ClientError::Unreachable { .. }) = outcome.as_ref().err().and_then(CliError::client_error) {
             self.warn_of_partial_change(&session);
         }
         let outcome = match outcome {

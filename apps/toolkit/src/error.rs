@@ -218,6 +218,16 @@ impl CliError {
         move |error| Self::About { source: Box::new(error), command, id }
     }
 
+    /// Returns the client's error, however it has been annotated.
+    pub fn client_error(&self) -> Option<&ClientError> {
+        match self {
+            Self::Client(error) => Some(error),
+            Self::About { source, .. } => Some(source),
+            Self::Named { source, .. } => source.client_error(),
+            _ => None,
+        }
+    }
+
     /// Returns the message for standard error, or `None` if the output already says everything.
     pub fn stderr_message(&self) -> Option<String> {
         match self {
@@ -246,12 +256,7 @@ impl CliError {
 
     /// The error code in the service's response, if there is one.
     pub fn code(&self) -> Option<&str> {
-        match self {
-            Self::Client(error) => error.code(),
-            Self::About { source, .. } => source.code(),
-            Self::Named { source, .. } => source.code(),
-            _ => None,
-        }
+        self.client_error()?.code()
     }
 
     /// Whether the process reading standard output has closed the pipe, so no further output is needed.
@@ -262,13 +267,7 @@ impl CliError {
     /// Returns the service's error message including the constitution script's stack trace, which helps constitution
     /// authors.
     pub fn with_script_trace(&self) -> Option<&str> {
-        let source = match self {
-            Self::Client(error) => error,
-            Self::About { source, .. } => source,
-            Self::Named { source, .. } => return source.with_script_trace(),
-            _ => return None,
-        };
-        match source {
+        match self.client_error()? {
             ClientError::Refused { message, .. } => client::script_trace(message),
             _ => None,
         }
