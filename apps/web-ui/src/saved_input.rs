@@ -1,7 +1,7 @@
 //! Preserves form input, so that an error page can show users what they wrote.
 
 use axum::{
-    body::{Body, Bytes, to_bytes},
+    body::{Body, Bytes, HttpBody as _, to_bytes},
     extract::{DefaultBodyLimit, FromRequest as _, Multipart, Request},
     middleware::Next,
     response::{IntoResponse as _, Response},
@@ -22,6 +22,7 @@ tokio::task_local! {
 pub(crate) async fn save_input(request: Request, next: Next) -> Response {
     // The server wraps the body to measure its progress, which hides its size hint.
     let length = request.headers().get(header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let length = length.or_else(|| request.body().size_hint().exact()?.try_into().ok());
     let is_short = length.is_some_and(|length: usize| length <= MAX_SAVED_FORM_BYTES);
     if *request.method() != Method::POST || !is_short {
         return next.run(request).await;
