@@ -23,7 +23,7 @@ cgs --profile birch query run sample costs youngest=40
 
 cgs --profile ada query run sample costs youngest=40 --wait
 
-approve ada sample costs-147e15fe4f2e > /dev/null
+approve ada sample costs-147e15fe4f2e &> /dev/null
 
 cgs --profile birch result open sample costs-147e15fe4f2e
 

@@ -129,7 +129,7 @@ mod tests {
             (ImportError::ShortRow(3), vec![Setting::Unquoted, Setting::Raw]),
             (undecodable.in_part("a.csv").into(), vec![Setting::Encoding, Setting::Raw]),
         ] {
-            assert!(is_neutral(&why.to_string()), "{why}");
+            assert!(is_neutral(why.to_string().trim_start_matches("\"a.csv\": ")), "{why}");
             assert_eq!(why.settings(), settings, "{why}");
         }
         for (warning, setting) in [

@@ -104,8 +104,8 @@ pub(crate) enum DataCommand {
     /// Print the configuration that lets a contract's clean rooms use your key service and storage
     ///
     /// Prints a shell script for your profile's store, and for the key service that you select with the
-    /// same options as for `cgs data provide`. The command changes no service. Review the script, and run it
-    /// as an administrator of those services. With --output json, the policies are also given as fields.
+    /// same options as for `cgs data provide`. The command changes no service. Review the script, and run
+    /// it as an administrator of those services. With --output json, the policies are also given as fields.
     ///
     /// The command runs the same checks as for a deposit, and stores the verified token signing keys
     /// in Vault. Repeat the setup after the keys are rotated. AWS, Azure and MinIO fetch the keys from the

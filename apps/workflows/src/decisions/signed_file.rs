@@ -127,7 +127,8 @@ mod tests {
         let obstacle =
             |content| copy_obstacle(&texts, Some(&OwnCopy { sha256: crypto::sha256_hex(content), text: None }));
         assert_eq!(obstacle("PK"), None);
-        assert_eq!(obstacle("other"), copy_obstacle(&texts, None));
+        let missing = copy_obstacle(&texts, None).unwrap();
+        assert_eq!(obstacle("other"), Some(format!("your copy is different, and {missing}")));
         assert!(obstacle("other").unwrap().contains(&crypto::sha256_hex("PK")));
     }
 

@@ -288,6 +288,8 @@ async fn d153_requests_wait_for_the_owner_and_are_counted_once() -> Result<()> {
     study.post(0, None, "questions/query/begin", &begin).await?.expect_status(200)?;
     let key = study.post(0, None, &study.key_path(), &begin).await?.expect_status(200)?;
     assert!(study.room.unwrap(&key)?.contains("AGE-SECRET-KEY"));
+    // The node writes once more just after it has sent a held response.
+    tokio::time::sleep(Duration::from_secs(2)).await;
     let idle = api.get(&path("terms")).await?.transaction;
     tokio::time::sleep(Duration::from_secs(5)).await;
     let signatures = |id: Option<String>| id.and_then(|id| id.parse::<client::TxId>().ok()).map(|id| id.seqno);

@@ -144,7 +144,7 @@ fn inline_result_is_withheld_until_approved_and_can_be_rejected() {
     ada.approve("pilot count.txt --to copy.txt").expect_exit(0);
     ada.expect("result show pilot count.txt", 0, "Pending, 1 of 2");
     assert_eq!(ada.paste("cat copy.txt").out, "patients in both data sets: 2\n");
-    birch.answer(review, &["reject", "too few"]).expect_exit(0);
+    birch.answer(review, &["reject", "too few", ""]).expect_exit(0);
     helio.expect(&format!("result open pilot {id}"), 1, "Rejected");
     helio.expect("result submit /dev/zero --inline", 2, "--to FILE");
 }
