@@ -1,9 +1,9 @@
 //! Fuzz target for the payloads of governance requests: proposals, ballots and acknowledgements.
 
 use bytes::Bytes;
+use client::SigningRole;
 use governance::{
     envelope::{MessageType, SignedRequest},
-    member_keys::SigningRole,
     proposals, state_digests,
 };
 use handler::{ApiError, Body};

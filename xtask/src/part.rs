@@ -97,7 +97,7 @@ const QUERIES: Extension = Extension {
 };
 
 const WEB: Extension = Extension {
-    sources: &["apps/agent", "apps/cli/src/commands/ui.rs", "apps/web-desk", "apps/web-ui"],
+    sources: &["apps/agent", "apps/cli/src/commands/ui.rs", "apps/portal", "apps/web-ui"],
     end_to_end: &[
         "agent::",
         "agent_server::",
@@ -107,7 +107,7 @@ const WEB: Extension = Extension {
         "command_line::manual::portal",
         "command_line::strict::interfaces::",
         "command_line::ui::",
-        "desk::",
+        "portal::",
     ],
 };
 

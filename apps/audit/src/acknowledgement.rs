@@ -8,11 +8,12 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use governance::{
     envelope::MessageType,
-    member_keys::{self, KeyChange, MEMBER_KEYS, SigningRole},
+    member_keys::{self, KeyChange, MEMBER_KEYS},
     state_digests,
 };
 use kv::WriteSet;
 use ledger::{entry::Entry, tables};
+use protocol::api::SigningRole;
 
 use crate::{
     compare::{Difference, differences, key_text},

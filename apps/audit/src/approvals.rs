@@ -3,10 +3,9 @@
 use std::{collections::BTreeMap, slice};
 
 use application::{QUESTIONS, RESULT_STEPS};
-use governance::proposals::ProposalState;
 use kv::{State, TxId};
 use ledger::entry::Entry;
-use protocol::{JsonFields as _, Principal};
+use protocol::{JsonFields as _, Principal, api::ProposalState};
 use serde::Serialize;
 use serde_json::Value;
 

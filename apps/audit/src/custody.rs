@@ -5,14 +5,11 @@
 
 use application::countersigning::audit::{Coverage, coverage};
 use client::custody::KeyHistory;
-use governance::{
-    resume::RESUMES,
-    running_time::RUNNING_TIME,
-    service::{self, ServiceStatus},
-};
+use governance::{resume::RESUMES, running_time::RUNNING_TIME, service};
 use kv::{State, Tx, UNIT_KEY};
 use ledger::{entry::Entry, tables};
 use protocol::{
+    api::ServiceStatus,
     countersigning::{COUNTERSIGNERS, LAST_LINKS},
     custody::{self, CustodyEvent, CustodyHead, CustodyRecord, CustodyTip, Epoch},
     tables::{CUSTODY, CUSTODY_TIP, FORMAT},

@@ -8,11 +8,12 @@ use crypto::{AesKey, Digest};
 use governance::{
     Scripts, ServiceContext,
     envelope::{MessageType, SignedRequest},
-    proposals::{self, ProposalInfo, ProposalState, Wait},
+    proposals::{self, ProposalInfo, Wait},
 };
 use handler::{ApiError, Body, Output};
 use kv::{State, Tx, UNIT_KEY};
 use ledger::{entry::Entry, secrets::Secret, tables};
+use protocol::api::ProposalState;
 use sandbox::{Budget, Engine};
 
 use crate::{

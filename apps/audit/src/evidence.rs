@@ -3,9 +3,10 @@
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-use application::{CHARGES, RELEASES, attested::release, evidence::Evidence as Exported};
+use application::{CHARGES, RELEASES, attested::release};
 use attestation::{Claims, EvidenceKind, Trail, Verifier};
 use ledger::entry::Entry;
+use protocol::api::CleanRoomEvidence;
 
 use crate::{
     compare::Difference,
@@ -82,7 +83,7 @@ impl<'a> EvidenceChecker<'a> {
 
     fn verify(&mut self, digest: &str, content: &[u8]) -> Result<VerifiedClaims, String> {
         let wrong = |why: &dyn std::fmt::Display| format!("an evidence file that failed verification: {why}");
-        let exported: Exported = serde_json::from_slice(content).map_err(|why| wrong(&why))?;
+        let exported: CleanRoomEvidence = serde_json::from_slice(content).map_err(|why| wrong(&why))?;
         let kind = EvidenceKind::named(&exported.kind).ok_or_else(|| wrong(&"the kind of evidence is unknown"))?;
         let parsed = kind.parse(exported.attestation).map_err(|why| wrong(&why))?;
         let proven = parsed.verify(&mut self.verifier, &mut Trail::default()).map_err(|why| wrong(&why))?;

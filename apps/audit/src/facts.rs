@@ -10,10 +10,9 @@ mod reviews;
 use std::collections::BTreeMap;
 
 use application::{CHARGES, QUESTIONS, RELEASES, RESULT_STEPS};
-use governance::proposals::ProposalState;
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::{entry::Entry, tables};
-use protocol::{SecretId, tables::EXECUTION_CONSENT};
+use protocol::{SecretId, api::ProposalState, tables::EXECUTION_CONSENT};
 use serde_json::Value;
 
 use crate::{
@@ -79,7 +78,7 @@ pub(crate) struct FactCollector<'a> {
 
 impl<'a> FactCollector<'a> {
     pub(crate) fn new(input: &AuditInput<'a>) -> Self {
-        Self { people: SignerAttribution::new(input.desk_records), ..Self::default() }
+        Self { people: SignerAttribution::new(input.portal_records), ..Self::default() }
     }
 
     /// Records a service signature, which covers all transactions since the previous signature.

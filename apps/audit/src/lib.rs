@@ -140,7 +140,7 @@ pub struct AuditInput<'a> {
     /// The compliance checklists to answer in the report.
     pub checklists: &'a [Checklist],
     /// Audit logs from the members' team portals, which identify the user behind each signature.
-    pub desk_records: &'a [PortalAuditLog],
+    pub portal_records: &'a [PortalAuditLog],
     /// A file to receive the full timeline as JSON Lines. An existing file is replaced.
     pub entries: Option<&'a Path>,
     /// The paths to use in the commands that the report suggests.
@@ -158,7 +158,7 @@ impl<'a> AuditInput<'a> {
             evidence: None,
             programs: None,
             checklists: &[],
-            desk_records: &[],
+            portal_records: &[],
             entries: None,
             names: CommandPaths::default(),
         }
@@ -193,7 +193,7 @@ pub enum AuditError {
         "the audit log belongs to member {member}, who is not in this ledger. Use the audit log from a portal \
          that is connected to this service"
     )]
-    OtherDesk {
+    OtherPortal {
         /// The member ID found in the audit log.
         member: String,
     },

@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 
 use client::Action;
-use governance::{
-    envelope::MessageType,
-    proposals::{ProposalInfo, ProposalState, ScriptFailure},
-    recovery,
-};
+use governance::{envelope::MessageType, proposals::ProposalInfo, recovery};
 use itertools::Itertools;
 use kv::{TxId, WriteSet};
 use ledger::{entry::Entry, tables};
-use protocol::JsonFields as _;
+use protocol::{
+    JsonFields as _,
+    api::{ProposalState, ScriptFailure},
+};
 use serde_json::Value;
 
 use crate::{

@@ -9,11 +9,12 @@ use crypto::{AesKey, Certificate, Curve, SigningKey};
 use governance::{
     GovernanceError,
     recovery::{self, BeginInput, CompleteInput},
-    service::{self, ServiceInfo, ServiceStatus},
+    service::{self, ServiceInfo},
 };
 use itertools::Itertools;
 use kv::{State, Tx, UNIT_KEY, WriteSet};
 use ledger::{entry::Entry, secrets::LedgerSecrets, shares::RecoveryShares, tables};
+use protocol::api::ServiceStatus;
 use serde_json::Value;
 
 use crate::{

@@ -7,13 +7,11 @@ use crate::records::{table_writes, utf8};
 
 use bytes::Bytes;
 use crypto::{Certificate, certificates_from_pem, issue::Validity};
-use governance::{
-    Issuer, PlaceholderIssuer,
-    proposals::{ProposalInfo, ProposalState, ScriptFailure},
-};
+use governance::{Issuer, PlaceholderIssuer, proposals::ProposalInfo};
 use handler::is_truthy;
 use ledger::{ballots, entry::Entry, tables};
 use locks::Mutex;
+use protocol::api::{ProposalState, ScriptFailure};
 use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 use serde_json::Value;
 

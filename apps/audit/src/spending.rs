@@ -62,7 +62,7 @@ impl BudgetSpending {
 
 fn budget(
     contract: &str,
-    status: &application::terms::RemainingBudget,
+    status: &protocol::api::BudgetStatus,
     spent: Amount,
     spenders: BTreeMap<SpenderKey, (Amount, u64)>,
 ) -> Budget {

@@ -101,7 +101,7 @@ fn encryption_keys() -> &'static (String, String) {
 pub(crate) struct AuditExtras<'a> {
     pub(crate) contract: Option<&'a str>,
     pub(crate) checklists: &'a [Checklist],
-    pub(crate) desk_records: &'a [PortalAuditLog],
+    pub(crate) portal_records: &'a [PortalAuditLog],
     pub(crate) entries: Option<&'a Path>,
 }
 
@@ -363,7 +363,7 @@ impl TestConsortium {
             contract: audited.contract,
             now: NOW,
             checklists: audited.checklists,
-            desk_records: audited.desk_records,
+            portal_records: audited.portal_records,
             entries: audited.entries,
             ..AuditInput::new(directory.path(), &self.certificate)
         };

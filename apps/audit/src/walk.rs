@@ -388,9 +388,9 @@ impl AuditState<'_> {
             return Err(AuditError::UnknownContract { id: id.into(), known: self.contracts.into_iter().collect() });
         }
         let members = self.members;
-        let mut strangers = input.desk_records.iter().flat_map(|record| &record.members);
+        let mut strangers = input.portal_records.iter().flat_map(|record| &record.members);
         if let Some(member) = strangers.find(|id| !members.has(id)) {
-            return Err(AuditError::OtherDesk { member: member.clone() });
+            return Err(AuditError::OtherPortal { member: member.clone() });
         }
         let (mut protection, protected) = self.nodes.finish(state);
         let shown = self.facts.into_evidence(state, protected, &members, input.names);

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use client::{Action, Ballot, Member, Proposal, Service};
+use client::{Action, Ballot, Member, Proposal, ProposalState, Service};
 use crypto::{Certificate, shell_path};
 use toolkit::{
     error::{CliError, Result, bail},
@@ -129,8 +129,11 @@ pub async fn admit(requests: &[&JoinRequest], service: &Service, reporter: &Repo
         }
         if proposal.is_open() {
             open.push(proposal);
-        } else if proposal.state != "Accepted" {
-            let why = proposal.failure.as_ref().map_or(proposal.state, workflows::decisions::failure_reason);
+        } else if proposal.state != ProposalState::Accepted {
+            let why = proposal
+                .failure
+                .as_ref()
+                .map_or_else(|| proposal.state.to_string(), workflows::decisions::failure_reason);
             bail!("the admission failed: {why}. See `cgs proposal show {}`", short(&proposal.id));
         }
     }

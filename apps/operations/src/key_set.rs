@@ -12,7 +12,7 @@ use crypto::{
     issue::{Validity, carrier},
 };
 use itertools::Itertools;
-use protocol::JsonFields as _;
+use protocol::{JsonFields as _, without_nulls};
 use serde_json::{Map, Value, json};
 use toolkit::{
     error::{CliError, Result, bail},
@@ -63,7 +63,7 @@ pub fn from_service(known: &TokenIssuers, issuer: &str) -> Result<Value> {
                 // Skip OKP keys (RFC 8037, such as Ed25519), which no service accepts for token issuers.
                 KeyParts::Okp { .. } => continue,
             };
-            let mut key = files::without_nulls(json!({ "kid": id, "issuer": key.constraint }));
+            let mut key = without_nulls(json!({ "kid": id, "issuer": key.constraint }));
             files::extend(&mut key, "", members);
             keys.push(key);
         }

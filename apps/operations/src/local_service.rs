@@ -8,7 +8,7 @@ use std::{
 
 use attestation::uvm;
 use client::{
-    Ballot, ClientError, Connection, PinPolicy, Profile, Profiles, Proposal, Service,
+    Ballot, ClientError, Connection, PinPolicy, Profile, Profiles, Proposal, ProposalState, Service,
     assessment::{Expectations, assess},
     custody::Risk,
     protection::TrustedPrograms,
@@ -239,10 +239,10 @@ pub async fn activate(service: &Service) -> Result {
 }
 
 /// Casts each party's vote for a proposal while it is still open, and returns the proposal's resulting state.
-pub async fn vote_for(proposal: Proposal, parties: &[&Service]) -> Result<String> {
+pub async fn vote_for(proposal: Proposal, parties: &[&Service]) -> Result<ProposalState> {
     let mut state = proposal.state;
     for service in parties {
-        if state == "Open" {
+        if state == ProposalState::Open {
             state = service.vote(&proposal.id, &Ballot::Accept).await?.state;
         }
     }

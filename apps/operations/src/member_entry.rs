@@ -83,13 +83,7 @@ impl MemberEntry {
             data.insert("isOperator".into(), true.into());
         }
         let share_key = share_file.map(|file| key_files::read_share_encryption_key(file, reporter)).transpose()?;
-        let arguments = json!({
-            "cert": certificate.to_pem(),
-            "member_data": data,
-            "encryption_pub_key": share_key,
-            "recovery_role": self.recovery_role,
-        });
-        Ok(Action::new("set_member", files::without_nulls(arguments)))
+        Ok(Action::set_member(&certificate.to_pem(), &data.into(), share_key.as_deref(), self.recovery_role.as_deref()))
     }
 }
 

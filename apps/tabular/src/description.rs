@@ -454,7 +454,7 @@ pub fn is_name(text: &str) -> bool {
 }
 
 /// Returns whether `text` is a date in the form `2025-01-31`.
-pub fn is_day(text: &str) -> bool {
+fn is_day(text: &str) -> bool {
     Date::parse(text, DAY).is_ok_and(|day| day.to_string() == text)
 }
 

@@ -59,7 +59,7 @@ pub use assumption::Assumption;
 pub use conversion::{convert, convert_again, convert_leaving_out};
 pub use description::{
     Column, DEFAULT_ROW_LIMIT, InvalidTable, MAX_DECIMALS, MAX_ROW_LIMIT, Person, Rows, Table, decimal_scale,
-    find_other_choice, is_day, is_name, parse_choices,
+    find_other_choice, is_name, parse_choices,
 };
 pub use encoding::UnknownEncoding;
 pub use file::{

@@ -178,14 +178,6 @@ pub fn refuse_key(file: &Path) -> Result {
     Ok(())
 }
 
-/// Removes an object's null fields, which represent options that were not given.
-pub fn without_nulls(mut object: Value) -> Value {
-    if let Some(members) = object.as_object_mut() {
-        members.retain(|_, value| !value.is_null());
-    }
-    object
-}
-
 /// Adds fields to the object at a JSON pointer. An empty pointer refers to the whole document.
 pub fn extend(document: &mut Value, pointer: &str, members: Value) {
     if let (Some(Value::Object(object)), Value::Object(members)) = (document.pointer_mut(pointer), members) {

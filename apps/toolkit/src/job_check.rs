@@ -11,7 +11,10 @@ use client::{ClientError, Service};
 use protocol::jobs::{JobEnvironment, ScriptKind};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
-use workflows::jobs::{EnvironmentChoice, InputColumns, JobOptions, JobRefusal, Lock, PreparedJob, Script};
+use workflows::{
+    jobs::{EnvironmentChoice, InputColumns, JobOptions, JobRefusal, Lock, PreparedJob, Script},
+    parameters::ParameterText,
+};
 
 use crate::{
     error::{CliError, Result, bail, usage},
@@ -119,7 +122,7 @@ async fn find_problems(
     let examples = definition.parameters.iter();
     let bindings = prepared.columns.as_ref().map(|columns| Bindings {
         columns,
-        values: examples.map(|(name, range)| (name.clone(), range.example())).collect(),
+        values: examples.map(|(name, range)| (name.clone(), range.default_value(false))).collect(),
         environment: definition.job.environment.as_ref(),
     });
     let report = check(script, modules, bindings.as_ref(), installer.unwrap_or(&Reporter::silent())).await?;

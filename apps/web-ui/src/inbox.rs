@@ -7,7 +7,7 @@ mod row;
 
 use askama::{Template, filters::Safe};
 use axum::{Extension, extract::Query};
-use client::{ClientError, InboxItem, InboxKind, Member, Names, Proposal, Service, Switch};
+use client::{ClientError, InboxItem, InboxKind, Member, Names, Proposal, ProposalState, Service, Switch};
 use futures_util::future::join_all;
 use itertools::Itertools;
 use jiff::Timestamp;
@@ -207,7 +207,7 @@ impl InboxLists {
         open.retain(|proposal| Some(proposal.proposer_id.as_str()) == me && !is_rejected(&proposal.id));
         let accepted: Vec<String> = closed
             .iter()
-            .filter(|proposal| Some(proposal.proposer_id.as_str()) == me && proposal.state == "Accepted")
+            .filter(|proposal| Some(proposal.proposer_id.as_str()) == me && proposal.state == ProposalState::Accepted)
             .map(|proposal| proposal.id.clone())
             .collect();
         let more_mine = open.len().saturating_sub(MAX_OWN_PROPOSALS);

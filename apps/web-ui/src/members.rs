@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
-use client::{Change, ChangeKind, Connection, Invitation, Member, TxId};
+use client::{Change, ChangeKind, Connection, Invitation, Member, RecoveryRole, TxId};
 use crypto::Certificate;
 use serde::Deserialize;
 use workflows::description::duties;
@@ -200,11 +200,11 @@ pub(crate) fn last_change_times(changes: client::Result<Vec<Change>>) -> client:
 }
 
 fn share(member: &Member) -> &'static str {
-    match member.recovery_role.as_str() {
-        "Participant" if member.is_active() => "One share",
-        "Participant" => "One share, after joining",
-        "Owner" => "Full recovery key",
-        _ => "None",
+    match member.recovery_role {
+        RecoveryRole::Participant if member.is_active() => "One share",
+        RecoveryRole::Participant => "One share, after joining",
+        RecoveryRole::Owner => "Full recovery key",
+        RecoveryRole::NonParticipant => "None",
     }
 }
 

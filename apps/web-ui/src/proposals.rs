@@ -14,7 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use client::{
-    Action, ChangeKind, Names, Proposal, Service,
+    Action, ChangeKind, Names, Proposal, ProposalState, Service,
     custody::{Acceptance, with_gate},
     with_shared_reads,
 };
@@ -244,8 +244,8 @@ pub(crate) fn summary(details: &ProposalDetails, names: &Names) -> String {
         list(&names.collect::<Vec<_>>())
     };
     let on = text::moment_suffix(details.decided_at()).0;
-    match proposal.state.as_str() {
-        "Open" => {
+    match proposal.state {
+        ProposalState::Open => {
             let needed = voters.iter().filter(|voter| voter.is_needed);
             let signed = needed.clone().filter(|voter| voter.vote == Some(true)).count();
             match (signed, needed.count()) {
@@ -259,13 +259,12 @@ pub(crate) fn summary(details: &ProposalDetails, names: &Names) -> String {
                 (signed, all) => format!("Signed by {signed} of {all}."),
             }
         }
-        "Accepted" => format!("<b>Accepted</b>{on}"),
-        "Rejected" if by(false).is_empty() => format!("<b class=\"no\">Rejected</b>{on}"),
-        "Rejected" => format!("<b class=\"no\">Rejected</b> by {}{on}", by(false)),
-        "Withdrawn" => format!("<b>Withdrawn</b> by {}{on}", name(names.of(&proposal.proposer_id))),
-        "Failed" => format!("<b class=\"no\">Failed</b> without making any changes{on}"),
-        "Dropped" => format!("<b>Dropped</b> as a result of another decision{on}"),
-        other => format!("{}{on}", crate::text::escape(other)),
+        ProposalState::Accepted => format!("<b>Accepted</b>{on}"),
+        ProposalState::Rejected if by(false).is_empty() => format!("<b class=\"no\">Rejected</b>{on}"),
+        ProposalState::Rejected => format!("<b class=\"no\">Rejected</b> by {}{on}", by(false)),
+        ProposalState::Withdrawn => format!("<b>Withdrawn</b> by {}{on}", name(names.of(&proposal.proposer_id))),
+        ProposalState::Failed => format!("<b class=\"no\">Failed</b> without making any changes{on}"),
+        ProposalState::Dropped => format!("<b>Dropped</b> as a result of another decision{on}"),
     }
 }
 

@@ -27,7 +27,7 @@ pub use accuracy::Accuracy;
 pub use analysis::{Analysis, MAX_TITLE_CHARS, clean_title};
 pub use draft::{DEFAULT_AMOUNT, DEFAULT_SMALLEST_GROUP, Draft};
 pub use dry_run::{AnalysisMistake, DryRun, engine_request};
-pub use parameters::{ValueRange, parse_parameters};
+pub use parameters::parse_parameters;
 pub use proposal::NewAnalysis;
 pub use sql::{Bound, BoundKind, SqlQuery, Translation, is_sql};
 pub use sql_source::{CheckedSql, SQL_LABEL, SqlSource};

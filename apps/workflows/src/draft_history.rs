@@ -1,6 +1,6 @@
 //! The versions of a draft and the votes on them, from the service's log.
 
-use client::{ClientError, DraftId, LogEntry, LogFilter, Names, Service, TxId};
+use client::{ClientError, DraftId, LogEntry, LogFilter, Names, ProposalState, Service, TxId};
 use itertools::Itertools;
 
 /// Maximum number of log pages read for a draft's history.
@@ -19,7 +19,7 @@ pub enum ReadKind {
 pub struct ClosedProposal {
     pub proposal: String,
     /// The final state, such as `Rejected` or `Withdrawn`.
-    pub state: String,
+    pub state: ProposalState,
     /// The draft version that was proposed.
     pub version: Option<TxId>,
     /// The members that voted against, with their reasons.
@@ -124,16 +124,18 @@ impl DraftHistory {
         let (version, _) = self.drafts().next()?;
         let (proposal, _) = self.proposals().next()?;
         self.last_unsuccessful_proposal().filter(|closed| {
-            closed.state == "Rejected" && closed.proposal == proposal && closed.version == Some(version)
+            closed.state == ProposalState::Rejected && closed.proposal == proposal && closed.version == Some(version)
         })
     }
 
     /// Returns the most recent proposal that ended without being accepted.
     pub fn last_unsuccessful_proposal(&self) -> Option<ClosedProposal> {
         self.proposals().find_map(|(proposal, transaction)| {
-            let withdrawn = || self.proposal_entries(proposal, "withdrawal").next().map(|_| "Withdrawn".to_owned());
-            let state = self.proposal_entries(proposal, "decision").find_map(|entry| entry.text.clone());
-            let state = state.or_else(withdrawn).filter(|state| state != "Accepted")?;
+            let withdrawn = || self.proposal_entries(proposal, "withdrawal").next().map(|_| ProposalState::Withdrawn);
+            let state = self
+                .proposal_entries(proposal, "decision")
+                .find_map(|entry| serde_json::from_value(entry.text.as_deref()?.into()).ok());
+            let state = state.or_else(withdrawn).filter(|state| *state != ProposalState::Accepted)?;
             let against = self
                 .proposal_entries(proposal, "ballot")
                 .filter(|entry| entry.text.as_deref() == Some("reject"))
@@ -208,7 +210,7 @@ mod tests {
     #[test]
     fn rejection_is_found_with_reason() {
         let found = after_a_veto().last_unsuccessful_proposal().unwrap();
-        assert_eq!((found.state.as_str(), found.version), ("Rejected", Some(version("2.2"))));
+        assert_eq!((found.state, found.version), (ProposalState::Rejected, Some(version("2.2"))));
         assert_eq!(found.against, [("cedar".to_owned(), Some("too long".to_owned()))]);
         assert_eq!(past(&[("2.1", json!({"kind": "draft"}))]).last_unsuccessful_proposal(), None);
     }

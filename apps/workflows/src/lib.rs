@@ -32,7 +32,7 @@
 //! use client::{Action, Names};
 //! use serde_json::json;
 //!
-//! let action = Action::new("remove_jwt_issuer", json!({"issuer": "https://login.example"}));
+//! let action = Action::remove_jwt_issuer("https://login.example");
 //! let request = workflows::request(&[action], &Names::default());
 //! assert_eq!(format!("Ada proposes to {request}."), "Ada proposes to stop accepting tokens from https://login.example.");
 //! ```
@@ -72,6 +72,7 @@ pub mod join_request;
 pub mod key_services;
 pub mod log;
 pub mod owner_store;
+pub mod parameters;
 pub mod parties;
 mod phrase;
 pub mod pods;

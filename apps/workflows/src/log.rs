@@ -33,7 +33,7 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
     let text = entry.text.as_deref().unwrap_or_default();
     let subject = entry.subject.as_deref().unwrap_or_default();
     let is_run = entry.job.is_some();
-    match (entry.kind.as_str(), text, subject) {
+    match (&*entry.kind, text, subject) {
         ("proposal", ..) => ("proposed {actions}", "made a proposal"),
         ("ballot", "accept", _) => ("voted yes on {actions}", "voted yes on a proposal"),
         ("ballot", "reject", _) => ("voted no on {actions}", "voted no on a proposal"),
@@ -124,7 +124,7 @@ fn field(name: &str, entry: &LogEntry) -> String {
     let contract = text(&entry.contract);
     let subject = text(&entry.subject);
     match name {
-        "kind" => entry.kind.clone(),
+        "kind" => entry.kind.to_string(),
         "text" => text(&entry.text),
         "job" => text(&entry.job),
         "contract" => contract,

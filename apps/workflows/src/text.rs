@@ -288,11 +288,8 @@ impl CurrentText {
     pub fn action(&self) -> Option<Action> {
         let Self { id, whole, .. } = self;
         match self.kind {
-            TextKind::Contract => Some(Action::new("set_contract", json!({ "contractId": id, "contract": whole }))),
-            TextKind::Document => {
-                let arguments = json!({ "documentId": id, "document": whole });
-                Some(Action::new("set_member_document", arguments))
-            }
+            TextKind::Contract => Some(Action::set_contract(id, whole)),
+            TextKind::Document => Some(Action::set_member_document(id, whole)),
             TextKind::UserDocument => None,
         }
     }

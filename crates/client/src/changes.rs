@@ -1,27 +1,10 @@
 //! Metadata about the most recent change to each record: its time, transaction and author.
 
-use serde::{Deserialize, Serialize};
+use protocol::api::Change;
 
 use crate::{Pages, Result, Service, application::path, error::if_found};
 
 const LIST: &str = "the list of changes";
-
-/// The most recent change to a record.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct Change {
-    /// ID of the changed record.
-    pub id: String,
-    /// ID of the transaction that made the change, which can be used to fetch a receipt.
-    pub transaction_id: String,
-    /// Unix time of the transaction in seconds, according to the node's clock. `None` if unknown.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub time: Option<i64>,
-    /// ID of the member or user that sent the request, or `None` if the ledger does not record a sender.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub by: Option<String>,
-}
 
 /// The kinds of record for which the service tracks the most recent change.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -71,7 +71,7 @@ pub enum ClientError {
         /// The service URL.
         url: String,
         /// The service status: `Recovering` or `WaitingForRecoveryShares`.
-        status: String,
+        status: crate::ServiceStatus,
     },
     /// The TLS certificate was not issued by the pinned service.
     #[error(

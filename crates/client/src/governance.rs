@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
-    Action, Answer, Body, ClientError, ListPage, Member, Proposal, Result, Service, ServiceInfo,
-    application::path::segment, ballot::Ballot,
+    Action, Answer, Body, ClientError, ListPage, Member, Proposal, ProposalState, Result, ScriptFailure, Service,
+    ServiceInfo, application::path::segment, ballot::Ballot,
 };
 
 /// Query parameter that selects the governance API version.
@@ -292,7 +292,7 @@ pub struct Effect {
     /// Hex-encoded proposal ID.
     pub proposal_id: String,
     /// The state that the proposal would reach if all remaining members voted in favour.
-    pub would_be: String,
+    pub would_be: ProposalState,
     /// The members whose approval is still needed, or `None` if the service cannot determine them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<Vec<String>>,
@@ -301,7 +301,7 @@ pub struct Effect {
     pub votes: BTreeMap<String, bool>,
     /// Errors from ballots that could not be evaluated, by member ID.
     #[serde(default)]
-    pub vote_failures: BTreeMap<String, Value>,
+    pub vote_failures: BTreeMap<String, ScriptFailure>,
     /// The records that the proposal would change.
     #[serde(default)]
     pub writes: Vec<Write>,
@@ -310,7 +310,7 @@ pub struct Effect {
     pub effects: Vec<String>,
     /// The error that would prevent the proposal from being applied, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failure: Option<Value>,
+    pub failure: Option<ScriptFailure>,
 }
 
 /// A record's value before and after a proposal is applied.

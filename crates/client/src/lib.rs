@@ -109,28 +109,23 @@ mod withdrawals;
 mod witnesses;
 mod writes;
 
-pub use application::CleanRoomEvidence;
+pub use application::Charge;
 pub use application::DryRunStep;
-pub use application::InactiveDelegate;
 pub use application::SecretOptions;
-pub use application::StatementEntry;
 pub use application::{
-    Approver, ApproverKind, Authority, CleanRoomResult, Consent, Delegate, Event, Events, FailedCheck, Follow,
-    GeneratedKey, Issuer, IssuerKey, IssuerSettings, Judgement, MemberDocument, NextPolicy, Pages, Policy,
-    PolicyStatus, Range, Reason, Release, ResultDescription, ResultReader, ResultState, ResultStep, Signing, Status,
-    Switch, TenantIssuer, TermsStatus, Update, UserBallot, UserData, UserDocument, UserDraft, UserIdentity, UserInfo,
-    UserInvitation, UserProposal, UserVote,
+    Approver, ApproverKind, CleanRoomResult, Consent, Event, Events, FailedCheck, Follow, Issuer, IssuerKey,
+    IssuerSettings, Judgement, MemberDocument, NextPolicy, Pages, Policy, PolicyStatus, Range, Reason, Release,
+    ResultDescription, ResultReader, ResultStep, Status, Switch, TenantIssuer, TermsStatus, Update, UserBallot,
+    UserData, UserDocument, UserDraft, UserIdentity, UserInfo, UserInvitation, UserProposal, UserVote,
 };
-pub use application::{Author, DraftId, DraftVersion, EarlierDraft};
-pub use application::{BudgetStatus, Charge};
-pub use application::{ChargedQuestions, JobRejection, ListPage, Question, QuestionState, ReviewNotes};
 pub use application::{ContractText, SealedText, sealed_commitment};
-pub use application::{MemberMessage, RecordWithReceipt, RunRecords};
+pub use application::{DraftId, DraftVersion, EarlierDraft};
+pub use application::{ListPage, ReviewNotes};
 pub use application::{OwnerIdentity, ReleaseDetails};
 pub use application::{PersonalValue, PersonalValueState, PrivateActions};
-pub use application::{SoftwareRelease, SoftwareStatus, TrustedLedger, Withdrawal};
+pub use application::{RecordWithReceipt, RunRecords};
 pub use ballot::Ballot;
-pub use changes::{Change, ChangeKind};
+pub use changes::ChangeKind;
 pub use connection::Connection;
 pub use consensus::{Acknowledgement, Consensus, NodeRole};
 pub use custody_head::with_custody_head;
@@ -145,26 +140,34 @@ pub use invitation::{Invitation, trust_on_first_use};
 pub use kv::{ParseTxIdError, TxId};
 pub use ledger::receipt::Receipt;
 pub use live::{LiveService, NODES_INTERVAL, ProfileSource, ServiceError, ServiceSource};
-pub use log::{LogEntry, LogFilter};
+pub use log::LogFilter;
 pub use member_keys::REMOVAL_DAYS;
-pub use member_keys::{EarlierKey, MemberKeys, NextSpareKey, SpareKey};
-pub use member_removal::{MemberContracts, Removal};
+pub use member_keys::{EarlierKey, SpareKey};
 pub use message::{Answer, Body};
 pub use news::{News, NewsKind, NewsReader, is_comment};
 pub use node_attestation::NodePolicy;
 pub use precondition::{Precondition, with_precondition};
 pub use profile::Names;
 pub use profile::{EarlierService, Profile, ProfileChange, ProfileWatch, Profiles};
-pub use protocol::{Action, Deciders, Matter, Parties, Principal, ResultTerms};
-pub use registry::{ExposedRecord, NodeRecord, TokenIssuer, TokenIssuers, TokenKey, User};
+pub use protocol::{
+    Action, Deciders, IssuerTrust, Matter, Parties, Principal, ResultTerms, Validity,
+    api::{
+        AuthorityStatus, BudgetStatus, Change, ChargedQuestions, CleanRoomEvidence, ContractState, Delegate,
+        ExposedRecord, GeneratedKey, InactiveDelegate, JobRejection, LogEntry, Member, MemberContracts, MemberKeys,
+        MemberMessage, MemberStatus, NextSpareKey, Proposal, ProposalState, Question, QuestionState, RecoveryRole,
+        Removal, ResultState, ScriptFailure, ServiceStatus, ShareReceipt, Signatures, Signing, SigningRole,
+        SoftwareRelease, SoftwareStatus, StatementEntry, TrustedLedger, User, Withdrawal,
+    },
+};
+pub use registry::{NodeRecord, TokenIssuer, TokenIssuers, TokenKey};
 pub use request_filter::{RequestFilter, with_request_filter};
 pub use service::{PinPolicy, Service};
 pub use shared_reads::with_shared_reads;
 pub use signer::{ExternalKey, KeyReference, SignerError};
 pub use token_keys::{OutdatedTokenKeys, TokenKeys, check_token_key_source};
 pub use types::{
-    AppVersion, Contract, ContractState, Deployment, HistoricalState, Member, Network, NodeState, Proposal, Quote,
-    Resume, ServiceConfiguration, ServiceInfo, Vote,
+    AppVersion, Contract, Deployment, HistoricalState, Network, NodeState, Quote, Resume, ServiceConfiguration,
+    ServiceInfo, Vote,
 };
 pub use withdrawals::AccessWithdrawal;
 pub use witnesses::{SignedWitnesses, Witness, Witnesses};

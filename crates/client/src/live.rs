@@ -459,7 +459,7 @@ impl SingleFlight {
 fn clone_if_shareable(error: &ClientError) -> Option<ClientError> {
     Some(match error {
         ClientError::Unreachable { url, why } => ClientError::Unreachable { url: url.clone(), why: why.clone() },
-        ClientError::Recovering { url, status } => ClientError::Recovering { url: url.clone(), status: status.clone() },
+        ClientError::Recovering { url, status } => ClientError::Recovering { url: url.clone(), status: *status },
         ClientError::ServiceChanged { url, why } => ClientError::ServiceChanged { url: url.clone(), why: why.clone() },
         ClientError::NotProven { url, why } => ClientError::NotProven { url: url.clone(), why: why.clone() },
         ClientError::Forked { fork } => ClientError::Forked { fork: fork.clone() },

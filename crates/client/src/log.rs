@@ -1,60 +1,11 @@
 //! The service's activity log, newest entry first.
 
-use serde::{Deserialize, Serialize};
+use protocol::api::LogEntry;
 
 use crate::{ClientError, Pages, Result, Service, TxId, application::path};
 
 /// Maximum number of transactions per page, which is enough for all the votes on a proposal.
 const MAX_PER_PAGE: &str = "1000";
-
-/// An activity log entry, describing an event recorded in the ledger.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct LogEntry {
-    /// ID of the transaction, which can be used to fetch a receipt. One transaction can produce several entries.
-    pub transaction_id: String,
-    /// Unix time of the transaction in seconds, according to the node's clock. `None` if unknown.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub time: Option<i64>,
-    /// The kind of event:
-    ///
-    /// - Proposals: `proposal`, `ballot`, `withdrawal`, `decision`
-    /// - User documents: `documentProposal`, `documentBallot`, `documentWithdrawal`
-    /// - Members and users: `activation`, `keys`, `invitation`, `draft`, `secret`, `consent`
-    /// - Clean rooms: `release`, `result`, `event`, `delegation`
-    /// - The service: `service`, `restart`
-    /// - The transparency ledger: `statement`, with `proposal` set if the statement records a decision by the members
-    ///
-    /// Newer versions may add more kinds.
-    pub kind: String,
-    /// ID of the member or user that caused the event. `None` for clean rooms and for the service itself.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub by: Option<String>,
-    /// Whether `by` identifies a `member` or a `user`. A user can have the same ID as a member.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub by_type: Option<String>,
-    /// ID of the contract that the event belongs to.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub contract: Option<String>,
-    /// ID of the proposal that the event belongs to.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub proposal: Option<String>,
-    /// For a proposal, a comma-separated list of its actions and their subjects. Otherwise, the ID of the document,
-    /// released item, result, event or invitation.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub subject: Option<String>,
-    /// How the subject changed (such as a decided proposal's state), or an audit event's content. This can be text
-    /// written by members or clean rooms, so escape it before showing it in a terminal or web page.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub text: Option<String>,
-    /// The reason for a vote, as written by the member. A release has one if it has not been delivered.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
-    /// ID of the job's document, if the event is a step in one of the job's runs.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub job: Option<String>,
-}
 
 /// A filter for activity log entries. The default matches every entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -10,6 +10,7 @@ use crypto::{
     issue::{Validity, member_certificate},
 };
 use http::Method;
+use protocol::api::MemberKeys;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use signer::{ExternalKey, KeyReference};
@@ -28,44 +29,6 @@ const SPARE_KEY: &str = "spare_key";
 /// Waiting period, in days, before a removal that all other members voted for takes effect under the bundled
 /// constitution.
 pub const REMOVAL_DAYS: u32 = 30;
-
-/// The state of a member's keys after their most recent change.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct MemberKeys {
-    /// ID of the member that owns the keys.
-    pub member_id: String,
-    /// Number of key changes so far.
-    pub change: u64,
-    /// Hex-encoded SHA-256 hash of the member's current certificate.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub certificate: Option<String>,
-    /// The pending replacement for a lost spare key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub next_spare_key: Option<NextSpareKey>,
-    /// Which key signed the last change: `certificate` or `spare`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub signed_by: Option<String>,
-    /// PEM-encoded public spare key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub spare_key: Option<String>,
-    /// ID of the transaction that made the last change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub transaction_id: Option<String>,
-}
-
-/// A pending replacement for a lost spare key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct NextSpareKey {
-    /// Unix time, in seconds, at which this key replaces the current spare key. Any use of the current spare key before
-    /// then cancels the replacement.
-    pub from: i64,
-    /// PEM-encoded public key of the replacement.
-    pub spare_key: String,
-}
 
 /// The statement that a new key signs as proof of possession.
 #[derive(Serialize)]

@@ -2,60 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use protocol::api::{MemberContracts, Removal};
 
-use crate::{API_VERSION, Ballot, Proposal, Result, Service, application::path::segment};
-
-/// A pending removal that all the other members voted for. The member can cancel it by signing any request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct Removal {
-    /// ID of the removal proposal.
-    pub proposal_id: String,
-    /// Unix time of the decision, in seconds.
-    pub since: i64,
-    /// Unix time, in seconds, at which the removal takes effect.
-    pub until: i64,
-}
-
-/// The accepted contracts to which a member is a party.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct MemberContracts {
-    /// Contracts that list the member as a party. They stop when the member leaves.
-    pub named: Vec<String>,
-    /// Contracts that list no parties and therefore bind all voting members. They stop if the member is removed without
-    /// its own vote.
-    pub of_all: Vec<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct MemberRemovalEntry {
-    member_id: String,
-    removal: Option<Removal>,
-}
-
-#[derive(Deserialize)]
-struct MemberContractsResponse {
-    contracts: Option<MemberContracts>,
-}
+use crate::{API_VERSION, Ballot, Member, Proposal, Result, Service, application::path::segment};
 
 impl Service {
     /// Returns the pending removals, by member ID.
     pub async fn removals(&self) -> Result<BTreeMap<String, Removal>> {
-        let members: Vec<MemberRemovalEntry> =
-            self.get_governance("service/members").await?.list("/gov/service/members")?;
-        Ok(members.into_iter().filter_map(|member| Some((member.member_id, member.removal?))).collect())
+        Ok(self.members().await?.into_iter().filter_map(|member| Some((member.id, member.removal?))).collect())
     }
 
     /// Returns the contracts that would stop if a member left.
     pub async fn contracts_of_member(&self, member: &str) -> Result<MemberContracts> {
         let path = format!("/gov/service/members/{}?{API_VERSION}&contracts=true", segment("member", member)?);
         let answer = self.connection().get(&path).await?;
-        Ok(answer.json::<MemberContractsResponse>("the member")?.contracts.unwrap_or_default())
+        Ok(answer.json::<Member>("the member")?.contracts.unwrap_or_default())
     }
 
     /// Cancels the caller's pending removal by voting on the removal proposal. Returns the proposal, or `None` if no

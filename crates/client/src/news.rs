@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use crate::{
-    Action, Change, ChangeKind, ClientError, ContractState, Names, Result, Service, TxId, concurrent::join_all, now,
-    summarize_actions,
+    Action, Change, ChangeKind, ClientError, ContractState, Names, ProposalState, Result, Service, TxId,
+    concurrent::join_all, now, summarize_actions,
 };
 
 const DAY_SECONDS: i64 = 86_400;
@@ -56,7 +56,7 @@ pub struct News {
     pub proposal: Option<String>,
     /// Final state of the decided proposal.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub state: Option<String>,
+    pub state: Option<ProposalState>,
     /// A short summary of the proposal's actions. It can contain text written by other members, so escape it before
     /// showing it in a terminal or web page.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -194,7 +194,7 @@ struct AcceptedContractSummary {
 /// The outcome of one of the caller's proposals.
 #[derive(Debug, Clone)]
 struct ProposalOutcome {
-    state: String,
+    state: ProposalState,
     actions: Vec<Action>,
 }
 
@@ -353,7 +353,7 @@ impl NewsState {
             };
             // Skip proposals that accepted a contract, which are reported as `NewsKind::Accepted` instead.
             let is_contract = actions.iter().any(|action| action.name == "set_contract");
-            if state == "Accepted" && is_contract {
+            if state == ProposalState::Accepted && is_contract {
                 continue;
             }
             news.push(News {
@@ -453,7 +453,7 @@ impl NewsCaller<'_> {
     /// Returns the outcome of a proposal, provided that the caller proposed it and it is neither open nor withdrawn.
     async fn fetch_decision(&self, id: String) -> Result<Option<ProposalOutcome>> {
         let proposal = self.service.proposal(&id).await?;
-        if proposal.is_open() || proposal.state == "Withdrawn" || proposal.proposer_id != self.id {
+        if proposal.is_open() || proposal.state == ProposalState::Withdrawn || proposal.proposer_id != self.id {
             return Ok(None);
         }
         Ok(Some(ProposalOutcome { state: proposal.state, actions: self.service.proposal_actions(&id).await? }))

@@ -45,7 +45,7 @@ pub use opening::votes_to_reopen;
 pub(crate) use predecessor::Predecessor;
 pub use predecessor::{check_address, check_ended};
 pub use protocol::anchor::Anchor;
-pub use recovering::{Recovering, ShareReceipt};
+pub use recovering::Recovering;
 pub use review::{Permission, PermissionKind};
 pub use rollback::RollbackReport;
 pub(crate) use successor::successor_of_profile;

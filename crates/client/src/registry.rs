@@ -2,31 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use protocol::api::{ExposedRecord, User};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{Result, Service, SignedWitnesses, Witness, Witnesses, witnesses::key_id};
-
-/// A user that authenticates with a certificate.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct User {
-    /// Hex-encoded SHA-256 hash of the user's certificate.
-    #[serde(rename = "userId")]
-    pub id: String,
-    /// The user's PEM-encoded certificate.
-    pub certificate: String,
-    /// The raw `{"user_data": …}` record, or null.
-    #[serde(default)]
-    pub user_data: Value,
-}
-
-impl User {
-    /// Returns the data that the members have assigned to the user.
-    pub fn data(&self) -> &Value {
-        self.user_data.get("user_data").unwrap_or(&Value::Null)
-    }
-}
 
 /// A node's record in the governance tables.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -88,21 +68,6 @@ pub struct TokenKey {
     pub constraint: Option<String>,
     /// The PEM-encoded public key.
     pub public_key: Option<String>,
-}
-
-/// A public record that contains a private key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct ExposedRecord {
-    /// Name of the table that holds the record.
-    pub table: String,
-    /// The record's key in the table, such as a member ID.
-    pub key: String,
-    /// ID of the transaction that wrote the record.
-    pub transaction_id: String,
-    /// Format of the private key, for example `PEM`.
-    pub form: String,
 }
 
 impl Service {

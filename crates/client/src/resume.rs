@@ -22,6 +22,7 @@ mod profiles;
 use http::Method;
 use kv::TxId;
 use ledger::receipt::Receipt;
+use protocol::api::Signatures;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -89,18 +90,6 @@ pub struct Checked {
     /// The last transaction that the caller saw before the restart, or `None` if the check was
     /// [skipped](PinPolicy::Forget).
     pub last_seen: Option<TxId>,
-}
-
-/// The state of a restart confirmation after the caller has signed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Signatures {
-    /// IDs of the members that have not signed yet.
-    #[serde(default)]
-    pub awaited: Vec<String>,
-    /// IDs of the members that have signed.
-    #[serde(default)]
-    pub signed: Vec<String>,
 }
 
 #[derive(Deserialize)]

@@ -1,13 +1,12 @@
-use std::{collections::BTreeMap, fmt};
-
+use protocol::api::{ContractState, ProposalState, ServiceStatus};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The service status (`GET /node/network`).
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Network {
-    /// The status: `Opening`, `Open`, `Recovering` or `WaitingForRecoveryShares`.
-    pub service_status: String,
+    /// The service's status.
+    pub service_status: ServiceStatus,
     /// PEM-encoded service certificate.
     pub service_certificate: String,
     /// The current Raft view.
@@ -21,7 +20,7 @@ pub struct Network {
 impl Network {
     /// Returns whether the service is being recovered and the members have not opened it yet.
     pub fn is_recovering(&self) -> bool {
-        matches!(self.service_status.as_str(), "Recovering" | "WaitingForRecoveryShares")
+        self.service_status.is_recovering()
     }
 }
 
@@ -105,8 +104,8 @@ pub struct ServiceInfo {
     /// Data that the operator has assigned to the service.
     #[serde(default)]
     pub service_data: Value,
-    /// The service status, such as `Opening` or `Open`.
-    pub status: String,
+    /// The service's status.
+    pub status: ServiceStatus,
 }
 
 /// A service's settings.
@@ -124,71 +123,6 @@ pub struct ServiceConfiguration {
     /// Number of recent proposals that are stored to detect replays.
     #[serde(default)]
     pub recent_cose_proposals_window_size: Option<u64>,
-}
-
-/// A consortium member.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Member {
-    /// The hex-encoded SHA-256 hash of the member's certificate. Services running newer CCF versions may instead use
-    /// the member's key, as `did:key:z…`.
-    #[serde(rename = "memberId")]
-    pub id: String,
-    /// The PEM-encoded certificate. Empty if the member was admitted with only a public key.
-    #[serde(default)]
-    pub certificate: String,
-    /// Metadata that the consortium has assigned to the member.
-    #[serde(default)]
-    pub member_data: Value,
-    /// PEM-encoded public key to which the member's recovery share is encrypted.
-    #[serde(default)]
-    pub public_encryption_key: Option<String>,
-    /// The member's recovery role: `NonParticipant`, `Participant` or `Owner`.
-    pub recovery_role: String,
-    /// Membership status: `Accepted` or `Active`.
-    pub status: String,
-}
-
-impl Member {
-    /// Returns the member's name, from the `identifier` or `name` field of its member data.
-    pub fn name(&self) -> Option<&str> {
-        protocol::given_name(&self.member_data)
-    }
-
-    /// Returns whether the given field of the member data is truthy by JavaScript's rules.
-    pub fn flag(&self, name: &str) -> bool {
-        self.member_data.get(name).is_some_and(protocol::is_truthy)
-    }
-
-    /// Returns whether the member has an application role, such as `cgsOperator`.
-    pub fn has_role(&self, role: &str) -> bool {
-        self.member_data.get("cgsRoles").and_then(|roles| roles.get(role)).and_then(Value::as_str) == Some("true")
-    }
-
-    /// Returns whether the member's vote is required on proposals under the bundled constitution.
-    pub fn is_counted(&self) -> bool {
-        protocol::is_counted(&self.member_data)
-    }
-
-    /// Returns whether the member has activated its membership.
-    pub fn is_active(&self) -> bool {
-        self.status == "Active"
-    }
-
-    /// Returns whether this is a voting member, meaning that it is active and its vote counts.
-    pub fn decides(&self) -> bool {
-        self.is_active() && self.is_counted()
-    }
-
-    /// Returns whether the member holds a recovery share. Members receive their share when they become active.
-    pub fn holds_share(&self) -> bool {
-        self.is_active() && self.recovery_role == "Participant"
-    }
-
-    /// Returns whether the member holds the whole recovery secret.
-    pub fn holds_recovery_secret(&self) -> bool {
-        self.is_active() && self.recovery_role == "Owner"
-    }
 }
 
 /// A disaster recovery that a client has verified and followed.
@@ -218,44 +152,11 @@ impl Recovered {
 }
 
 #[cfg(test)]
-pub(crate) fn member(id: &str, status: &str, data: Value) -> Member {
+pub(crate) fn member(id: &str, status: &str, data: Value) -> crate::Member {
     let member = serde_json::json!({
         "memberId": id, "certificate": "", "memberData": data, "recoveryRole": "NonParticipant", "status": status,
     });
     serde_json::from_value(member).unwrap()
-}
-
-/// A governance proposal.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Proposal {
-    /// Hex-encoded proposal ID.
-    #[serde(rename = "proposalId")]
-    pub id: String,
-    /// The proposal's state: `Open`, `Accepted`, `Rejected`, `Withdrawn`, `Failed` or `Dropped`.
-    #[serde(rename = "proposalState")]
-    pub state: String,
-    /// Member ID of the proposer.
-    pub proposer_id: String,
-    /// Number of ballots cast.
-    #[serde(default)]
-    pub ballot_count: u64,
-    /// Each member's vote, available once the proposal is closed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub final_votes: Option<BTreeMap<String, bool>>,
-    /// Errors from ballots that could not be evaluated, by member ID.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub vote_failures: Option<BTreeMap<String, Value>>,
-    /// The error that prevented the proposal from being applied, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failure: Option<Value>,
-}
-
-impl Proposal {
-    /// Returns whether members can vote on the proposal.
-    pub fn is_open(&self) -> bool {
-        self.state == "Open"
-    }
 }
 
 /// An entry in a proposal's state history.
@@ -264,29 +165,8 @@ impl Proposal {
 pub struct HistoricalState {
     /// Sequence number of the transaction that set the state.
     pub seqno: u64,
-    /// The state that was set. See [`Proposal::state`].
-    pub proposal_state: String,
-}
-
-/// A contract's lifecycle state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ContractState {
-    /// Not yet proposed.
-    Draft,
-    /// Open for votes.
-    Proposed,
-    /// Accepted by the members, and immutable.
-    Accepted,
-}
-
-impl fmt::Display for ContractState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Self::Draft => "Draft",
-            Self::Proposed => "Proposed",
-            Self::Accepted => "Accepted",
-        })
-    }
+    /// The state that was set.
+    pub proposal_state: ProposalState,
 }
 
 /// A contract, in any state from draft to accepted.

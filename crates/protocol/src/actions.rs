@@ -3,8 +3,11 @@
 //! The members may have voted in a different constitution, but its descriptions are not trusted here. Phrases and
 //! metadata always come from the built-in constitution, and any action that it does not define is treated as unknown.
 
+mod constructors;
+
 use std::{collections::BTreeMap, sync::LazyLock};
 
+pub use constructors::{IssuerTrust, Validity};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -63,6 +66,8 @@ impl Phrases {
     }
 }
 
+/// An action in a proposal. Its name and arguments are open, because the members can vote in a constitution that defines
+/// other actions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Action {
     /// Name of the action, as defined by the constitution.

@@ -49,6 +49,14 @@ pub fn add_some(to: &mut Map<String, Value>, name: &str, value: Option<impl Into
     to.extend(value.map(|value| (name.to_owned(), value.into())));
 }
 
+/// Removes an object's null fields, which represent options that were not given.
+pub fn without_nulls(mut object: Value) -> Value {
+    if let Some(members) = object.as_object_mut() {
+        members.retain(|_, value| !value.is_null());
+    }
+    object
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

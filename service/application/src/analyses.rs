@@ -5,8 +5,6 @@
 //! user document. The service validates each request and accounts for the budget. The agreed workload runs the analysis
 //! and adds the noise. A job is an analysis with further rules ([`crate::jobs`]).
 
-mod parameter;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{ApiError, Caller, Result, to_js_text};
@@ -14,6 +12,7 @@ use kv::Tx;
 use protocol::{
     codes,
     jobs::{self as job_format, Job},
+    parameter::Parameter,
 };
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -33,7 +32,6 @@ use crate::{
         spending::{self, Amounts},
     },
 };
-use parameter::Parameter;
 
 /// Maximum number of parameters in an analysis, of budgets that it charges, and of tables that it pins.
 const MAX_ENTRIES: usize = 32;
@@ -188,8 +186,7 @@ impl Analysis {
             if !parameter.admits(value) {
                 let found: String = value.to_string().chars().take(MAX_SHOWN_CHARS).collect();
                 let found = if value.is_null() { "it is missing".into() } else { format!("it is {found}") };
-                let range = parameter.describe_range();
-                return Err(not_approved(format!("Parameter '{name}' must be {range}, but {found}.")));
+                return Err(not_approved(format!("Parameter '{name}' must be {parameter}, but {found}.")));
             }
             checked.insert(name.clone(), value.clone());
         }

@@ -27,7 +27,6 @@ pub(crate) mod delegation;
 pub(crate) mod hold;
 mod input;
 pub(crate) mod matching;
-pub(crate) mod raw_evidence;
 pub mod release;
 mod request;
 pub(crate) mod statements;
@@ -37,6 +36,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use attestation::{ParsedEvidence, Proven, Rejection, simulated, snp};
 use crypto::{AesKey, RsaKey, SigningKey, Zeroizing, hmac_sha256};
 use handler::{ApiError, Result};
+use protocol::api::CleanRoomEvidence;
 
 pub use caches::Caches;
 use caches::EvidenceKey;
@@ -55,7 +55,6 @@ use crate::{
     terms::Moment,
     uptime::{Instant, Uptime},
 };
-use raw_evidence::Evidence;
 
 /// The inputs to an attested handler other than the stored state. Apart from the time and the session key, they
 /// stay the same across all runs of one request.
@@ -256,7 +255,7 @@ impl AttestedContext {
         let kind = proven.platform.kind().name.to_owned();
         let attestation = parse()?.to_json();
         let bytes = attestation.to_string().len();
-        let document = Evidence { kind, attestation };
+        let document = CleanRoomEvidence { kind, attestation };
         self.caches.documents.insert(proven.identity, Arc::new(document), bytes);
         Ok(())
     }

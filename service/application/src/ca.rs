@@ -10,7 +10,7 @@ use crypto::{
 };
 use handler::{ApiError, Caller, Input, Output, Request, Result, Table, to_js_text};
 use kv::Tx;
-use protocol::{action_names, codes};
+use protocol::{action_names, api::AuthorityStatus, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -82,23 +82,6 @@ pub fn generate_key(
     Ok(response.into())
 }
 
-/// A contract's certificate authority.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(rename = "Authority")]
-pub struct AuthorityStatus {
-    enabled: bool,
-    /// Open proposals that would enable the certificate authority or rotate its key.
-    proposal_ids: Vec<String>,
-    /// The PEM-encoded CA certificates that identify the contract's clean rooms. The current certificate comes first,
-    /// followed by previous CA certificates for as long as certificates that they issued remain valid.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ca_cert: Option<String>,
-    /// The PEM-encoded public key of the current CA certificate.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    public_key: Option<String>,
-}
-
 /// `POST /app/contracts/{contractId}/ca/status`: returns whether the contract's CA is enabled, and its certificate
 /// (D11).
 ///
@@ -127,9 +110,9 @@ fn read_status(tx: &mut Tx, input: &Input) -> Result<Output<AuthorityStatus>> {
     let contract = input.param("contractId");
     let enabled = voted_request(tx, contract)?.is_some();
     let proposal_ids = proposals_for(tx, action_names::ENABLE_CA, contract)?;
-    let mut status = AuthorityStatus { enabled, proposal_ids, ca_cert: None, public_key: None };
+    let mut status = AuthorityStatus { enabled, proposal_ids, certificate: None, public_key: None };
     if let Some(authority) = Authority::read(tx, contract)?.filter(|_| enabled) {
-        status.ca_cert = Some(authority.bundle(to_seconds(input.now)));
+        status.certificate = Some(authority.bundle(to_seconds(input.now)));
         status.public_key = Some(authority.public_pem);
     }
     Output::from_body(&status)

@@ -9,7 +9,7 @@ use std::{
 
 use handler::{Caller, Input, Output, Result, paging::selected_ids};
 use kv::{State, Tx, TxId, lossy};
-use protocol::{SecretId, tables::POLICIES};
+use protocol::{SecretId, api, tables::POLICIES};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -42,27 +42,11 @@ struct Change {
     written: TxId,
 }
 
-/// The most recent change to a record.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-struct DatedChange {
-    id: String,
-    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
-    transaction_id: String,
-    /// The time in Unix seconds, according to the node's clock.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    time: Option<i64>,
-    /// The ID of the member or user who made the change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    by: Option<String>,
-}
-
 /// The most recent change to each record, newest first.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Changes {
-    value: Vec<DatedChange>,
+    value: Vec<api::Change>,
     /// The path of the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
     next_link: Option<String>,
@@ -242,9 +226,9 @@ fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHisto
     Ok(authors)
 }
 
-fn with_time_and_author(Change { id, written }: Change, authors: &Authors, ledger: &dyn LedgerHistory) -> DatedChange {
+fn with_time_and_author(Change { id, written }: Change, authors: &Authors, ledger: &dyn LedgerHistory) -> api::Change {
     let author = authors.by_id.get(&id).or_else(|| authors.by_seqno.get(&written.seqno));
-    DatedChange { by: author.cloned(), id, transaction_id: written.to_string(), time: ledger.time(written.seqno) }
+    api::Change { by: author.cloned(), id, transaction_id: written.to_string(), time: ledger.time(written.seqno) }
 }
 
 #[cfg(test)]

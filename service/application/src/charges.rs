@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId, lossy};
-use protocol::{codes, terms::format_amount};
+use protocol::{api::BudgetStatus, codes, terms::format_amount};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
@@ -31,7 +31,7 @@ use crate::{
     option_status::{NOT_ACCEPTED, require_consent},
     records::{ACCEPTED_CONTRACTS, CHARGES, RecordedCharge, add_some, invalid},
     terms::{
-        self, Lineage, Moment, RemainingBudget,
+        self, Lineage, Moment,
         spending::{self, Amounts},
     },
     trusted_host,
@@ -214,7 +214,7 @@ pub(crate) struct QuestionRun<'a> {
 
 struct ChargeOutcome {
     /// The charged budgets, with their remaining amounts.
-    budgets: Vec<RemainingBudget>,
+    budgets: Vec<BudgetStatus>,
     /// ID of the transaction that already charged a previous attempt of the same request, if any.
     earlier: Option<String>,
     time: Moment,
@@ -393,17 +393,23 @@ fn put_amounts(into: &mut Map<String, Value>, [name, exact]: [&str; 2], amounts:
 }
 
 /// Adds the remaining amount of each budget, keyed by budget name.
-fn put_remaining(into: &mut Map<String, Value>, budgets: &[RemainingBudget]) {
+fn put_remaining(into: &mut Map<String, Value>, budgets: &[BudgetStatus]) {
     let left = budgets.iter().map(|budget| (budget.name.clone(), budget.rest()));
     put_amounts(into, ["left", "exactLeft"], &left.collect(), Amount::thousandths);
 }
 
-fn put_remaining_with_warnings(into: &mut Map<String, Value>, budgets: &[RemainingBudget]) {
+fn put_remaining_with_warnings(into: &mut Map<String, Value>, budgets: &[BudgetStatus]) {
     put_remaining(into, budgets);
-    let warnings: Vec<String> = budgets.iter().filter_map(RemainingBudget::warning).collect();
+    let warnings: Vec<String> = budgets.iter().filter_map(low_budget_warning).collect();
     if !warnings.is_empty() {
         into.insert("warnings".into(), json!(warnings));
     }
+}
+
+fn low_budget_warning(budget: &BudgetStatus) -> Option<String> {
+    let share = budget.warn_at.filter(|_| budget.is_low())?;
+    let (name, rest, agreed) = (&budget.name, budget.rest(), budget.agreed());
+    Some(format!("At least {share}% of budget '{name}' has been spent, leaving {rest} of {agreed}."))
 }
 
 /// Marks a response as a repeat of an existing charge and adds that charge's transaction ID. The mark tells the
@@ -497,10 +503,10 @@ pub fn list_charges(
 
 /// Returns each of a contract's budgets with its total spending, including spending under the contracts that it
 /// replaced.
-pub fn budget_totals(tx: &mut Tx, contract: &str) -> Result<Vec<(RemainingBudget, Amount)>> {
+pub fn budget_totals(tx: &mut Tx, contract: &str) -> Result<Vec<(BudgetStatus, Amount)>> {
     let lineage = Lineage::read(tx, contract)?;
     let budgets = spending::status(tx, &lineage)?;
-    let with_sum = |budget: RemainingBudget| Ok((budget.clone(), spending::spent(tx, &lineage, &budget.name)?));
+    let with_sum = |budget: BudgetStatus| Ok((budget.clone(), spending::spent(tx, &lineage, &budget.name)?));
     budgets.into_iter().map(with_sum).collect()
 }
 

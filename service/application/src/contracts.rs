@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use handler::{ApiError, Caller, Input, List, Output, Request, Result, StoredJson};
 use kv::Tx;
-use protocol::{Reason, add_some, codes};
+use protocol::{Reason, add_some, api::BudgetStatus, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Map;
@@ -24,7 +24,7 @@ use crate::{
     proposals::{self, proposed},
     records::{ACCEPTED_CONTRACTS, CONTRACTS, TERMS},
     sealed_text,
-    terms::{self, Lineage, Moment, RemainingBudget, Terms},
+    terms::{self, Lineage, Moment, Terms},
 };
 pub use deployment::{VotedDeployment, get_info, get_spec};
 pub use policy::{ContractPolicy, ExplainedEvidence, check_proposal, explain_policy, get_policy};
@@ -135,7 +135,7 @@ pub struct TermsInForce {
     #[serde(skip_serializing_if = "Option::is_none")]
     left: Option<Vec<u64>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    budgets: Option<Vec<RemainingBudget>>,
+    budgets: Option<Vec<BudgetStatus>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     next_policy: Option<AnnouncedPolicy>,
 }

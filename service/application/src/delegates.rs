@@ -4,7 +4,10 @@
 use attestation::EvidenceKind;
 use handler::{ApiError, Caller, Input, Output, Request, Result, StoredJson};
 use kv::Tx;
-use protocol::codes;
+use protocol::{
+    api::{Delegate, InactiveDelegate},
+    codes,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -30,30 +33,10 @@ const MAX_VALUES: usize = 256;
 /// A contract's delegates.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Delegates {
-    value: Vec<DelegateId>,
+    value: Vec<Delegate>,
     /// The stored delegates that grant no access under the current policy. Only returned with `inactive=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     inactive: Option<Vec<InactiveDelegate>>,
-}
-
-/// A stored delegate that grants no access.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct InactiveDelegate {
-    delegate_type: String,
-    delegate_id: String,
-    /// The affected kind of evidence. Omitted if all kinds are affected.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    policy_type: Option<String>,
-    reason: String,
-}
-
-/// A delegate's type and ID.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct DelegateId {
-    delegate_type: String,
-    delegate_id: String,
 }
 
 /// A delegate's attestation policy.
@@ -79,14 +62,13 @@ pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
         if let Some(inactive) = &mut delegates.inactive {
             let obstacles = stored.policy.obstacles(&voted).into_iter();
             inactive.extend(obstacles.map(|(kind, reason)| InactiveDelegate {
-                delegate_type: stored.kind.clone(),
-                delegate_id: stored.id.clone(),
+                delegate: Delegate { kind: stored.kind.clone(), id: stored.id.clone() },
                 policy_type: kind.map(str::to_owned),
                 reason,
             }));
         }
         if stored.policy.standing != DelegatorStatus::Lapsed {
-            delegates.value.push(DelegateId { delegate_type: stored.kind, delegate_id: stored.id });
+            delegates.value.push(Delegate { kind: stored.kind, id: stored.id });
         }
     }
     Output::from_body(&delegates)

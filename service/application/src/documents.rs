@@ -6,7 +6,11 @@ use handler::{
     to_js_text, typed_to_js_text,
 };
 use kv::Tx;
-use protocol::{Approver, codes};
+use protocol::{
+    Approver,
+    api::{ContractState, JobRejection},
+    codes,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -15,17 +19,14 @@ use crate::{
     analyses,
     attested::{AttestedContext, AttestedRequest, AttestedResult, release_public},
     authorisation::{authorise, authorise_write, require_active_member},
-    drafts::{CONTRACT, DraftKind, DraftState, MEMBER_DOCUMENT, USER_DOCUMENT, VotedKind, VotedResource},
+    drafts::{CONTRACT, DraftKind, MEMBER_DOCUMENT, USER_DOCUMENT, VotedKind, VotedResource},
     history::{encode_url_component, invalid_query_value},
     principal::approvers,
     proposals,
     records::{self, DocumentRecord, RawObject, UserAction, UserProposalRecord, invalid},
     schemas::{ApproverBallot, Labels},
     table_documents::NewDocument,
-    user_proposals::{
-        open_proposal_for,
-        rejections::{self, JobRejection},
-    },
+    user_proposals::{open_proposal_for, rejections},
 };
 
 /// Total size of the labels after which a page of user documents ends early, in bytes. Authors choose the labels, so a
@@ -172,7 +173,7 @@ pub struct AcceptedUserDocument {
     /// The transaction that accepted the document, as `<view>.<seqno>`.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
-    state: DraftState,
+    state: ContractState,
     #[serde(skip_serializing_if = "Option::is_none")]
     contract_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -197,7 +198,7 @@ pub struct AcceptedUserDocument {
 #[serde(rename_all = "camelCase")]
 pub struct ProposedUserDocument {
     id: String,
-    state: DraftState,
+    state: ContractState,
     #[serde(skip_serializing_if = "Option::is_none")]
     contract_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -219,7 +220,7 @@ pub struct ProposedUserDocument {
 #[serde(rename_all = "camelCase")]
 pub struct DraftedUserDocument {
     id: String,
-    state: DraftState,
+    state: ContractState,
     /// The transaction that wrote the draft, as `<view>.<seqno>`. Updates must specify this version.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
@@ -371,7 +372,7 @@ fn read_accepted_user_document(tx: &mut Tx, id: &str) -> Result<Option<AcceptedU
     Ok(Some(AcceptedUserDocument {
         id: id.to_owned(),
         version: records::version(tx, &USER_DOCUMENT.accepted, id),
-        state: DraftState::Accepted,
+        state: ContractState::Accepted,
         contract_id: record.stored("contractId"),
         approvers: record.stored("approvers"),
         data: record.stored("data"),
@@ -390,7 +391,7 @@ fn read_proposed_user_document(tx: &mut Tx, id: &str) -> Result<Option<ProposedU
     let document = RawObject::from(proposal.document());
     Ok(Some(ProposedUserDocument {
         id: id.to_owned(),
-        state: DraftState::Proposed,
+        state: ContractState::Proposed,
         contract_id: document.stored("contractId"),
         data: document.stored("data"),
         labels: document.stored("labels"),
@@ -408,7 +409,7 @@ fn read_user_document_draft(tx: &mut Tx, id: &str) -> Result<Option<DraftedUserD
     let record = RawObject::read(USER_DOCUMENT.drafts.name, &record)?;
     Ok(Some(DraftedUserDocument {
         id: id.to_owned(),
-        state: DraftState::Draft,
+        state: ContractState::Draft,
         version: records::version(tx, &USER_DOCUMENT.drafts, id),
         contract_id: record.stored("contractId"),
         data: record.stored("data"),

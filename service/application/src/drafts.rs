@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use handler::{ApiError, Caller, Output, Result, StoredJson, Table, UncheckedField, is_truthy};
 use kv::Tx;
 use protocol::{
+    api::ContractState,
     codes,
     tables::{ACCEPTED_MEMBER_DOCUMENTS, ACCEPTED_USER_DOCUMENTS},
 };
@@ -145,18 +146,6 @@ pub struct ContractDraft {
     pub(crate) version: Option<UncheckedField<String>>,
 }
 
-/// The state of a contract or document.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
-#[schemars(rename = "State")]
-pub enum DraftState {
-    /// Can be edited by members.
-    Draft,
-    /// Has an open proposal.
-    Proposed,
-    /// Has been accepted and can no longer change.
-    Accepted,
-}
-
 // The type parameter `C` holds the fields that are specific to contracts or to documents.
 /// A contract or document that the consortium accepts by vote.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -180,7 +169,7 @@ pub struct AcceptedResource<C> {
     /// The transaction that accepted it, as `<view>.<seqno>`.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
-    state: DraftState,
+    state: ContractState,
     #[serde(flatten)]
     content: C,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -195,7 +184,7 @@ pub struct AcceptedResource<C> {
 #[schemars(rename = "Proposed{C}")]
 pub struct ProposedResource<C> {
     id: String,
-    state: DraftState,
+    state: ContractState,
     #[serde(flatten)]
     content: C,
     /// The version of the proposed draft.
@@ -210,7 +199,7 @@ pub struct ProposedResource<C> {
 #[schemars(rename = "Drafted{C}")]
 pub struct Draft<C> {
     id: String,
-    state: DraftState,
+    state: ContractState,
     /// The transaction that wrote the draft, as `<view>.<seqno>`. Updates must specify this version.
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
@@ -261,7 +250,7 @@ impl<C: Serialize> VotedKind<C> {
         Ok(Some(AcceptedResource {
             id: id.to_owned(),
             version: records::version(tx, &self.kind.accepted, id),
-            state: DraftState::Accepted,
+            state: ContractState::Accepted,
             content: (self.content)(&record),
             proposal_id: record.stored("proposalId"),
             final_votes: final_votes(&record),
@@ -275,7 +264,7 @@ impl<C: Serialize> VotedKind<C> {
         let content = RawObject::from(&proposed.content);
         Ok(Some(ProposedResource {
             id: id.to_owned(),
-            state: DraftState::Proposed,
+            state: ContractState::Proposed,
             content: (self.content)(&content),
             version: content.stored("version"),
             proposal_id: proposed.proposal_id,
@@ -289,7 +278,7 @@ impl<C: Serialize> VotedKind<C> {
         let record = RawObject::read(self.kind.drafts.name, &record)?;
         Ok(Some(Draft {
             id: id.to_owned(),
-            state: DraftState::Draft,
+            state: ContractState::Draft,
             version: records::version(tx, &self.kind.drafts, id),
             content: (self.content)(&record),
             proposal_id: String::new(),

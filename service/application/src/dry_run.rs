@@ -2,9 +2,9 @@
 
 use handler::{Caller, Input, Result};
 use kv::Tx;
-use protocol::{JsonFields as _, Reason, action_names, actions_in, consent::Deposit};
+use protocol::{JsonFields as _, action_names, actions_in};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::{
@@ -36,17 +36,6 @@ pub enum DryRunStep {
     Accept(String),
     /// The member with this ID becomes active.
     Activate(String),
-}
-
-/// The result of a dry run.
-#[derive(Debug, Serialize, JsonSchema)]
-pub struct DryRunResult {
-    /// The error from the first step that would fail. Omitted if every step would succeed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub refusal: Option<Reason>,
-    /// The caller's deposits that the steps would newly withhold.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub withheld: Vec<Deposit>,
 }
 
 /// Writes the contracts and member documents in a proposal as drafts, replacing any existing drafts. Returns whether

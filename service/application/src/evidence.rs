@@ -13,12 +13,11 @@ use std::{
 use crypto::{Digest, sha256};
 use handler::{ApiError, Caller, Input, List, Output, Result, Table, to_js_text};
 use kv::{Tx, lossy};
-use protocol::codes;
+use protocol::{api::CleanRoomEvidence, codes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-pub use crate::attested::raw_evidence::Evidence;
 use crate::{
     attested::Caches,
     authorisation::authorise,
@@ -94,7 +93,7 @@ pub(crate) fn keep(tx: &mut Tx, contract: &str, queue: EvidenceQueue, digest: &D
     let Some(evidence) = caches.documents.get(digest) else {
         return Ok(());
     };
-    let Evidence { kind, mut attestation } = Arc::unwrap_or_clone(evidence);
+    let CleanRoomEvidence { kind, mut attestation } = Arc::unwrap_or_clone(evidence);
     let parts = attestation.as_object_mut().map(|members| store_parts(tx, contract, members)).unwrap_or_default();
     let record = to_js_text(&json!(EvidenceRecord { kind, attestation, parts }));
     enqueue_and_evict(tx, contract, queue, digest, record.len())?;
@@ -182,7 +181,7 @@ pub fn list_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
 ///
 /// # Errors
 /// Any error from [`authorise`]; 403 `NotParty`; 404 `EvidenceNotFound`; 500 if a record is invalid.
-pub fn get_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Evidence>> {
+pub fn get_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<CleanRoomEvidence>> {
     let contract = input.param("contractId");
     require_party(tx, caller, contract)?;
     let digest = input.param("digest");
@@ -202,7 +201,7 @@ pub fn get_evidence(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
             members.insert(name, part);
         }
     }
-    Output::from_body(&Evidence { kind, attestation })
+    Output::from_body(&CleanRoomEvidence { kind, attestation })
 }
 
 fn require_party(tx: &mut Tx, caller: &Caller, contract: &str) -> Result {

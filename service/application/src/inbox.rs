@@ -168,10 +168,10 @@ fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     items.extend(software::recently_used_versions(tx, me, clock)?.into_iter().map(|(contract, release)| {
         json!({
             "kind": "software",
-            "id": release.feed(),
+            "id": release.feed,
             "contractId": contract,
-            "version": release.svn(),
-            "digest": release.digest(),
+            "version": release.svn,
+            "digest": release.digest,
         })
     }));
     for proposal in proposals::open_for(tx, me)? {

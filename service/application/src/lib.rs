@@ -130,7 +130,6 @@ pub use records::{
     ACCEPTED_CONTRACTS, Application, CHARGES, CONTRACTS, DELETED_SECRETS, GROUPS, LEASES, QUESTIONS, RELEASES,
     RESULT_STEPS, RESULTS, SEATS, USER_IDENTITIES, app_version,
 };
-pub use service_key::GeneratedKey;
 
 #[cfg(test)]
 mod testing;

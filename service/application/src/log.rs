@@ -8,7 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use handler::{Caller, Input, Output};
 use kv::{State, Tx, lossy};
 use ledger::tables::{MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, SERVICE_INFO};
-use protocol::tables::{DELEGATES, DOCUMENT_CONSENT, EVENTS, RECOVERY_REHEARSALS};
+use protocol::{
+    api::LogEntry,
+    tables::{DELEGATES, DOCUMENT_CONSENT, EVENTS, RECOVERY_REHEARSALS},
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -47,41 +50,6 @@ const SUBJECT_POINTERS: [&str; 4] = ["/documentId", "/member_data/identifier", "
 
 /// Tables keyed by document ID.
 const BY_DOCUMENT: [&str; 2] = [MEMBER_DOCUMENT.drafts.name, USER_DOCUMENT.drafts.name];
-
-/// A log entry.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-struct LogEntry {
-    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
-    transaction_id: String,
-    /// The time in Unix seconds, according to the node's clock.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    time: Option<i64>,
-    kind: &'static str,
-    /// The ID of the member or user who acted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    by: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("enum" = ["member", "user"]))]
-    by_type: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    contract: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    proposal: Option<String>,
-    /// The actions in a proposal, or the ID of a document, released item, result, question, event or invitation.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    subject: Option<String>,
-    /// A description of what happened.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    text: Option<String>,
-    /// The reason that a member gave for a vote, the failure code of a question, or `NotDelivered` for a key release.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<String>,
-    /// The ID of the job's document, if the entry is a step in one of the job's runs.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    job: Option<String>,
-}
 
 /// Log entries, newest first.
 #[derive(Debug, Serialize, JsonSchema)]

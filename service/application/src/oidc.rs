@@ -9,7 +9,7 @@ mod token;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use handler::{ApiError, Caller, CallerPolicy, Input, Output, Request, Result, StoredJson, Table, UncheckedField};
 use kv::Tx;
-use protocol::codes;
+use protocol::{TenantIssuer, api::GeneratedKey, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -18,7 +18,7 @@ use crate::{
     attested::{AttestedContext, AttestedResult},
     authorisation::{authorise, authorise_write},
     records::{self, MEMBERS_INFO, USERS_INFO},
-    service_key::{GeneratedKey, ServiceKey},
+    service_key::ServiceKey,
 };
 pub use owner_tokens::{access_grant, get_owner_identity};
 pub use rotation::generate_key;
@@ -142,14 +142,6 @@ pub struct Issuer {
     key_waiting_seconds: Option<StoredJson<u64>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     next_key: Option<GeneratedKey>,
-}
-
-/// A tenant's token issuer.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct TenantIssuer {
-    tenant_id: String,
-    issuer_url: String,
 }
 
 /// `POST /app/oidc/setIssuerUrl`: sets the issuer URL for the caller's tenant. Any caller from that tenant can replace

@@ -7,10 +7,11 @@ use handler::{Caller, Output, Request, Result, Table};
 use kv::Tx;
 use protocol::{
     JsonFields as _,
+    api::ProfileStanding,
     tables::{RESTARTS, RESUME_WITNESSES},
 };
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{
@@ -31,17 +32,6 @@ pub struct ProfileRegistration {
     /// Whether the member no longer uses its other profiles.
     #[serde(default)]
     replaces_others: bool,
-}
-
-/// What the service knows about the caller's profiles.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct ProfileStanding {
-    /// Whether the caller has registered no other profile.
-    is_only: bool,
-    /// The nonce of the last restart that needed the caller's confirmation, which identifies this copy of the service.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    restart_nonce: Option<String>,
 }
 
 /// `POST /app/profiles`: registers one of the caller's profiles. Repeating the request writes nothing.

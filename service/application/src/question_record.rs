@@ -7,8 +7,10 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Digest, sha256};
 use handler::{ApiError, Result, Table};
 use kv::{Tx, TxId};
-use protocol::{Reason, codes, jobs::GroupProgress};
-use schemars::JsonSchema;
+use protocol::{
+    api::{FailureCode, Question, QuestionState},
+    codes,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -32,47 +34,6 @@ const SECONDS_TO_BEGIN_JOB: i64 = 7 * 86_400;
 
 /// How long a clean room has to answer a question after starting it, in seconds.
 const SECONDS_TO_ANSWER: i64 = 7 * 86_400;
-
-/// The state of a question.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(inline)]
-pub(crate) enum QuestionState {
-    /// Waiting for a clean room to start work.
-    Asked,
-    /// A clean room has charged the budgets and is computing the answer.
-    Begun,
-    /// Answered. The answer is the result with the same ID.
-    Answered,
-    /// No clean room could start work on the question.
-    Failed,
-    /// No clean room started or answered the question in time. This state is derived from the current time and is not
-    /// recorded.
-    Expired,
-    /// A member cancelled the job's run.
-    Cancelled,
-}
-
-/// The reason why a clean room cannot start work on a question. No data has been read at this point, and all members
-/// can see the code.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(inline)]
-#[schemars(rename = "Failure")]
-pub(crate) enum FailureCode {
-    /// The clean room cannot find a table's file.
-    DataMissing,
-    /// The key stored by the data owner does not decrypt the file.
-    KeyDoesNotOpen,
-    /// A data owner has withdrawn consent.
-    ConsentMissing,
-    /// The data owner has not accepted the table description.
-    TableNotAccepted,
-    /// The workload cannot interpret the analysis.
-    AnalysisNotUnderstood,
-    /// The analysis does not charge the budget of every table that it uses.
-    BudgetNotCharged,
-    /// The owner of a job's input no longer grants the version that the job was approved for.
-    InputReplaced,
-}
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -116,12 +77,6 @@ pub(crate) struct Cancellation {
     pub(crate) time: Moment,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) uptime: Option<String>,
-}
-
-impl QuestionState {
-    pub(crate) fn is_open(self) -> bool {
-        matches!(self, Self::Asked | Self::Begun)
-    }
 }
 
 impl QuestionRecord {
@@ -174,8 +129,8 @@ impl QuestionRecord {
     }
 
     /// Returns the question's status for members and clean rooms, which omits the signed message.
-    pub(crate) fn status(&self, id: &str, now: &Instant) -> QuestionStatus {
-        QuestionStatus {
+    pub(crate) fn status(&self, id: &str, now: &Instant) -> Question {
+        Question {
             id: id.to_owned(),
             state: self.state_at(now),
             by: self.by.clone(),
@@ -184,7 +139,7 @@ impl QuestionRecord {
             parameters: self.parameters.clone(),
             time: self.time.to_string(),
             begun: self.begun.map(|time| time.to_string()),
-            failure: self.failure,
+            failure: self.failure.map(|code| code.to_string()),
             cancelled_by: self.cancelled.as_ref().map(|cancelled| cancelled.by.clone()),
             closed: None,
             blocked: None,
@@ -196,7 +151,7 @@ impl QuestionRecord {
     }
 
     /// Returns [`Self::status`], in which a waiting question whose analysis has expired is also `Expired`.
-    pub(crate) fn listed_status(&self, tx: &mut Tx, id: &str, now: &Instant) -> Result<QuestionStatus> {
+    pub(crate) fn listed_status(&self, tx: &mut Tx, id: &str, now: &Instant) -> Result<Question> {
         let mut status = self.status(id, now);
         let is_waiting = status.state == QuestionState::Asked;
         if is_waiting && AnalysisAvailability::read(tx, &self.analysis)?.has_expired(now.date) {
@@ -263,55 +218,4 @@ pub(crate) fn is_asked(tx: &mut Tx, contract: &str, id: &str) -> bool {
 /// Returns the name of the table that holds a contract's questions.
 pub(crate) fn table(contract: &str) -> Table<QuestionRecord, String> {
     Table::new(format!("{QUESTIONS}{contract}"))
-}
-
-/// A question and its current status.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(rename = "Question")]
-pub struct QuestionStatus {
-    id: String,
-    pub(crate) state: QuestionState,
-    /// The ID of the member who asked the question.
-    by: String,
-    /// The ID of the document that contains the analysis.
-    analysis: String,
-    /// The SHA-256 hash of the analysis document's data.
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    digest: String,
-    /// The parameter values.
-    parameters: Map<String, Value>,
-    /// When the question was asked.
-    #[schemars(extend("format" = "date-time"))]
-    time: String,
-    /// When a clean room started work on the question.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("format" = "date-time"))]
-    begun: Option<String>,
-    /// The reason why no clean room could start work on the question.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<FailureCode>,
-    /// The ID of the member who cancelled the run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    cancelled_by: Option<String>,
-    /// Why the question's answer can never be submitted or opened: an owner has removed its data since the question
-    /// was asked. Such a question is `Expired` unless it has been answered.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) closed: Option<Reason>,
-    /// Why a job's open run cannot continue: the error that a runner would receive, or `LeaseExpired` if the run has
-    /// started and no runner holds it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) blocked: Option<Reason>,
-    /// The code with which a runner released a job's open run, until a runner next starts the script.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) release_code: Option<String>,
-    /// How often runners have started the job's script for this run. Absent if the runner does not use leases.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) executions: Option<u32>,
-    /// How many runners have joined the latest group for a Spark job's open run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) group: Option<GroupProgress>,
-    /// The attempt whose group has a free seat. Only a runner's list of open questions has this field.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) forming: Option<u64>,
 }

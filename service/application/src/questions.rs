@@ -39,16 +39,20 @@ use std::collections::{BTreeMap, btree_map::Entry};
 
 use handler::{ApiError, Caller, Output, Request, Result};
 use kv::Tx;
-use protocol::{codes, jobs::SPARK_LANGUAGE};
+use protocol::{
+    api::{FailureCode, Question, QuestionState},
+    codes,
+    jobs::SPARK_LANGUAGE,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize as _, Serialize};
 
 use crate::{
     analyses::{self, ApprovedAnalysis},
-    attested::hold::{Hold, Validity},
     attested::{
         AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, KeyBinding,
         bodies::{WithEvidence, WithSignedData},
+        hold::{Hold, Validity},
         record_attestation,
     },
     authorisation::require_active_member,
@@ -60,7 +64,7 @@ use crate::{
     option_status::require_consent,
     question_consent::{Removals, is_open_to, require_data_consent},
     question_record::{
-        self, FailureCode, QuestionRecord, QuestionState, QuestionStatus,
+        self, QuestionRecord,
         index::QuestionIndex,
         is_asked,
         lease::{Lease, LeaseClock},
@@ -93,7 +97,7 @@ const MAX_REQUEST_BYTES: usize = 48 << 10;
 /// A contract's unanswered questions.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct Questions {
-    value: Vec<QuestionStatus>,
+    value: Vec<Question>,
 }
 
 /// A new question.
@@ -131,7 +135,7 @@ pub fn ask(
     caller: &Caller,
     input: Request<'_, NewQuestion>,
     context: &mut AttestedContext,
-) -> AttestedResult<QuestionStatus> {
+) -> AttestedResult<Question> {
     require_active_member(tx, caller)?;
     let contract = input.param("contractId");
     let id = input.param("questionId");
@@ -423,7 +427,7 @@ pub fn fail(
     caller: &Caller,
     input: Request<'_, WithSignedData>,
     context: &mut AttestedContext,
-) -> AttestedResult<QuestionStatus> {
+) -> AttestedResult<Question> {
     let (request, data) = charges::verify_signed_request(tx, caller, &input, context)?;
     let code = data.get("code").cloned().unwrap_or_default();
     let failure =
@@ -466,7 +470,7 @@ fn settle(
     id: &str,
     question: QuestionRecord,
     now: &Instant,
-) -> AttestedResult<QuestionStatus> {
+) -> AttestedResult<Question> {
     let question = QuestionRecord {
         room: Some(record_attestation(tx, context, request, now.date, Some(EvidenceQueue::Releases))?),
         ..question

@@ -5,8 +5,7 @@ pub(crate) mod index;
 use crypto::{Digest, sha256};
 use handler::{ApiError, Result, Table, to_js_text};
 use kv::Tx;
-use protocol::codes;
-use schemars::JsonSchema;
+use protocol::{api::ResultState, codes};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -15,28 +14,6 @@ use crate::{
     records::{RESULT_STEPS, RESULTS},
     terms::Moment,
 };
-
-/// The state of a result.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(inline)]
-pub(crate) enum ResultState {
-    /// The reviewers have not decided yet.
-    Pending,
-    /// Enough reviewers have approved the result, so its recipients can open it.
-    Approved,
-    /// A reviewer has rejected the result, so it can never be opened.
-    Rejected,
-}
-
-impl ResultState {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Pending => "Pending",
-            Self::Approved => "Approved",
-            Self::Rejected => "Rejected",
-        }
-    }
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -159,7 +136,7 @@ impl RecordedStep {
             step.insert("by".into(), json!(by));
         }
         if let Some(step) = step.as_object_mut() {
-            step.insert("state".into(), record.state.name().into());
+            step.insert("state".into(), record.state.to_string().into());
             step.insert("commitment".into(), record.commitment.as_str().into());
             step.insert("time".into(), time.to_string().into());
         }

@@ -34,7 +34,7 @@ use std::collections::BTreeMap;
 
 use handler::{Caller, Input, Output, Request, ResponseSchema, Result};
 use kv::Tx;
-use protocol::{Reason, ResultTerms};
+use protocol::{Reason, ResultTerms, api::ResultState};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -47,7 +47,7 @@ use crate::{
     question_consent::{self, Removals},
     question_record,
     records::RESULT_STEPS,
-    result_record::{Decision, ResultRecord, ResultState, Verdict, table},
+    result_record::{Decision, ResultRecord, Verdict, table},
 };
 use access::require_result_terms;
 pub(crate) use access::{can_be_opened, require_reader};
@@ -58,7 +58,7 @@ pub use content::{ResultContent, get_content};
 pub(crate) use content::{announce_answer, check_answerable, is_announced, is_answer};
 pub(crate) use list::awaiting;
 pub use list::{Results, list_results};
-pub use proof::{RunRecords, get_proof};
+pub use proof::get_proof;
 pub use review::{ResultApproval, ResultKeyRequest, ResultRejection, SealedShare, approve, open, reject, review};
 pub(crate) use runner::{RunDigests, assurance_of};
 pub use store::{has_content_in_memory, move_content_to_ledger};

@@ -3,9 +3,7 @@ use std::sync::Arc;
 use crypto::{RsaKey, Zeroizing, sha256};
 use handler::{ApiError, Caller, Output, Result, Table};
 use kv::Tx;
-use protocol::codes;
-use schemars::JsonSchema;
-use serde::Serialize;
+use protocol::{api::GeneratedKey, codes};
 use serde_json::{Value, json};
 
 use crate::{
@@ -39,19 +37,6 @@ pub(crate) struct KeyPair {
     pub(crate) written: Written,
     table: &'static str,
     private_pem: Zeroizing<String>,
-}
-
-/// A generated key.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(rename = "SigningKey")]
-pub struct GeneratedKey {
-    /// The approved request for which the key was generated.
-    req_id: String,
-    kid: String,
-    /// When the service starts signing with the key, in Unix seconds. Only present during the waiting time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) signs_from: Option<u64>,
 }
 
 impl ServiceKey {
@@ -217,7 +202,7 @@ impl ServiceKey {
 impl KeyPair {
     /// Returns the key's request ID and key ID for an API response.
     pub(crate) fn summary(&self) -> GeneratedKey {
-        GeneratedKey { req_id: self.request.clone(), kid: self.kid.clone(), signs_from: None }
+        GeneratedKey { request_id: self.request.clone(), kid: self.kid.clone(), signs_from: None }
     }
 
     pub(crate) fn in_use(&self) -> KeyInUse {

@@ -4,9 +4,11 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Zeroizing, sha256_hex};
 use handler::{ApiError, Caller, Input, Output, Request, Result, Table};
 use kv::Tx;
-use protocol::codes;
+use protocol::{
+    api::{GeneratedKey, Signing},
+    codes,
+};
 use schemars::JsonSchema;
-use serde::Serialize;
 
 use crate::{
     attested::{
@@ -15,7 +17,7 @@ use crate::{
     },
     authorisation::authorise,
     key_age::KeyInUse,
-    service_key::{GeneratedKey, KeyPair, ServiceKey},
+    service_key::{KeyPair, ServiceKey},
     terms,
     trusted_host::require_hardware,
 };
@@ -63,24 +65,15 @@ pub(crate) fn keys_in_use(tx: &mut Tx) -> Result<Vec<KeyInUse>> {
     Ok(KEY.current(tx)?.iter().map(KeyPair::in_use).collect())
 }
 
-/// The public key for verifying signed payloads.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct SignatureKey {
-    enabled: bool,
-    /// Empty until a key is generated.
-    public_key_pem: String,
-}
-
 /// `POST /app/signing/info`: returns whether signing is enabled, and the public key for verifying signatures.
 ///
 /// # Errors
 /// Any error from [`authorise`].
-pub fn get_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<SignatureKey>> {
+pub fn get_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Signing>> {
     authorise(tx, caller)?;
     let public_key_pem = KEY.current(tx)?.map(|pair| pair.public_pem).unwrap_or_default();
     let enabled = KEY.is_enabled(tx);
-    Output::from_body(&SignatureKey { enabled, public_key_pem })
+    Output::from_body(&Signing { enabled, public_key_pem })
 }
 
 /// A payload that a clean room asks the service to sign.

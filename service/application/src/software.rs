@@ -8,9 +8,9 @@
 use attestation::{Claims, EvidenceKind, did};
 use handler::{Caller, Input, List, Output, Result, Table};
 use kv::{Tx, TxId};
+use protocol::api::{SoftwareRelease, SoftwareStatus, TrustedLedger, Withdrawal};
 pub use protocol::tables::TRANSPARENCY_LEDGERS as LEDGERS;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -40,34 +40,13 @@ const NEWS_SECONDS: i64 = 30 * 86_400;
 /// `EvidenceKind::release_claim` maps each field to its claim name.
 const RELEASE_CLAIM_PARTS: [&str; 4] = ["issuer", "feed", "svn", "ledgers"];
 
-/// A software version signed by its publisher.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub(crate) struct SignedRelease {
-    /// The publisher, as a did:x509 identifier.
-    issuer: String,
-    /// The product line.
-    feed: String,
-    /// The security version number.
-    svn: u64,
-    /// The hex-encoded software digest.
-    digest: String,
-    /// A space-separated list of the trusted ledgers that registered this version.
-    ledgers: String,
-    /// When a clean room first ran this version under the contract, in Unix seconds.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    since: Option<i64>,
-    /// Whether a party has withdrawn this version.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    withdrawn: bool,
-}
-
 /// The software that a clean room's evidence attests to. Key release records include it if the policy specifies a
 /// publisher, or if a party has blocked any software.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProvenSoftware {
     digest: String,
     /// The publisher's signed statement about the software, if the policy requires one.
-    release: Option<SignedRelease>,
+    release: Option<SoftwareRelease>,
 }
 
 /// The software versions that a contract's parties have withdrawn, and whether new versions are on hold.
@@ -79,34 +58,7 @@ pub(crate) struct SoftwareRules {
     /// The signed software versions that the contract's clean rooms have run, used to find the version that belongs to
     /// a software digest. Loaded only if a party has withdrawn any software.
     #[serde(skip)]
-    known: Vec<SignedRelease>,
-}
-
-/// Software that a party has withdrawn, identified by its digest or by its publisher's signed statement.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Withdrawal {
-    /// The hex-encoded software digest.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    digest: Option<String>,
-    /// The publisher, as a did:x509 identifier.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    issuer: Option<String>,
-    /// The product line.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    feed: Option<String>,
-    /// The security version number.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    svn: Option<u64>,
-    /// Whether earlier versions are also withdrawn.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    and_earlier: Option<bool>,
-    /// The proposal that withdrew the software.
-    proposal_id: String,
-    /// The member who withdrew the software.
-    #[serde(default, skip_serializing)]
-    #[schemars(skip)]
-    proposer: Option<String>,
+    known: Vec<SoftwareRelease>,
 }
 
 /// A software withdrawal that is locking out a contract's clean rooms.
@@ -115,27 +67,6 @@ pub(crate) struct BlockingWithdrawal {
     pub(crate) subject: String,
     pub(crate) version: Option<u64>,
     pub(crate) by: Option<String>,
-}
-
-/// A contract's software versions.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct SoftwareStatus {
-    /// The versions that clean rooms have run, newest first.
-    value: Vec<SignedRelease>,
-    withdrawn: Vec<Withdrawal>,
-    /// The proposal that requires a vote on each new version.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    held_by: Option<String>,
-}
-
-/// A ledger whose receipts are trusted.
-#[derive(Debug, Serialize, JsonSchema)]
-pub struct TrustedLedger {
-    /// The issuer name in the ledger's receipts.
-    name: String,
-    /// The ledger's keys, as JSON Web Keys.
-    keys: Vec<Map<String, Value>>,
 }
 
 /// `GET /app/contracts/{contractId}/software`: lists the software versions that the contract's clean rooms have run,
@@ -147,12 +78,12 @@ pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<
     authorise(tx, caller)?;
     let contract = input.param("contractId");
     let rules = SoftwareRules::read(tx, contract)?.unwrap_or_default();
-    let mut value = known_versions(tx, contract)?;
-    value.reverse();
-    for release in &mut value {
+    let mut releases = known_versions(tx, contract)?;
+    releases.reverse();
+    for release in &mut releases {
         release.withdrawn = rules.has_withdrawn(&ProvenSoftware::from(release.clone()));
     }
-    Output::from_body(&SoftwareStatus { value, withdrawn: rules.withdrawn, held_by: rules.held_by })
+    Output::from_body(&SoftwareStatus { releases, withdrawn: rules.withdrawn, held_by: rules.held_by })
 }
 
 /// `GET /app/ledgers`: lists the ledgers whose receipts are trusted, with their keys.
@@ -243,7 +174,7 @@ pub(crate) fn record_first_use(
     }
     let since = terms::moment_from_clock(clock).0;
     let mut noted = recorded_versions(tx, contract)?;
-    noted.push(SignedRelease { since: Some(since), ..release });
+    noted.push(SoftwareRelease { since: Some(since), ..release });
     let forgotten = noted.len().saturating_sub(MAX_KNOWN_VERSIONS);
     noted.drain(..forgotten);
     VERSIONS.put(tx, contract, &json!(noted));
@@ -252,7 +183,7 @@ pub(crate) fn record_first_use(
 
 /// Returns the software versions that clean rooms have recently run for the first time under a member's contracts, each
 /// with its contract ID.
-pub(crate) fn recently_used_versions(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, SignedRelease)>> {
+pub(crate) fn recently_used_versions(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, SoftwareRelease)>> {
     let from = terms::moment_from_clock(clock).0 - NEWS_SECONDS;
     let mut news = Vec::new();
     for earlier in tx.text_keys(CURRENT) {
@@ -344,7 +275,7 @@ pub fn is_held(tx: &mut Tx, contract: &str) -> Result<bool> {
 
 /// Returns the software versions that clean rooms have run under a contract or the contracts that it replaced, oldest
 /// first.
-fn known_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
+fn known_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SoftwareRelease>> {
     let mut known = Vec::new();
     for contract in terms::lineage(tx, contract)?.iter().rev() {
         known.extend(recorded_versions(tx, contract)?);
@@ -353,7 +284,7 @@ fn known_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
 }
 
 /// Returns the software versions recorded for this contract only, excluding replaced contracts.
-fn recorded_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
+fn recorded_versions(tx: &mut Tx, contract: &str) -> Result<Vec<SoftwareRelease>> {
     let record = VERSIONS.get(tx, contract)?;
     let list = record.map(Vec::deserialize).transpose();
     list.map(Option::unwrap_or_default).map_err(|why| VERSIONS.invalid(why))
@@ -364,31 +295,6 @@ fn was_current(tx: &mut Tx, contract: &str, software: &ProvenSoftware) -> Result
     Ok(software.release.as_ref().is_some_and(|release| known.iter().any(|existing| existing.is_same_version(release))))
 }
 
-impl SignedRelease {
-    fn is_same_product_line(&self, other: &Self) -> bool {
-        (&self.issuer, &self.feed) == (&other.issuer, &other.feed)
-    }
-
-    fn is_same_version(&self, other: &Self) -> bool {
-        self.is_same_product_line(other) && (self.svn, &self.digest) == (other.svn, &other.digest)
-    }
-
-    /// Returns the product line.
-    pub(crate) fn feed(&self) -> &str {
-        &self.feed
-    }
-
-    /// Returns the security version number (SVN).
-    pub(crate) fn svn(&self) -> u64 {
-        self.svn
-    }
-
-    /// Returns the software's hex-encoded digest.
-    pub(crate) fn digest(&self) -> &str {
-        &self.digest
-    }
-}
-
 impl ProvenSoftware {
     /// Extracts the attested software from evidence claims. Returns `None` for kinds of evidence that do not identify
     /// their software.
@@ -397,7 +303,7 @@ impl ProvenSoftware {
         let claim = |part: &str| claims.get(&kind.release_claim(part)?);
         let text = |part: &str| Some(claim(part)?.as_str()?.to_owned());
         let release = || {
-            Some(SignedRelease {
+            Some(SoftwareRelease {
                 issuer: text("issuer")?,
                 feed: text("feed")?,
                 svn: claim("svn")?.as_u64()?,
@@ -424,7 +330,7 @@ impl ProvenSoftware {
     }
 
     fn from_json(json: &Value) -> Option<Self> {
-        Some(Self { digest: json.text("digest")?.to_owned(), release: SignedRelease::deserialize(json).ok() })
+        Some(Self { digest: json.text("digest")?.to_owned(), release: SoftwareRelease::deserialize(json).ok() })
     }
 
     /// Returns the claims derived from the publisher's signed statement.
@@ -435,8 +341,8 @@ impl ProvenSoftware {
     }
 }
 
-impl From<SignedRelease> for ProvenSoftware {
-    fn from(release: SignedRelease) -> Self {
+impl From<SoftwareRelease> for ProvenSoftware {
+    fn from(release: SoftwareRelease) -> Self {
         Self { digest: release.digest.clone(), release: Some(release) }
     }
 }
@@ -472,18 +378,16 @@ impl SoftwareRules {
     fn applies_to(&self, withdrawal: &Withdrawal, software: &ProvenSoftware) -> bool {
         let same = self.known.iter().filter(|version| version.digest == software.digest);
         let mut releases = software.release.iter().chain(same);
-        withdrawal.digest.as_ref() == Some(&software.digest) || releases.any(|release| withdrawal.covers(release))
+        withdrawal.digest.as_ref() == Some(&software.digest) || releases.any(|release| covers(withdrawal, release))
     }
 }
 
-impl Withdrawal {
-    /// Returns whether this withdrawal covers `release` by its publisher, product line and version.
-    fn covers(&self, release: &SignedRelease) -> bool {
-        let is_earlier = |svn: u64| self.and_earlier == Some(true) && release.svn < svn;
-        self.svn.is_some_and(|svn| release.svn == svn || is_earlier(svn))
-            && self.feed.as_ref() == Some(&release.feed)
-            && self.issuer.as_deref().is_some_and(|issuer| did::canonical(issuer) == release.issuer)
-    }
+/// Returns whether a withdrawal covers `release` by its publisher, product line and version.
+fn covers(withdrawal: &Withdrawal, release: &SoftwareRelease) -> bool {
+    let is_earlier = |svn: u64| withdrawal.and_earlier == Some(true) && release.svn < svn;
+    withdrawal.svn.is_some_and(|svn| release.svn == svn || is_earlier(svn))
+        && withdrawal.feed.as_ref() == Some(&release.feed)
+        && withdrawal.issuer.as_deref().is_some_and(|issuer| did::canonical(issuer) == release.issuer)
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use crypto::{Certificate, Digest, PublicKey, cose::Sign1, sha256, sha256_hex};
 use handler::{ApiError, Caller, Input, Output, Result, Table};
 use kv::{State, Tx, TxId, UNIT_KEY, lossy};
 use ledger::tables::{PROPOSALS, SERVICE_INFO};
-use protocol::{actions_in, codes, json_record};
+use protocol::{actions_in, api::StatementEntry, codes, json_record};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, value::RawValue};
@@ -278,27 +278,6 @@ pub fn service_keys(tx: &mut Tx) -> Result<Vec<PublicKey>> {
         }
     }
     Ok(keys)
-}
-
-/// A registered statement.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct StatementEntry {
-    /// The transaction that registered the statement. Use this ID to fetch the receipt.
-    transaction_id: String,
-    /// The hex-encoded SHA-256 hash of the statement with an empty unprotected header. This is the claims digest in its
-    /// receipt.
-    digest: String,
-    /// The issuer, as a did:x509 identifier.
-    issuer: String,
-    /// The artifact or its product line. For a governance decision, this is `contracts/ID` or `proposals/ID`.
-    subject: String,
-    /// The security version number.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    svn: Option<u64>,
-    /// The accepted proposal, if the statement records a governance decision.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    proposal_id: Option<String>,
 }
 
 /// The registered statements.

@@ -52,7 +52,6 @@ pub use drafts::{check_features, check_proposal};
 pub(crate) use owners::Owners;
 pub(crate) use release_blockers::awaiting as awaiting_confirmation;
 pub use release_blockers::{CONFIRMATIONS, Lapse, RECOVERIES, check_parties_present};
-pub use spending::RemainingBudget;
 pub(crate) use spending::low as low_budgets;
 pub use standing::Standing;
 

@@ -10,6 +10,7 @@ use crypto::{Digest, hmac_sha256, sha256, sha256_hex};
 use kv::{Tx, UNIT_KEY, lossy};
 use ledger::tables;
 use protocol::{
+    api::ServiceStatus,
     custody::{
         self, AttestedBaseline, AttestedOrigin, CustodyEvent, CustodyPage, CustodyRecord, CustodyTip, Epoch,
         StoredRecord,
@@ -18,10 +19,8 @@ use protocol::{
 };
 
 use crate::{
-    GovernanceError, NodeEffect, Result, ServiceContext, members, recovery_shares,
-    rekey::rekey,
-    secret_chain::is_rekeyed,
-    service::{self, ServiceStatus},
+    GovernanceError, NodeEffect, Result, ServiceContext, members, recovery_shares, rekey::rekey,
+    secret_chain::is_rekeyed, service,
 };
 pub(crate) use confirmations::{confirm_renewed_key, record_confirmation};
 pub(crate) use membership::{Membership, check_distinct_keys, find_duplicate_key, may_remove_absent_member};

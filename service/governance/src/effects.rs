@@ -2,13 +2,13 @@
 
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
-use protocol::SecretId;
+use protocol::{SecretId, api::ServiceStatus};
 use sandbox::Effect;
 
 use crate::{
     GovernanceError, NodeEffect, Result, ServiceContext, jwt, recovery, recovery_shares,
     rekey::rekey,
-    service::{self, ServiceInfo, ServiceStatus},
+    service::{self, ServiceInfo},
     stored::SERVICE,
 };
 
@@ -79,7 +79,7 @@ fn refresh_shares(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     match service::status(tx)? {
         ServiceStatus::Open => recovery_shares::issue(tx, context),
         ServiceStatus::Opening => Ok(()),
-        status => Err(GovernanceError::Status {
+        status => Err(GovernanceError::MemberStatus {
             status: format!("{status:?}"),
             why: "recovery shares cannot be refreshed during a recovery",
         }),

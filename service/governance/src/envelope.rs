@@ -15,12 +15,12 @@ use crypto::{
 use handler::{ApiError, ErrorDetail, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::codes;
-
-use crate::{
-    member_keys::{self, SigningRole},
-    members::{self, Status},
+use protocol::{
+    api::{MemberStatus, SigningRole},
+    codes,
 };
+
+use crate::{member_keys, members};
 use framing::{ALG, CREATED_AT, Headers, KID, MSG_TYPE, PROPOSAL_ID, format_label, is_label_for, malformed};
 pub use framing::{MAX_HEADER_BYTES, MAX_NESTING};
 pub use signed::{MAX_CREATED_AT, MessageType, SignedRequest};
@@ -203,7 +203,7 @@ fn signer_keys(tx: &mut Tx, member_id: &str, policy: Policy, msg_type: MessageTy
     let Some(certificate) = tx.text(tables::MEMBERS_CERTS, member_id) else {
         return Err(unauthenticated(policy, "Signer is not a known member".into()));
     };
-    let active = members::info(tx, member_id)?.is_some_and(|info| info.status == Status::Active);
+    let active = members::info(tx, member_id)?.is_some_and(|info| info.status == MemberStatus::Active);
     if policy.active_only && !active {
         return Err(unauthenticated(policy, "Signer is not an ACTIVE member".into()));
     }

@@ -6,14 +6,18 @@ use crypto::Certificate;
 use handler::sorted_text;
 use kv::{State, Tx, TxId, UNIT_KEY, WriteSet};
 use ledger::tables;
-use protocol::{add_some, custody::AttestedOrigin, nodes::NodeRecord};
+use protocol::{
+    add_some,
+    api::{MemberStatus, RecoveryRole, ServiceStatus},
+    custody::AttestedOrigin,
+    nodes::NodeRecord,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::{
     APPLICATION, GovernanceError, MEMBERS_ONLY, OPTIONS_OF_SERVICE, RESUME_MODE, Result, custody,
-    members::{RecoveryRole, Status},
-    service::{ServiceConfiguration, ServiceInfo, ServiceStatus, THRESHOLD_FOLLOWS},
+    service::{ServiceConfiguration, ServiceInfo, THRESHOLD_FOLLOWS},
 };
 
 #[derive(Debug, Clone)]
@@ -162,7 +166,7 @@ fn put_member(writes: &mut WriteSet, seen: &mut BTreeSet<String>, index: usize, 
     let mut info = Map::new();
     add_some(&mut info, "member_data", member.data.clone());
     info.extend(member.recovery_role.map(|role| ("recovery_role".to_owned(), json!(role))));
-    info.insert("status".into(), json!(Status::Accepted));
+    info.insert("status".into(), json!(MemberStatus::Accepted));
     writes.put(tables::MEMBERS_INFO, id.clone(), sorted_text(&Value::Object(info)));
     writes.put(tables::MEMBERS_CERTS, id.clone(), member.certificate.clone());
     writes.put(tables::MEMBERS_ACKS, id, r#"{"state_digest":""}"#);

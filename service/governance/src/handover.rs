@@ -8,7 +8,9 @@ mod terms;
 use handler::{ApiError, Output};
 use kv::{Tx, UNIT_KEY};
 use protocol::{
-    REHEARSAL_DAYS, codes, continuity,
+    REHEARSAL_DAYS,
+    api::ServiceStatus,
+    codes, continuity,
     custody::{self, Origin},
     handover::{LEVEL, Offer, UpgradeStatus},
     tables::{FORMAT, HANDOVER, OPEN_PROPOSALS},
@@ -19,8 +21,7 @@ use crate::{
     custody::{find_duplicate_key, record_handover},
     envelope::SignedRequest,
     key_approvals::{self, Approval},
-    recovery, resume,
-    service::{self, ServiceStatus},
+    recovery, resume, service,
     stored::Table,
 };
 pub use terms::approved_key_of;

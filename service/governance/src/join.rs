@@ -17,6 +17,7 @@ use handler::{ApiError, Result};
 use kv::Tx;
 use ledger::tables;
 use protocol::{
+    api::ServiceStatus,
     codes,
     nodes::{NodeRecord, NodeStatus},
     tables::HANDOVER_NODES,
@@ -24,8 +25,7 @@ use protocol::{
 use serde_json::{Value, json};
 
 use crate::{
-    Issuer, binding, handover, nodes,
-    service::{self, ServiceStatus},
+    Issuer, binding, handover, nodes, service,
     stored::{NODES, Table},
 };
 pub use policy::{

@@ -4,6 +4,7 @@
 use crypto::ExposedKey;
 use handler::Output;
 use kv::{State, is_public, lossy};
+use protocol::api::ExposedRecord;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -16,18 +17,6 @@ const MAX_RECORDS: usize = 100;
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct ExposedKeys {
     value: Vec<ExposedRecord>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-struct ExposedRecord {
-    table: String,
-    key: String,
-    /// The last transaction that wrote the record.
-    transaction_id: String,
-    /// How the private key is encoded.
-    form: &'static str,
 }
 
 /// Handles `GET /gov/service/private-keys`, which lists the public records that contain a private key and the
@@ -43,7 +32,7 @@ pub fn private_keys(state: &State) -> Output<ExposedKeys> {
             table: table.to_owned(),
             key: lossy(key),
             transaction_id: record.written.to_string(),
-            form: exposed.form,
+            form: exposed.form.to_owned(),
         })
     });
     json_response(&ExposedKeys { value: found.take(MAX_RECORDS).collect() })

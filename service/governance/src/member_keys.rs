@@ -24,7 +24,10 @@ use crypto::{Certificate, PublicKey, check_member_key, cose::Sign1, wrap};
 use handler::{ApiError, Output, Result, from_unique_json};
 use kv::Tx;
 use ledger::tables;
-use protocol::codes;
+use protocol::{
+    api::{MemberKeys, MemberStatus, NextSpareKey, RecoveryRole, ServiceStatus, SigningRole},
+    codes,
+};
 pub use records::SPARE_KEY_WAIT_DAYS;
 pub use renewals::get as renewal;
 use schemars::JsonSchema;
@@ -33,18 +36,16 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     GovernanceError, ServiceContext, custody,
     envelope::SignedRequest,
-    members::{self, RecoveryRole, Status},
+    members,
     proposals::{DecidedRequest, note_request},
-    recovery_shares,
-    service::{self, ServiceStatus},
-    signed_times,
+    recovery_shares, service, signed_times,
     stored::{self, json_response},
     wait_counters,
 };
 use records::{DAY, SpareKeys, last_change, put, spare_keys};
 pub use records::{
-    KeyChange, MEMBER_CERTIFICATES, MEMBER_KEYS, NextSpareKey, RENEWED_MEMBERS, SigningRole, find_spare_key,
-    member_for_fingerprint, replaced_by, resolve_member_id, sets_renewed_member,
+    KeyChange, MEMBER_CERTIFICATES, MEMBER_KEYS, RENEWED_MEMBERS, find_spare_key, member_for_fingerprint, replaced_by,
+    resolve_member_id, sets_renewed_member,
 };
 pub(crate) use records::{has_pending_spare_key, spare_key, successor_wait_seconds};
 
@@ -141,10 +142,7 @@ pub fn renew(
     retire_key(tx)?;
     let effects = custody::settle(tx, context)?;
     note_request(tx, signed)?;
-    Ok(DecidedRequest {
-        output: json_response(&MemberKeys::from_last_change(member_id, Some(record))).untyped(),
-        effects,
-    })
+    Ok(DecidedRequest { output: json_response(&describe_keys(member_id, Some(record))).untyped(), effects })
 }
 
 /// Makes a bound service rekey. A replaced key still signs on an old disk, where it can register another recovery key and
@@ -207,7 +205,7 @@ pub fn set_spare_key(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Re
         wait_counters::begin(tx, member_id);
     }
     note_request(tx, signed)?;
-    Ok(json_response(&MemberKeys::from_last_change(member_id, Some(record))).untyped())
+    Ok(json_response(&describe_keys(member_id, Some(record))).untyped())
 }
 
 /// Rejects a request to replace a lost spare key if it was signed long before submission, because the waiting period
@@ -287,65 +285,26 @@ fn read_one(tx: &mut Tx, member_id: &str) -> Result<MemberKeys, GovernanceError>
     let SpareKeys { present, next } = spare_keys(tx, member_id)?;
     let last = last.map(|last| KeyChange { spare_key: present, next_spare_key: next, ..last });
     let written = tx.written(MEMBER_KEYS, member_id);
-    Ok(MemberKeys {
-        transaction_id: written.map(|written| written.to_string()),
-        ..MemberKeys::from_last_change(member_id, last)
-    })
+    Ok(MemberKeys { transaction_id: written.map(|written| written.to_string()), ..describe_keys(member_id, last) })
 }
 
-/// The most recent change to a member's keys.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct MemberKeys {
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    member_id: String,
-    /// The number of key changes so far. The next request must specify this number plus one.
-    change: u64,
-    /// The SHA-256 hash of the member's certificate as of the most recent change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    certificate: Option<String>,
-    /// The key that signed the most recent change.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    signed_by: Option<SigningRole>,
-    /// The pending replacement for a lost spare key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next_spare_key: Option<NextSpareKey>,
-    /// The PEM-encoded public key.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    spare_key: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
-    transaction_id: Option<String>,
+fn describe_keys(member_id: &str, last: Option<KeyChange>) -> MemberKeys {
+    let unchanged = MemberKeys { member_id: member_id.to_owned(), ..MemberKeys::default() };
+    let Some(last) = last else { return unchanged };
+    MemberKeys {
+        change: last.change,
+        certificate: Some(last.certificate),
+        signed_by: Some(last.signed_by),
+        next_spare_key: last.next_spare_key,
+        spare_key: last.spare_key,
+        ..unchanged
+    }
 }
 
 /// The most recent key change for each member.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct AllMemberKeys {
     value: Vec<MemberKeys>,
-}
-
-impl MemberKeys {
-    fn from_last_change(member_id: &str, last: Option<KeyChange>) -> Self {
-        let none = Self {
-            member_id: member_id.to_owned(),
-            change: 0,
-            certificate: None,
-            signed_by: None,
-            next_spare_key: None,
-            spare_key: None,
-            transaction_id: None,
-        };
-        let Some(last) = last else { return none };
-        Self {
-            change: last.change,
-            certificate: Some(last.certificate),
-            signed_by: Some(last.signed_by),
-            next_spare_key: last.next_spare_key,
-            spare_key: last.spare_key,
-            ..none
-        }
-    }
 }
 
 /// Replaces a member's encryption key for recovery shares. Returns whether the member holds a share, which must then be
@@ -366,7 +325,7 @@ fn replace_encryption_key(tx: &mut Tx, member_id: &str, key: Option<&str>) -> Re
         return Ok(false);
     };
     let role = members::recovery_role(tx, member_id, &info);
-    Ok(info.status == Status::Active && role != RecoveryRole::NonParticipant)
+    Ok(info.status == MemberStatus::Active && role != RecoveryRole::NonParticipant)
 }
 
 /// Rejects a certificate that is or was used by a member or user.

@@ -6,6 +6,7 @@ use handler::{ApiError, Output, Result};
 use kv::{Tx, lossy};
 use ledger::tables;
 use protocol::{
+    api::{Member, MemberContracts, Removal},
     codes,
     tables::{ACCEPTED_CONTRACTS, CONTRACT_TERMS},
 };
@@ -20,59 +21,12 @@ use crate::{
     proposals::{self, Wait},
     stored::{self, Table, json_response},
 };
-pub use records::{MemberInfo, RecoveryRole, Status, all, info, recovery_role};
-
-/// A member.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Member {
-    /// The member's PEM-encoded certificate.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(required)]
-    certificate: Option<String>,
-    /// The accepted contracts that stop if the member leaves. Only returned with `contracts=true`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    contracts: Option<ContractsOfMember>,
-    /// Data attached by the consortium.
-    member_data: Value,
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    member_id: String,
-    /// The PEM-encoded public key that encrypts the member's recovery share.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    public_encryption_key: Option<String>,
-    recovery_role: RecoveryRole,
-    /// A pending decision by all other members to remove this member.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    removal: Option<Removal>,
-    status: Status,
-}
+pub use records::{MemberInfo, all, info, recovery_role};
 
 /// The members.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Members {
     value: Vec<Member>,
-}
-
-/// The IDs of the accepted contracts to which a member is a party. Those in `ofAll` stop only if the member is removed
-/// without its own vote.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-struct ContractsOfMember {
-    /// Contracts that list the member as a party.
-    named: Vec<String>,
-    /// Contracts to which every voting member is a party.
-    of_all: Vec<String>,
-}
-
-/// A pending removal, with times in Unix seconds. CCF does not have this field.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-struct Removal {
-    proposal_id: String,
-    since: i64,
-    until: i64,
 }
 
 /// Handles `GET /gov/service/members`.
@@ -109,7 +63,7 @@ pub fn read(tx: &mut Tx, member_id: &str, with_contracts: bool) -> Result<Output
     Ok(json_response(&member))
 }
 
-fn contracts_of(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Result<ContractsOfMember, GovernanceError> {
+fn contracts_of(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Result<MemberContracts, GovernanceError> {
     let mut named = Vec::new();
     let mut of_all = Vec::new();
     for (contract, _) in tx.entries(ACCEPTED_CONTRACTS) {
@@ -123,16 +77,16 @@ fn contracts_of(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Result<Contr
             _ => {}
         }
     }
-    Ok(ContractsOfMember { named, of_all })
+    Ok(MemberContracts { named, of_all })
 }
 
 fn describe(tx: &mut Tx, member_id: &str, info: &MemberInfo, waits: &[(String, Wait)]) -> Member {
     let mut pem = |table| tx.text(table, member_id).map(without_private_keys);
     Member {
-        certificate: pem(tables::MEMBERS_CERTS),
+        certificate: pem(tables::MEMBERS_CERTS).unwrap_or_default(),
         contracts: None,
         member_data: info.member_data.clone(),
-        member_id: member_id.to_owned(),
+        id: member_id.to_owned(),
         public_encryption_key: pem(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS),
         recovery_role: recovery_role(tx, member_id, info),
         removal: removal(member_id, waits),

@@ -16,14 +16,13 @@ mod replay;
 mod resolve;
 mod waits;
 
-use std::collections::BTreeMap;
-
 use handler::{ApiError, Body, Output, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::codes;
-use schemars::JsonSchema;
-use serde::Serialize;
+use protocol::{
+    api::{Proposal, ProposalState},
+    codes,
+};
 use serde_json::{Map, Value};
 
 use crate::{
@@ -38,7 +37,7 @@ pub use list::{INDEX, Proposals, list, list_part};
 pub use preview::{Viewer, assume_accepted, preview};
 use records::not_found;
 pub(crate) use records::open_ids_for_subject;
-pub use records::{ProposalInfo, ProposalState, ScriptFailure, open_ids};
+pub use records::{ProposalInfo, open_ids};
 pub use replay::check as check_new;
 pub use resolve::resolve_again;
 pub use waits::{WAITS, Wait, due, running as running_waits};
@@ -115,8 +114,8 @@ impl ProposalInfo {
             ballot_submitters: self.ballots.keys().cloned().collect(),
             failure: self.failure.clone(),
             final_votes: self.final_votes.clone(),
-            proposal_id: proposal_id.to_owned(),
-            proposal_state: self.state,
+            id: proposal_id.to_owned(),
+            state: self.state,
             proposer_id: self.proposer_id.clone(),
             vote_failures: self.vote_failures.clone(),
         }
@@ -125,29 +124,6 @@ impl ProposalInfo {
     fn to_response(&self, proposal_id: &str) -> Output<Proposal> {
         json_response(&self.describe(proposal_id))
     }
-}
-
-/// A proposal.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Proposal {
-    ballot_count: usize,
-    /// The IDs of the members who have voted.
-    ballot_submitters: Vec<String>,
-    /// The reason why an accepted proposal could not be applied.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<ScriptFailure>,
-    /// The votes, keyed by member ID. Present once the proposal is decided.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    final_votes: Option<BTreeMap<String, bool>>,
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    proposal_id: String,
-    proposal_state: ProposalState,
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    proposer_id: String,
-    /// The ballots that failed to produce a vote, keyed by member ID. Present once the proposal is decided.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    vote_failures: Option<BTreeMap<String, ScriptFailure>>,
 }
 
 /// Rewrites a proposal's record unchanged, so that the transaction counts as a decision about that proposal.

@@ -21,7 +21,9 @@ use ledger::{
     tables,
 };
 use protocol::{
-    JsonFields, absence, codes, continuity,
+    JsonFields, absence,
+    api::{RecoveryRole, ServiceStatus},
+    codes, continuity,
     custody::{AttestedOrigin, origin_of},
     tables::HANDOVER,
 };
@@ -32,11 +34,9 @@ use serde_json::{Map, Value, json};
 use crate::{
     GovernanceError, Result, binding, custody,
     genesis::GenesisNode,
-    key_approvals, member_keys,
-    members::{self, RecoveryRole},
-    recovery_shares, resume,
+    key_approvals, member_keys, members, recovery_shares, resume,
     secret_chain::{HISTORICAL, last_rekey},
-    service::{self, ServiceInfo, ServiceStatus},
+    service::{self, ServiceInfo},
     stored::{self, NODES, PREVIOUS_IDENTITY, SERVICE, Table, json_response},
 };
 pub(crate) use new_key::approve_key;
@@ -47,7 +47,7 @@ pub use rehearsal::{
     shares_rehearsed_since, valid_rehearsal,
 };
 pub(crate) use rollback::record_statement;
-pub use submit::{ShareSubmission, SubmittedShare, submit_share};
+pub use submit::{ShareSubmission, submit_share};
 pub(crate) use submit::{is_same_certificate, store_opening_request as keep_request};
 
 pub(crate) use acknowledgements::{confirm, note_ballot};
@@ -248,7 +248,7 @@ pub struct CompleteInput<'a> {
 pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
     let info = service::record(tx)?;
     if info.status != ServiceStatus::WaitingForRecoveryShares {
-        return Err(GovernanceError::Status {
+        return Err(GovernanceError::MemberStatus {
             status: format!("{:?}", info.status),
             why: "a recovery can only be completed while the service is waiting for recovery shares",
         });
@@ -326,7 +326,7 @@ pub(crate) fn check_threshold(tx: &mut Tx) -> Result {
     if !status.is_recovering() || service::recovery_threshold(&mut before)? == threshold {
         return Ok(());
     }
-    Err(GovernanceError::Status {
+    Err(GovernanceError::MemberStatus {
         status: format!("{status:?}"),
         why: "the recovery threshold cannot be changed before the recovery is complete",
     })

@@ -9,14 +9,16 @@ use ledger::{
     shares::{RecoveryShares, expected_proof},
     tables,
 };
-use protocol::custody::{Holder, recovery_key_digest};
+use protocol::{
+    api::{MemberStatus, RecoveryRole, ServiceStatus},
+    custody::{Holder, recovery_key_digest},
+};
 use serde_json::Value;
 
 use crate::{
-    GovernanceError, Result, ServiceContext,
-    members::{self, RecoveryRole, Status},
+    GovernanceError, Result, ServiceContext, members,
     secret_chain::{HISTORICAL, last_rekey, latest},
-    service::{self, ServiceStatus},
+    service,
     stored::Table,
 };
 
@@ -153,8 +155,8 @@ impl ShareHolders {
                 continue;
             };
             match (info.status, role) {
-                (Status::Active, RecoveryRole::Participant) => holders.participants.push((id, key)),
-                (Status::Active, RecoveryRole::Owner) => holders.owners.push((id, key)),
+                (MemberStatus::Active, RecoveryRole::Participant) => holders.participants.push((id, key)),
+                (MemberStatus::Active, RecoveryRole::Owner) => holders.owners.push((id, key)),
                 _ => {}
             }
         }

@@ -12,14 +12,17 @@ use ledger::{
     secrets::{HistoricalSecret, PreviousSecret},
     tables,
 };
-use protocol::nodes::{NodeRecord, NodeStatus};
+use protocol::{
+    api::ServiceStatus,
+    nodes::{NodeRecord, NodeStatus},
+};
 use serde_json::{Map, Value, json};
 
 use crate::{
     GovernanceError, NodeEffect, Result, ServiceContext, nodes,
     recovery_shares::issue,
     secret_chain::{HISTORICAL, is_rekeyed, last_rekey},
-    service::{self, ServiceStatus},
+    service,
     stored::Table,
 };
 
@@ -33,7 +36,7 @@ const IV_LABEL: &[u8] = b"previous ledger secret";
 pub(crate) fn rekey(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<NodeEffect>> {
     let status = service::status(tx)?;
     if status != ServiceStatus::Open {
-        return Err(GovernanceError::Status {
+        return Err(GovernanceError::MemberStatus {
             status: format!("{status:?}"),
             why: "the ledger can be rekeyed only while the service is open",
         });

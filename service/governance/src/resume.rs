@@ -22,11 +22,12 @@ use ledger::{
 };
 pub use protocol::tables::{RESTARTS as RESUMES, RESUME_WITNESSES};
 use protocol::{
-    JsonFields, codes, continuity,
+    JsonFields,
+    api::Signatures,
+    codes, continuity,
     nodes::{NodeRecord, NodeStatus},
     tables::ACCEPTED_ROLLBACKS,
 };
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -55,14 +56,6 @@ pub struct Witness {
     /// The first of the restarts that the member has missed in a row, unless that is `counter`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
-}
-
-/// The members who must confirm the last restart, and the members who already have.
-#[derive(Debug, Serialize, JsonSchema)]
-pub struct Confirmations {
-    /// The IDs of the members who have not confirmed yet.
-    awaited: Vec<String>,
-    signed: Vec<String>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -129,7 +122,7 @@ pub fn witness(tx: &mut Tx, signed: &SignedRequest, member_id: &str) -> Result<W
         note_request(tx, signed)?;
     }
     let completed = was_waiting && awaited(tx)?.is_empty();
-    let confirmations = Confirmations { awaited: missing(tx)?, signed: signers(tx)? };
+    let confirmations = Signatures { awaited: missing(tx)?, signed: signers(tx)? };
     Ok(WitnessOutcome { output: json_response(&confirmations).untyped(), completed })
 }
 

@@ -7,7 +7,7 @@ use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
 use locks::Mutex;
-use protocol::{JsonFields, codes};
+use protocol::{JsonFields, api::ScriptFailure, codes};
 use sandbox::{
     Budget, Call, CertificateRequest, Context, Engine, RuntimeLimits, ScriptError, ScriptOutcome, TableWrite, Tables,
 };
@@ -17,8 +17,7 @@ use crate::{
     OPEN_SUBJECTS, ServiceContext,
     context::{Issuer, issue_certificate},
     envelope::SignedRequest,
-    proposals::{self, ScriptFailure},
-    service,
+    proposals, service,
     stored::{self, Table},
 };
 

@@ -4,7 +4,7 @@ use crypto::Certificate;
 use handler::{ApiError, Body, Output, Query, paging::invalid_query_value};
 use kv::{Tx, TxId, UNIT_KEY};
 use ledger::tables;
-use protocol::codes;
+use protocol::{api::ServiceStatus, codes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -18,27 +18,6 @@ use crate::{
 pub const DEFAULT_MAXIMUM_VALIDITY_DAYS: u64 = 365;
 /// Default number of recent proposals remembered for replay protection, as in CCF.
 pub const DEFAULT_RECENT_PROPOSALS: u64 = 100;
-
-/// The service's status (`service.info`).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(inline)]
-pub enum ServiceStatus {
-    /// Newly created. Application requests are rejected.
-    Opening,
-    /// Application requests are served.
-    Open,
-    /// Restored from the public ledger. Private state is not available yet.
-    Recovering,
-    /// Waiting for members' recovery shares.
-    WaitingForRecoveryShares,
-}
-
-impl ServiceStatus {
-    /// Returns whether the service is being recovered, in which case its private tables are not available yet.
-    pub fn is_recovering(self) -> bool {
-        matches!(self, Self::Recovering | Self::WaitingForRecoveryShares)
-    }
-}
 
 /// The service's record in `service.info`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

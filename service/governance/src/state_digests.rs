@@ -6,7 +6,11 @@ use crypto::cose::Sign1;
 use handler::{ApiError, Output, Result};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
-use protocol::{AckStatement, JsonFields, codes};
+use protocol::{
+    AckStatement, JsonFields,
+    api::{MemberStatus, RecoveryRole, ServiceStatus},
+    codes,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -14,11 +18,9 @@ use serde_json::{Map, Value, json};
 use crate::{
     GovernanceError, NodeEffect, ServiceContext, custody,
     envelope::SignedRequest,
-    member_keys,
-    members::{self, RecoveryRole, Status},
+    member_keys, members,
     proposals::note_request,
-    recovery, recovery_shares, resume,
-    service::{self, ServiceStatus},
+    recovery, recovery_shares, resume, service,
     signed_times::{ACKS, Ack, acknowledgement},
     stored::{self, Table, json_response},
 };
@@ -126,7 +128,7 @@ pub fn activate(tx: &mut Tx, member_id: &str) -> Result<bool, GovernanceError> {
     let members = Table::<Map<String, Value>>::sorted(tables::MEMBERS_INFO);
     let mut record =
         members.get(tx, member_id)?.ok_or_else(|| members.invalid(format!("there is no member m[{member_id}]")))?;
-    let active = json!(Status::Active);
+    let active = json!(MemberStatus::Active);
     if record.get("status") == Some(&active) {
         return Ok(false);
     }
@@ -164,7 +166,7 @@ fn is_repeated(tx: &mut Tx, ack: &Ack, signed: &SignedRequest) -> Result<bool> {
     let stored =
         ack.cose_sign1_req.as_ref().and_then(|stored| Sign1::from_bytes(&BASE64_STANDARD.decode(stored).ok()?).ok());
     let same = stored.is_some_and(|stored| stored.payload() == Some(signed.payload.as_ref()));
-    Ok(same && members::info(tx, &signed.member_id)?.is_some_and(|info| info.status == Status::Active))
+    Ok(same && members::info(tx, &signed.member_id)?.is_some_and(|info| info.status == MemberStatus::Active))
 }
 
 fn is_share_holder(tx: &mut Tx, member_id: &str) -> Result<bool> {
@@ -176,7 +178,7 @@ fn is_share_holder(tx: &mut Tx, member_id: &str) -> Result<bool> {
 
 /// Rejects the activation of a member that would hold a recovery share while a disaster recovery is in progress.
 fn check_recovery(tx: &mut Tx, member_id: &str, holder: bool, status: ServiceStatus) -> Result {
-    let inactive = members::info(tx, member_id)?.is_some_and(|info| info.status != Status::Active);
+    let inactive = members::info(tx, member_id)?.is_some_and(|info| info.status != MemberStatus::Active);
     if status.is_recovering() && holder && inactive {
         let message = "Recovery members cannot be activated during recovery.";
         return Err(ApiError::bad_request(codes::INVALID_INPUT, message));

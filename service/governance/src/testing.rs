@@ -14,6 +14,7 @@ use crypto::{
 use handler::{Body, Output};
 use kv::{State, Tx, TxId, UNIT_KEY, WriteSet};
 use ledger::{secrets::Secret, tables};
+use protocol::api::SigningRole;
 use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 use serde_json::{Value, json};
 
@@ -21,7 +22,6 @@ use crate::{
     Issuer, Scripts, ServiceContext,
     envelope::{MessageType, SignedRequest},
     genesis::{Application, GenesisInput, GenesisMember, GenesisNode, ResumeMode, genesis},
-    member_keys::SigningRole,
     service::ServiceConfiguration,
     state_digests,
 };

@@ -3,7 +3,7 @@
 use handler::{ApiError, Output, Result};
 use kv::{Tx, lossy};
 use ledger::tables;
-use protocol::codes;
+use protocol::{api::User, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -12,18 +12,6 @@ use crate::{
     key_leak_scan::without_private_keys,
     stored::{self, Table, json_response},
 };
-
-/// A user who authenticates with a certificate.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct User {
-    /// The member's PEM-encoded certificate.
-    pub(super) certificate: String,
-    /// The complete record, `{"user_data":…}`, as in CCF. Null if the user has no data.
-    user_data: Value,
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    user_id: String,
-}
 
 /// The users who authenticate with certificates.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -54,7 +42,7 @@ pub fn read_user(tx: &mut Tx, user_id: &str) -> Result<Output<User>> {
 
 fn describe_user(tx: &mut Tx, user_id: String, certificate: String) -> Result<User> {
     let data: Option<Value> = Table::new(tables::USERS_INFO).get(tx, &user_id)?;
-    Ok(User { certificate: without_private_keys(certificate), user_data: data.unwrap_or_default(), user_id })
+    Ok(User { certificate: without_private_keys(certificate), user_data: data.unwrap_or_default(), id: user_id })
 }
 
 #[cfg(test)]

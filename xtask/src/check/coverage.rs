@@ -31,7 +31,7 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("apps/toolkit/", COMMANDS),
     ("apps/toolkit/src/dry_run", &["packages::query_engine_with_service"]),
     ("apps/toolkit/src/sql_translator.rs", &["packages::query_engine_with_service"]),
-    ("apps/web-desk/", &["desk::"]),
+    ("apps/portal/", &["portal::"]),
     (
         "apps/web-ui/",
         &["command_line::ui::", "command_line::strict::interfaces::", "browser::web_ui", "browser::accessibility"],
@@ -131,7 +131,7 @@ const COMMAND_TESTS: &[(&str, &[&str])] = &[
 /// The packages whose tests read a directory or file outside the package.
 const READERS: &[(&str, &[&str])] = &[
     ("constitution/", &["sandbox", "governance"]),
-    ("tests/data/access.tsv", &["web-desk"]),
+    ("tests/data/access.tsv", &["portal"]),
     ("tests/data/agent-api.txt", &["agent"]),
     ("tests/data/attestation/", &["attestation", "evidence"]),
     ("tests/data/deployment/", &["deployment", "measurement"]),

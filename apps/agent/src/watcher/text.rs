@@ -275,7 +275,7 @@ fn news_line(news: &News, request: Option<&Phrase>) -> String {
 
 /// Describes the outcome of one of the member's proposals.
 fn decision_line(news: &News, request: Option<&Phrase>) -> String {
-    let state = news.state.as_deref().unwrap_or("Decided").to_lowercase();
+    let state = news.state.map_or_else(|| "decided".to_owned(), client::ProposalState::lowercase_name);
     let state = without_markup(&state);
     match request {
         Some(request) => format!("{state}: your request to {}", sanitise_phrase(request)),

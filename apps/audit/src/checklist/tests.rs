@@ -35,7 +35,7 @@ fn checklist_with_all_facts() -> Checklist {
 
 fn answers(world: &TestConsortium, records: &[PortalAuditLog]) -> ChecklistAnswers {
     let lists = [checklist_with_all_facts()];
-    let audited = AuditExtras { checklists: &lists, desk_records: records, ..AuditExtras::default() };
+    let audited = AuditExtras { checklists: &lists, portal_records: records, ..AuditExtras::default() };
     let mut report = world.audit_with(&MockConstitution::default(), audited);
     report.checklists.remove(0)
 }

@@ -1,6 +1,6 @@
 //! `cgs agent`, which holds a member's or user's key and serves the cgs-client REST API to their programs.
 
-mod desk;
+mod portal;
 mod setup;
 
 use std::{
@@ -25,9 +25,9 @@ pub(crate) use setup::{agent_directory, agent_error};
 #[derive(Debug, Subcommand)]
 pub(crate) enum AgentCommand {
     Serve(Box<AgentArgs>),
-    Init(desk::InitArgs),
-    Check(desk::CheckArgs),
-    VerifyLog(desk::VerifyArgs),
+    Init(portal::InitArgs),
+    Check(portal::CheckArgs),
+    VerifyLog(portal::VerifyArgs),
 }
 
 /// Run a member agent that signs for `az cleanroom governance` and other programs
@@ -93,12 +93,12 @@ pub(crate) struct AgentArgs {
 pub(crate) async fn run(verb: &AgentCommand, context: &Context) -> Result {
     match verb {
         AgentCommand::Serve(args) => match &args.config {
-            Some(file) => desk::serve(file, context, |settings| args.with_watch_options(settings)).await,
+            Some(file) => portal::serve(file, context, |settings| args.with_watch_options(settings)).await,
             None => serve(args, context).await,
         },
-        AgentCommand::Init(args) => desk::init(args, context),
-        AgentCommand::Check(args) => desk::check(args, context).await,
-        AgentCommand::VerifyLog(args) => desk::verify(args, context),
+        AgentCommand::Init(args) => portal::init(args, context),
+        AgentCommand::Check(args) => portal::check(args, context).await,
+        AgentCommand::VerifyLog(args) => portal::verify(args, context),
     }
 }
 

@@ -180,7 +180,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
         evidence: args.evidence.as_deref(),
         programs: Some(&programs),
         checklists: &args.lists,
-        desk_records: &records,
+        portal_records: &records,
         entries: entries.as_ref().map(|entries| &*entries.unfinished),
         names,
         ..AuditInput::new(&directory, service)
@@ -196,7 +196,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
             operations::recovery::service_identity::wrong_service(&wrong, &source.origin, service, &directory)
         }
         AuditError::Incomplete { .. } => argument!("{}: {why}", directory.display()),
-        AuditError::OtherDesk { .. } => argument!("{why}"),
+        AuditError::OtherPortal { .. } => argument!("{why}"),
         other => CliError::Audit(other.to_string()),
     })?;
     if let Some(entries) = &entries {

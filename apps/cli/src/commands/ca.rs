@@ -1,6 +1,6 @@
 //! `cgs ca`, which manages a contract's certificate authority.
 
-use client::{Action, Authority};
+use client::{Action, AuthorityStatus};
 use serde_json::json;
 use toolkit::{
     error::{CliError, Result, bail},
@@ -114,7 +114,7 @@ async fn propose(action: &str, change: &CaChange, session: &Session, context: &C
 
 /// Returns a warning if the CA certificate is an older one without the keyUsage extension, which strict verifiers
 /// require.
-fn key_usage_warning(contract: &str, authority: &Authority) -> Option<String> {
+fn key_usage_warning(contract: &str, authority: &AuthorityStatus) -> Option<String> {
     let bundle = crypto::certificates_from_pem(authority.certificate.as_deref()?).ok()?;
     let certificate = bundle.first()?;
     let text = || {
@@ -127,7 +127,7 @@ fn key_usage_warning(contract: &str, authority: &Authority) -> Option<String> {
 }
 
 /// Returns the CA certificates, or a message that explains which setup step is missing.
-fn certificate<'a>(contract: &str, authority: &'a Authority) -> Result<&'a str, String> {
+fn certificate<'a>(contract: &str, authority: &'a AuthorityStatus) -> Result<&'a str, String> {
     match (&authority.certificate, authority.enabled, authority.proposal_ids.first()) {
         (Some(certificate), ..) => Ok(certificate),
         (None, true, _) => Err(format!(
@@ -158,7 +158,7 @@ mod tests {
         let of = |certificate: Option<String>| {
             key_usage_warning(
                 "trial",
-                &Authority { enabled: true, certificate, public_key: None, proposal_ids: Vec::new() },
+                &AuthorityStatus { enabled: true, certificate, public_key: None, proposal_ids: Vec::new() },
             )
         };
         let key = SigningKey::generate(Curve::P384).unwrap();

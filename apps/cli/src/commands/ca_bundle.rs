@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 
 use client::Action;
-use serde_json::json;
 use toolkit::{
     error::{Result, bail},
     key_files,
@@ -56,7 +55,7 @@ pub(crate) async fn run(verb: &CaBundleCommand, context: &Context) -> Result {
         CaBundleCommand::List => list(context).await,
         CaBundleCommand::Set { name, file, proposing } => {
             let bundle = key_files::read_bundle(file, context.reporter())?;
-            let action = Action::new("set_ca_cert_bundle", json!({ "name": name, "cert_bundle": bundle }));
+            let action = Action::set_ca_cert_bundle(name, &bundle);
             voting::propose_action(context, action, *proposing).await
         }
         CaBundleCommand::Remove { name, proposing } => remove(name, *proposing, context).await,
@@ -64,7 +63,7 @@ pub(crate) async fn run(verb: &CaBundleCommand, context: &Context) -> Result {
 }
 
 async fn remove(name: &str, proposing: ProposeOptions, context: &Context) -> Result {
-    let action = Action::new("remove_ca_cert_bundle", json!({ "name": name }));
+    let action = Action::remove_ca_cert_bundle(name);
     context
         .online(async |session| {
             let known = session.token_issuers().await?;

@@ -166,7 +166,7 @@ async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Re
     if !context.output.is_json() {
         context.show(&(), || format!("{difference}\ndigest: {digest}\n"))?;
     }
-    let actions = [Action::new("set_constitution", json!({ "constitution": new }))];
+    let actions = [Action::set_constitution(&new)];
     args.proposing.check_vote(&actions, session).await?;
     let made = session.propose(&actions).await?;
     let outcome = args.proposing.vote_if_asked(session, made, &actions).await?;

@@ -152,9 +152,10 @@ async fn propose(kind: DeploymentDocumentKind, args: &ProposeArgs, session: &Ses
             context.command(&format!("proposal show {}", short(&other)))
         ));
     }
-    let noun = kind.noun();
-    let arguments = json!({ "contractId": id, noun: { "data": data } });
-    let action = Action::new(&format!("set_deployment_{noun}"), arguments);
+    let action = match kind {
+        DeploymentDocumentKind::Spec => Action::set_deployment_spec(id, &data),
+        DeploymentDocumentKind::Info => Action::set_deployment_info(id, &data),
+    };
     voting::propose(session, context, &[action], args.proposing).await
 }
 

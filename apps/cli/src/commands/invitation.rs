@@ -2,11 +2,11 @@
 
 use client::{Action, ChangeKind, UserInvitation};
 use itertools::Itertools;
+use protocol::without_nulls;
 use serde_json::{Value, json};
-use toolkit::{error::Result, files::without_nulls, output::Table};
+use toolkit::{error::Result, output::Table};
 
 use crate::{
-    commands::user::identity::ACCOUNT_TYPE,
     context::{Context, Session},
     support::{
         dates::RecordList,
@@ -97,13 +97,11 @@ pub(crate) async fn run(verb: &InvitationCommand, context: &Context) -> Result {
                     "appid": only(&args.app_id),
                     "tid": only(&args.tenant),
                 }));
-                let action =
-                    json!({ "invitationId": args.id, "type": "add", "accountType": ACCOUNT_TYPE, "claims": claims });
-                let action = Action::new("set_user_invitation_by_jwt_claims", action);
+                let action = Action::set_user_invitation_by_jwt_claims(&args.id, &claims);
                 voting::propose_with_personal_data(session, context, action, args.publishing, args.proposing).await
             }
             InvitationCommand::Remove { id, proposing } => {
-                let action = Action::new("remove_user_invitation_by_jwt_claims", json!({ "invitationId": id }));
+                let action = Action::remove_user_invitation_by_jwt_claims(id);
                 voting::propose(session, context, &[action], *proposing).await
             }
             InvitationCommand::List => list(session, context).await,

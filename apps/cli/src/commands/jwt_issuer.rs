@@ -4,13 +4,12 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use client::{Action, TokenIssuers};
+use client::{Action, IssuerTrust, TokenIssuers};
 use governance::jwt::{is_entra, is_github};
 use operations::{issuer_entry::IssuerEntry, key_set};
-use serde_json::{Value, json};
+use serde_json::json;
 use toolkit::{
     error::{Result, bail},
-    files,
     output::Table,
 };
 
@@ -100,14 +99,14 @@ pub(crate) async fn run(verb: &JwtIssuerCommand, context: &Context) -> Result {
         JwtIssuerCommand::Add(args) => add(args, context).await,
         JwtIssuerCommand::SetKeys { issuer, jwks, proposing } => {
             let keys = key_set::read(jwks, issuer, context.reporter())?;
-            let action = Action::new("set_jwt_public_signing_keys", json!({ "issuer": issuer, "jwks": keys }));
+            let action = Action::set_jwt_public_signing_keys(issuer, &keys);
             change(action, issuer, *proposing, context).await
         }
         JwtIssuerCommand::SetAudiences { issuer, audiences, proposing, .. } => {
-            change(audiences_action(issuer, audiences), issuer, *proposing, context).await
+            change(Action::set_jwt_issuer_audiences(issuer, audiences), issuer, *proposing, context).await
         }
         JwtIssuerCommand::Remove { issuer, proposing } => {
-            let action = Action::new("remove_jwt_issuer", json!({ "issuer": issuer }));
+            let action = Action::remove_jwt_issuer(issuer);
             change(action, issuer, *proposing, context).await
         }
     }
@@ -115,7 +114,7 @@ pub(crate) async fn run(verb: &JwtIssuerCommand, context: &Context) -> Result {
 
 async fn add(args: &AddArgs, context: &Context) -> Result {
     let AddArgs { issuer, entry, proposing } = args;
-    let mut actions = vec![Action::new("set_jwt_issuer", arguments(issuer, entry, context)?)];
+    let mut actions = vec![trust_action(issuer, entry, context)?];
     context
         .online(async |session| {
             let known = session.token_issuers().await?;
@@ -129,7 +128,7 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
             // Add the `set_jwt_issuer_audiences` action only when needed: a new issuer has no audiences to clear, and
             // other services' constitutions do not define this action.
             if !entry.audiences.is_empty() || (is_known && entry.any_audience) {
-                actions.push(audiences_action(issuer, &entry.audiences));
+                actions.push(Action::set_jwt_issuer_audiences(issuer, &entry.audiences));
             }
             if let Some(bundle) = &entry.ca_bundle
                 && !known.ca_cert_bundles.contains_key(bundle)
@@ -144,17 +143,17 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
         .await
 }
 
-fn arguments(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Value> {
+fn trust_action(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Action> {
     entry.check(issuer)?;
     let keys = entry.jwks.as_deref();
     let keys = keys.map(|file| key_set::read(file, issuer, context.reporter())).transpose()?;
-    Ok(files::without_nulls(json!({
-        "issuer": issuer,
-        "auto_refresh": entry.auto_refresh.then_some(true),
-        "ca_cert_bundle_name": entry.ca_bundle,
-        "jwks": keys,
-        "any_audience": entry.any_audience.then_some(true),
-    })))
+    Ok(Action::set_jwt_issuer(IssuerTrust {
+        issuer,
+        auto_refresh: entry.auto_refresh,
+        ca_bundle: entry.ca_bundle.as_deref(),
+        keys: keys.as_ref(),
+        any_audience: entry.any_audience,
+    }))
 }
 
 /// Proposes a change to an issuer that is already trusted.
@@ -202,10 +201,6 @@ fn table(known: &TokenIssuers, audiences: &BTreeMap<String, Vec<String>>, contex
         table.row([issuer.clone(), ids, refreshed, audience.map_or_else(|| "any".into(), |voted| voted.join(", "))]);
     }
     table.to_string()
-}
-
-fn audiences_action(issuer: &str, audiences: &[String]) -> Action {
-    Action::new("set_jwt_issuer_audiences", json!({ "issuer": issuer, "audiences": audiences }))
 }
 
 // Requirements for a token issuer. They are printed with the proposal, because otherwise they would only come to light

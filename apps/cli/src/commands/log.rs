@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use client::{LogEntry, LogFilter};
+use client::{ApproverKind, LogEntry, LogFilter};
 use serde::Serialize;
 use time::{Date, macros::format_description};
 use toolkit::{error::Result, members::MemberDirectory, time_format::format_minute};
@@ -103,7 +103,7 @@ struct Row {
 
 impl Row {
     fn new(entry: LogEntry, people: &MemberDirectory) -> Self {
-        let member = entry.by.as_ref().filter(|_| entry.by_type.as_deref() != Some("user"));
+        let member = entry.by.as_ref().filter(|_| entry.by_type != Some(ApproverKind::User));
         let by_name = member.map(|id| people.name(id).to_owned());
         let what = people.replace_ids_with_names(&workflows::log::line(&entry));
         Self { entry, by_name, what }
@@ -157,7 +157,7 @@ pub(crate) async fn run(args: &LogArgs, context: &Context) -> Result {
 
 /// Returns a label for the actor of an entry that no member or user caused.
 fn actor(entry: &LogEntry) -> &'static str {
-    match entry.kind.as_str() {
+    match &*entry.kind {
         "release" | "charge" | "question" | "result" | "event" | "delegation" => "(clean room)",
         "statement" => "(publisher)",
         _ => "-",

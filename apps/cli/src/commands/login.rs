@@ -307,7 +307,7 @@ async fn create_profile(
     profiles.set_trusted_programs(&args.name, &args.trusted_programs(given, earlier_programs))?;
     note_default_profile_change(context, selected.as_deref(), &args.name);
     let members = members.unwrap_or_default();
-    let status = answer.map_or_else(|error| error.to_string(), |network| network.service_status);
+    let status = answer.map_or_else(|error| error.to_string(), |network| network.service_status.to_string());
     let value = json!({ "profile": args.name, "url": profile.url, "memberId": member, "service": status });
     context.show(&value, || {
         let who = match (member, &profile.token_file) {
@@ -382,7 +382,7 @@ async fn update_profile(args: &LoginArgs, url: &str, given: &TrustedPrograms, co
         Ok(service) => {
             context.report_recoveries(service.recovered());
             service.keep_pin().await?;
-            (service.network().await?.service_status, "service info")
+            (service.network().await?.service_status.to_string(), "service info")
         }
         Err(error @ ClientError::Recovering { .. }) => (error.to_string(), "member recover"),
         // Keep the new URL even if its node is unreachable, because the node may be started later.

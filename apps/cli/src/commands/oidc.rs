@@ -205,7 +205,7 @@ pub(crate) async fn run(verb: &OidcCommand, context: &Context) -> Result {
 async fn set(args: &SetArgs, session: &Session, context: &Context) -> Result {
     check_issuer_url(&args.url).map_err(|why| usage!("{:?} is not a valid issuer URL: {why}", args.url))?;
     if !args.my_tenant {
-        let action = Action::new("set_oidc_issuer_url", json!({ "issuer_url": args.url }));
+        let action = Action::set_oidc_issuer_url(&args.url);
         return voting::propose(session, context, &[action], args.proposing).await;
     }
     session.set_tenant_issuer(&args.url).await?;

@@ -2,7 +2,6 @@
 
 use client::{Action, Status, Switch};
 use operations::consortium::text::CONTRACT_OPTIONS;
-use serde_json::json;
 use toolkit::{
     error::{CliError, Result},
     output::short,
@@ -122,11 +121,9 @@ async fn set(change: &OptionChange, to: Switch, session: &Session, context: &Con
     let action = match contract {
         Some(contract) => {
             session.require_accepted(contract).await?;
-            let verb = if to == Switch::Enabled { "enable" } else { "disable" };
-            let name = format!("set_contract_runtime_options_{verb}_{option}");
-            Action::new(&name, json!({ "contractId": contract }))
+            Action::set_contract_runtime_options(contract, option, to == Switch::Enabled)
         }
-        None => Action::new("set_cgs_runtime_options", json!({ "option": option, "status": to })),
+        None => Action::set_cgs_runtime_options(option, to == Switch::Enabled),
     };
     voting::propose(session, context, &[action], change.proposing).await
 }

@@ -215,7 +215,7 @@ async fn run_cancel_replacement(contract: &str, session: &Session, context: &Con
              policy, run: {show}"
         );
     }
-    let action = Action::new("keep_clean_room_policy", json!({ "contractId": contract }));
+    let action = Action::keep_clean_room_policy(contract);
     voting::propose(session, context, &[action], ProposeOptions::default()).await
 }
 

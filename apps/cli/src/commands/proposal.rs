@@ -221,7 +221,7 @@ fn text(rows: &[Row], people: &MemberDirectory, dates: &ChangeDates, context: &C
             dates.format_time(&row.proposal.id),
             summarize_actions(&row.actions),
             people.name(&row.proposal.proposer_id).into(),
-            row.proposal.state.clone(),
+            row.proposal.state.to_string(),
             row.proposal.ballot_count.to_string(),
             row.stance().into(),
         ]);

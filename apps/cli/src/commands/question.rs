@@ -10,12 +10,12 @@ use std::{
 
 use client::{ClientError, ContractState, Question, QuestionState, ResultState, UserDocument};
 use crypto::shell_word;
-use protocol::{JsonFields as _, jobs::parse_document_id, terms::BudgetUnit};
+use protocol::{JsonFields as _, jobs::parse_document_id, terms::BudgetUnit, without_nulls};
 use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 use toolkit::{
     error::{CliError, Result, argument, bail, usage},
-    files::{extend, without_nulls},
+    files::extend,
     output::{Table, one_line},
 };
 use workflows::{

@@ -135,16 +135,13 @@ pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
         ServiceCommand::RotatePodAuthority(proposing) => {
             context.online(async |session| pod_authority::rotate(*proposing, session, context).await).await
         }
-        ServiceCommand::Rekey(proposing) => trigger("trigger_ledger_rekey", *proposing, context).await,
+        ServiceCommand::Rekey(proposing) => {
+            voting::propose_action(context, Action::trigger_ledger_rekey(), *proposing).await
+        }
         ServiceCommand::RefreshShares(proposing) => {
-            trigger("trigger_recovery_shares_refresh", *proposing, context).await
+            voting::propose_action(context, Action::trigger_recovery_shares_refresh(), *proposing).await
         }
     }
-}
-
-/// Proposes an action without arguments.
-async fn trigger(name: &str, proposing: ProposeOptions, context: &Context) -> Result {
-    voting::propose_action(context, Action { name: name.into(), args: None }, proposing).await
 }
 
 fn print_certificate(context: &Context) -> Result {
@@ -205,7 +202,7 @@ async fn info(session: &Session, context: &Context) -> Result {
     context.show(&value, || {
         let mut table = Table::pairs();
         table.pair("service", service.connection().url());
-        table.pair("status", &info.status);
+        table.pair("status", info.status);
         table.pair("certificate", format!("{}, valid until {}", certificate.id(), date(certificate.not_after())));
         if let Some(peer) = service.connection().peer() {
             table.pair(

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use ::attestation::{EvidenceKind, did, statement::LedgerKey};
 use client::{Action, SoftwareRelease, SoftwareStatus, Withdrawal};
-use protocol::JsonFields as _;
+use protocol::{JsonFields as _, without_nulls};
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, argument, bail, usage},
@@ -231,14 +231,19 @@ async fn run_trust(verb: &TrustCommand, context: &Context) -> Result {
 
 async fn list(contract: &str, session: &Session, context: &Context) -> Result {
     let status = session.software(contract).await?;
-    context.show(&status, || context.complete(&text(contract, &status)))
+    // The service omits a false flag, which the command's output always has.
+    let mut shown = json!(status);
+    for (at, release) in status.releases.iter().enumerate() {
+        files::extend(&mut shown, &format!("/value/{at}"), json!({ "withdrawn": release.withdrawn }));
+    }
+    context.show(&shown, || context.complete(&text(contract, &status)))
 }
 
 fn text(contract: &str, status: &SoftwareStatus) -> String {
     let rows = status.releases.iter().map(|release| {
         let state = if release.withdrawn { " (withdrawn)" } else { "" };
         [
-            date(release.since),
+            date(release.since.unwrap_or_default()),
             release.feed.clone(),
             format!("{}{state}", release.svn),
             short(&release.digest).to_owned(),
@@ -300,7 +305,7 @@ async fn withdrawal_arguments(args: &WithdrawArgs, session: &Session, context: &
         line = Some((issuer, feed));
     }
     let (issuer, feed) = line.unzip();
-    Ok(files::without_nulls(json!({
+    Ok(without_nulls(json!({
         "contractId": args.contract,
         "issuer": issuer,
         "feed": feed,

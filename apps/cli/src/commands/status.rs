@@ -1,6 +1,8 @@
 use std::time::Duration;
 
-use client::{AccessWithdrawal, Inbox, InboxKind, Member, Network, assessment::expiry, resume, with_shared_reads};
+use client::{
+    AccessWithdrawal, Inbox, InboxKind, Member, Network, ServiceStatus, assessment::expiry, resume, with_shared_reads,
+};
 use crypto::Certificate;
 use operations::nodes::health::ClusterStatus;
 use serde_json::{Value, json};
@@ -141,7 +143,7 @@ impl Status<'_> {
 
     /// Returns whether it is certain that nobody needs to act.
     fn is_settled(&self) -> bool {
-        let is_running = self.network.service_status == "Open" && self.awaited().is_empty();
+        let is_running = self.network.service_status == ServiceStatus::Open && self.awaited().is_empty();
         let is_signed = self.chains.iter().all(|chain| chain.awaited().next().is_none());
         let is_hosting = self.hosted.as_ref().is_none_or(HostedRooms::is_healthy);
         is_running && is_signed && is_hosting && self.withdrawals.is_empty() && self.agenda.is_settled(&self.inbox)
@@ -236,7 +238,7 @@ impl Status<'_> {
         if !open.is_empty() {
             text += &format!("\n{open}");
         }
-        if self.network.service_status == "Opening" && self.me().is_some_and(Member::is_active) {
+        if self.network.service_status == ServiceStatus::Opening && self.me().is_some_and(Member::is_active) {
             text += &format!("\nThe service is not open yet. Next: {}\n", context.command("service open"));
         }
         text

@@ -5,7 +5,7 @@ pub(crate) mod identity;
 use std::path::PathBuf;
 
 use client::{Action, ChangeKind, User};
-use serde_json::{Value, json};
+use serde_json::Value;
 use toolkit::{
     error::{Result, bail},
     files, key_files, members,
@@ -83,14 +83,14 @@ pub(crate) async fn run(verb: &UserCommand, context: &Context) -> Result {
         UserCommand::Invitation(verb) => invitation::run(verb, context).await,
         UserCommand::Add(args) => add(args, context).await,
         UserCommand::Remove { id, proposing } => {
-            let action = |id: &str, _: &Value| Action::new("remove_user", json!({ "user_id": id }));
+            let action = |id: &str, _: &Value| Action::remove_user(id);
             change(context, id, *proposing, action).await
         }
         UserCommand::SetData { id, data, proposing } => {
             let data = files::object(data)?;
             let action = |id: &str, now: &Value| {
                 context.note_each(members::removed_fields(now, &data));
-                Action::new("set_user_data", json!({ "user_id": id, "user_data": data }))
+                Action::set_user_data(id, &data.into())
             };
             change(context, id, *proposing, action).await
         }
@@ -103,8 +103,7 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
         context.note(format!("note: this certificate works with other HTTPS clients, but not with `cgs login`: {why}"));
     }
     let data = args.data.as_deref().map(files::object).transpose()?.map(Value::Object);
-    let arguments = json!({ "cert": certificate.to_pem(), "user_data": data });
-    let action = Action::new("set_user", files::without_nulls(arguments));
+    let action = Action::set_user(&certificate.to_pem(), data.as_ref());
     context
         .online(async |session| {
             let users = session.users().await?;

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, num::NonZeroUsize};
 
-use client::{Approver, ApproverKind, ChangeKind, ClientError, ContractState, UserBallot, UserDocument, UserProposal};
+use client::{
+    Approver, ApproverKind, ChangeKind, ClientError, ContractState, ProposalState, UserBallot, UserDocument,
+    UserProposal,
+};
 use futures_util::future::join_all;
 use itertools::Itertools;
 use serde_json::{Value, json};
@@ -339,7 +342,7 @@ fn print(id: &str, proposal: &UserProposal, context: &Context) -> Result {
     context.show(proposal, || {
         let count = proposal.ballots.len();
         let mut text = format!("the proposal for {id} is {} (votes cast: {count})", proposal.state);
-        if proposal.state == "Open" {
+        if proposal.state == ProposalState::Open {
             text += "\napprovers can vote by running: cgs review";
         }
         text

@@ -32,11 +32,10 @@ impl ServiceKeyKind {
 
     fn enable_action(self) -> Result<Action> {
         let kid = hex::encode(crypto::random_bytes::<16>()?);
-        let name = match self {
-            Self::Issuer => "enable_oidc_issuer",
-            Self::Signing => "enable_signing",
-        };
-        Ok(Action::new(name, json!({ "kid": kid })))
+        Ok(match self {
+            Self::Issuer => Action::enable_oidc_issuer(&kid),
+            Self::Signing => Action::enable_signing(&kid),
+        })
     }
 
     async fn is_enabled(self, session: &Session) -> Result<bool> {

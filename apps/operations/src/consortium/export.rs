@@ -7,7 +7,7 @@ mod yaml;
 use std::{collections::BTreeSet, fs, path::Path};
 
 use client::Names;
-use protocol::terms::TermsDocument;
+use protocol::{terms::TermsDocument, without_nulls};
 use serde_json::{Map, Value, json};
 use strict_input::json::unquoted;
 use toolkit::{
@@ -50,7 +50,7 @@ impl Export {
         let documents = agreed.documents.iter().map(|document| export.document(document)).collect();
         let section = |entries: Map<String, Value>| Some(entries).filter(|entries| !entries.is_empty());
         let service = agreed.recovery_threshold.map(|threshold| json!({ "recovery-threshold": threshold.to_string() }));
-        let document = files::without_nulls(json!({
+        let document = without_nulls(json!({
             "cgs": FORMAT_VERSION,
             "members": section(members),
             "jwt-issuers": section(issuers),
@@ -73,7 +73,7 @@ impl Export {
             "audience": audiences,
             "any-audience": audiences.is_none().then_some(true),
         });
-        (issuer.url.clone(), files::without_nulls(entry))
+        (issuer.url.clone(), without_nulls(entry))
     }
 
     fn contract(&mut self, contract: &WantedContract, people: &MemberDirectory) -> (String, Value) {

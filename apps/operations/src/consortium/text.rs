@@ -222,14 +222,7 @@ pub fn with_names(people: &MemberDirectory, wanted: &[WantedMember]) -> Result<M
         let data = json!({ "identifier": name });
         match named.iter_mut().find(|member| member.id == *id) {
             Some(member) => member.member_data = data,
-            None => named.push(Member {
-                id: id.clone(),
-                certificate: String::new(),
-                member_data: data,
-                public_encryption_key: None,
-                recovery_role: String::new(),
-                status: String::new(),
-            }),
+            None => named.push(Member::newcomer(id.clone(), data)),
         }
     }
     Ok(MemberDirectory::new(named))

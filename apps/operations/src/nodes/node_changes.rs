@@ -5,7 +5,7 @@
 
 use std::{mem::discriminant, time::Duration};
 
-use client::{Action, ClientError, Consensus, NodeRole, Proposal, Service};
+use client::{Action, ClientError, Consensus, NodeRole, Proposal, ProposalState, Service};
 use protocol::JsonFields as _;
 use tokio::time::{Instant, sleep, timeout_at};
 use toolkit::{
@@ -64,7 +64,7 @@ pub async fn wait_if_accepted(
     service: &Service,
     reporter: &Reporter,
 ) -> Result {
-    if proposal.state == "Accepted" {
+    if proposal.state == ProposalState::Accepted {
         for change in changes(actions) {
             change.wait(service, reporter).await?;
         }

@@ -8,13 +8,13 @@ use std::{
 use attestation::{Trail, snp::Report};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{
-    API_VERSION, Action, Ballot, ClientError, Connection, Identity, NODES_INTERVAL, NodeRecord, Proposal, Service,
-    Witnesses,
+    API_VERSION, Action, Ballot, ClientError, Connection, Identity, NODES_INTERVAL, NodeRecord, Proposal,
+    ProposalState, Service, Witnesses,
 };
 use itertools::Itertools;
 use protocol::{JsonFields as _, handover::WaitingSuccessor, nodes::NodeStatus};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use toolkit::{
     error::{CliError, Result, bail, usage},
     output::short,
@@ -89,7 +89,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         if let Some(measurement) = request.measurement
             && !SnpJoinPolicy::fetch(self.service).await?.measurements.contains(measurement)
         {
-            self.require_accepted(&[Action::new("add_snp_measurement", json!({ "measurement": measurement }))]).await?;
+            self.require_accepted(&[Action::add_snp_measurement(measurement)]).await?;
         }
         let new = match new {
             Some(new) => new,
@@ -189,7 +189,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
             .reporter
             .note("no trusted node runs the old node's software any more, so it will be removed from the join policy");
         let closed = self.decide(&actions).await?;
-        if closed.state != "Accepted" {
+        if closed.state != ProposalState::Accepted {
             self.profile.reporter.note(format!(
                 "{} is {}, so nodes can still join with the old software",
                 names(&actions),
@@ -247,8 +247,8 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
     /// Puts actions that the replacement depends on to a vote, and fails unless they are accepted.
     async fn require_accepted(&self, actions: &[Action]) -> Result {
         let closed = self.decide(actions).await?;
-        match closed.state.as_str() {
-            "Accepted" => Ok(()),
+        match closed.state {
+            ProposalState::Accepted => Ok(()),
             state => {
                 let show = self.profile.reporter.command(&format!("proposal show {}", short(&closed.id)));
                 Err(usage!("{} is {state}, so the node was not replaced. For details, run: {show}", names(actions)))
@@ -335,7 +335,7 @@ fn waiting_message(nodes: &[NodeRecord]) -> String {
 }
 
 fn removal(node: &NodeRecord) -> Action {
-    Action::new("remove_node", json!({ "node_id": node.id }))
+    Action::remove_node(&node.id)
 }
 
 /// Joins the actions' names with "and".
@@ -400,12 +400,12 @@ impl SnpJoinPolicy {
         if self.measurements.contains(&old.measurement)
             && others.iter().all(|software| software.measurement != old.measurement)
         {
-            actions.push(Action::new("remove_snp_measurement", json!({ "measurement": old.measurement })));
+            actions.push(Action::remove_snp_measurement(&old.measurement));
         }
         if self.host_data.contains_key(&old.host_data)
             && others.iter().all(|software| software.host_data != old.host_data)
         {
-            actions.push(Action::new("remove_snp_host_data", json!({ "host_data": old.host_data })));
+            actions.push(Action::remove_snp_host_data(&old.host_data));
         }
         actions
     }
@@ -413,6 +413,8 @@ impl SnpJoinPolicy {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     /// Returns a node whose evidence is a report with the measurement and host data overwritten.

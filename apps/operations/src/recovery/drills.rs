@@ -2,10 +2,11 @@
 
 use client::recovery::REHEARSAL_DAYS;
 use governance::{
-    members::{self, RecoveryRole, Status},
+    members,
     recovery::{self, enough_rehearsed_since},
 };
 use kv::Tx;
+use protocol::api::{MemberStatus, RecoveryRole};
 use serde_json::{Value, json};
 use toolkit::{
     error::{Result, usage},
@@ -72,7 +73,7 @@ pub fn read_recovery_drills(tx: &mut Tx, needed: u64) -> Result<RecoveryDrills> 
     let mut holders = Vec::new();
     for (id, info) in members::all(tx).map_err(damaged)? {
         let role = members::recovery_role(tx, &id, &info);
-        if info.status != Status::Active || role == RecoveryRole::NonParticipant {
+        if info.status != MemberStatus::Active || role == RecoveryRole::NonParticipant {
             continue;
         }
         let last = recovery::valid_rehearsal(tx, &id).map_err(damaged)?;

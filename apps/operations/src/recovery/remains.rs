@@ -11,9 +11,10 @@ use ::ledger::{
 };
 use client::TxId;
 use crypto::{Certificate, Digest, cose::Sign1};
-use governance::members::{self, RecoveryRole, Status};
+use governance::members;
 use kv::{State, Tx, UNIT_KEY};
 use node::{NodeError, RecoveryDryRun, RecoveryFiles, ReplicationError};
+use protocol::api::{MemberStatus, RecoveryRole};
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Result, usage},
@@ -70,7 +71,7 @@ impl RecoverableState {
         let service = Certificate::from_pem(&governance::service::record(&mut tx).map_err(damaged)?.cert)?;
         let mut members = Vec::new();
         for (id, info) in members::all(&mut tx).map_err(damaged)? {
-            if info.status == Status::Active {
+            if info.status == MemberStatus::Active {
                 let name = info.name().unwrap_or_else(|| short(&id)).to_owned();
                 members.push((name, members::recovery_role(&mut tx, &id, &info)));
             }

@@ -3,11 +3,12 @@
 use std::time::{Duration, Instant};
 
 use client::{
-    Action, Ballot, ClientError, PinPolicy, Proposal, Service, TxId,
+    Action, Ballot, ClientError, PinPolicy, Proposal, Service, ServiceStatus, TxId,
     custody::Risk,
     recovery::{Progress, Recovering, Shares, votes_to_reopen},
 };
 use crypto::Certificate;
+use protocol::action_names::TRANSITION_SERVICE_TO_OPEN;
 use serde_json::{Value, json};
 use toolkit::{
     error::{CliError, Exit, Result, usage},
@@ -18,7 +19,6 @@ use toolkit::{
 use super::{renewed_keys, rollback_notice};
 use crate::{ActiveProfile, proposals};
 
-const OPEN_ACTION: &str = "transition_service_to_open";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to tolerate an unreachable service while following a recovery.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ pub struct Recovery<'a> {
 #[derive(Debug, Clone, PartialEq)]
 pub struct RecoveryState {
     /// `Recovering`, `WaitingForRecoveryShares` or `Open`.
-    pub status: String,
+    pub status: ServiceStatus,
     /// The last recovered transaction, or `None` if the service has never been recovered.
     pub last: Option<String>,
     /// The service certificates from before and after the recovery, as PEM.
@@ -143,7 +143,9 @@ impl<'a> Recovery<'a> {
             votes: Vec::new(),
             missing_votes: 0,
             awaits_me: false,
-            shares: last.and_then(|last| last.shares.clone()).filter(|_| status == "WaitingForRecoveryShares"),
+            shares: last
+                .and_then(|last| last.shares.clone())
+                .filter(|_| status == ServiceStatus::WaitingForRecoveryShares),
             holders: Vec::new(),
             private: recoveries.private,
             url: service.connection().url().to_owned(),
@@ -187,7 +189,7 @@ impl<'a> Recovery<'a> {
     /// members decide the proposal concurrently.
     pub async fn vote_to_open(&self, state: &RecoveryState) -> Result {
         let outcome = self.try_vote_to_open(state).await;
-        if outcome.is_err() && self.service().network().await?.service_status != "Recovering" {
+        if outcome.is_err() && self.service().network().await?.service_status != ServiceStatus::Recovering {
             return Ok(());
         }
         outcome
@@ -276,18 +278,18 @@ impl<'a> Recovery<'a> {
 
 impl RecoveryState {
     pub fn is_open(&self) -> bool {
-        self.status == "Open"
+        self.status == ServiceStatus::Open
     }
 
     /// Whether the members still have to vote to open the service.
     pub fn awaits_votes(&self) -> bool {
-        self.status == "Recovering"
+        self.status == ServiceStatus::Recovering
     }
 
     /// Whether enough shares have been submitted for the service to complete the recovery automatically.
     pub fn has_enough_shares(&self) -> bool {
         // The status is read first, so the recovery can have finished by the time that its progress is read.
-        self.private.is_some() || (self.status == "WaitingForRecoveryShares" && self.shares.is_none())
+        self.private.is_some() || (self.status == ServiceStatus::WaitingForRecoveryShares && self.shares.is_none())
     }
 
     /// Whether the members have voted to open the service and it is accepting recovery shares.
@@ -298,8 +300,7 @@ impl RecoveryState {
     /// Returns the action that opens the service, which specifies its previous and next identities.
     fn action(&self) -> Option<Action> {
         let (previous, next) = self.identities.as_ref()?;
-        let arguments = json!({ "previous_service_identity": previous, "next_service_identity": next });
-        Some(Action::new(OPEN_ACTION, arguments))
+        Some(Action::transition_service_to_open(Some(previous), next))
     }
 
     fn is_opened_by(&self, action: &Action) -> bool {
@@ -309,7 +310,9 @@ impl RecoveryState {
             named(name).and_then(certificate).is_some_and(|named| Some(named) == certificate(pem))
         };
         let Some((previous, next)) = &self.identities else { return false };
-        action.name == OPEN_ACTION && same("previous_service_identity", previous) && same("next_service_identity", next)
+        action.name == TRANSITION_SERVICE_TO_OPEN
+            && same("previous_service_identity", previous)
+            && same("next_service_identity", next)
     }
 
     /// Describes the recovery's progress and the next step for the members that still need to act.
@@ -321,8 +324,8 @@ impl RecoveryState {
             let own = profile.reporter.command(&format!("{recover} --accept-rollback"));
             typed += &format!("\nif that includes you, pass the flag again: {own}");
         }
-        match (self.status.as_str(), &self.shares, self.private) {
-            ("Open", ..) => match &self.last {
+        match (self.status, &self.shares, self.private) {
+            (ServiceStatus::Open, ..) => match &self.last {
                 Some(last) => format!("the service is open. It was recovered up to transaction {last}"),
                 None => "the service is open and has never been recovered".into(),
             },
@@ -338,7 +341,7 @@ impl RecoveryState {
                      does not submit a share)\n{typed}"
                 )
             }
-            ("Recovering", None, None) if self.proposal.is_some() => {
+            (ServiceStatus::Recovering, None, None) if self.proposal.is_some() => {
                 let missing = self.missing_votes;
                 let whose = if missing < self.votes.len() {
                     format!("{} from any of", pluralise(missing as u64, "more vote"))
@@ -347,13 +350,13 @@ impl RecoveryState {
                 };
                 format!("opening the service requires {whose} {}\n{typed}", names(&self.votes))
             }
-            ("Recovering", None, None) => {
+            (ServiceStatus::Recovering, None, None) => {
                 format!(
                     "no one has proposed opening the service yet\nnext: {}",
                     profile.reporter.command("service recover")
                 )
             }
-            (other, ..) => format!("the service is {}", one_line(other)),
+            (other, ..) => format!("the service is {other}"),
         }
     }
 

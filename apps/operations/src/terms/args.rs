@@ -6,6 +6,7 @@ use client::{Identity, Names, Service};
 use protocol::{
     Principal, PrincipalKind, ResultTerms,
     terms::{Terms, member_list_pointers},
+    without_nulls,
 };
 use serde_json::{Value, json};
 use toolkit::{
@@ -298,7 +299,7 @@ pub fn keys(terms: &Terms, names: &Names) -> Value {
         });
         files::extend(&mut entry, "", results);
     }
-    files::without_nulls(entry)
+    without_nulls(entry)
 }
 
 #[cfg(test)]

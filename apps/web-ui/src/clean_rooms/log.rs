@@ -176,11 +176,11 @@ pub(super) async fn phrases(view: ContractContext<'_>, entries: &[LogEntry]) -> 
 }
 
 fn is_shown(entry: &LogEntry) -> bool {
-    matches!(entry.kind.as_str(), "release" | "charge" | "result" | "event" | "consent" | "delegation" | "secret")
+    matches!(&*entry.kind, "release" | "charge" | "result" | "event" | "consent" | "delegation" | "secret")
 }
 
 async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -> Result<LogRecords> {
-    if !entries.iter().any(|entry| !matches!(entry.kind.as_str(), "consent" | "secret")) {
+    if !entries.iter().any(|entry| !matches!(&*entry.kind, "consent" | "secret")) {
         return Ok(LogRecords::default());
     }
     let service = view.service();
@@ -222,7 +222,7 @@ async fn collect_pages<T: serde::de::DeserializeOwned>(mut pages: client::Pages<
 /// Describes a log entry, along with the state of any result that it announces. Returns `None` for a redundant entry.
 fn describe(entry: &LogEntry, records: &LogRecords, names: &Names) -> Option<(LogPhrase, Option<ResultState>)> {
     let subject = entry.subject.as_deref().unwrap_or_default();
-    let phrase = match entry.kind.as_str() {
+    let phrase = match &*entry.kind {
         "consent" => phrase::consent(entry, names)?,
         "secret" => phrase::entry(entry, names)?,
         "result" => {

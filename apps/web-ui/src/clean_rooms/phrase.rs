@@ -1,7 +1,7 @@
 //! Describes clean room log entries in plain language.
 
 use askama::filters::Safe;
-use client::{LogEntry, Names, ReleaseDetails};
+use client::{ApproverKind, LogEntry, Names, ReleaseDetails};
 use itertools::Itertools;
 use protocol::{
     JsonFields as _,
@@ -156,8 +156,8 @@ fn secret_name(id: &str) -> &str {
 }
 
 fn actor_name(entry: &LogEntry, names: &Names) -> String {
-    match (entry.by.as_deref(), entry.by_type.as_deref()) {
-        (Some(id), Some("user")) => format!("user {}", text::short(id)),
+    match (entry.by.as_deref(), entry.by_type) {
+        (Some(id), Some(ApproverKind::User)) => format!("user {}", text::short(id)),
         (Some(id), _) => names.of(id).to_owned(),
         (None, _) => "Someone".into(),
     }

@@ -101,7 +101,7 @@ async fn row(news: &News, service: &Service, names: &Names) -> NewsRow {
 
 /// Describes the outcome of one of the member's proposals.
 async fn describe_decision(news: &News, service: &Service, names: &Names) -> String {
-    let state = escape(news.state.as_deref().unwrap_or("Decided"));
+    let state = news.state.map_or_else(|| "Decided".to_owned(), |state| state.to_string());
     let actions = match &news.proposal {
         Some(proposal) => service.proposal_actions(proposal).await.ok(),
         None => None,

@@ -6,8 +6,9 @@ use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
 use client::Precondition;
 use http::StatusCode;
-use workflows::jobs::{
-    ApprovalFacts, Catalogue, Fact, FactKind, JobVersion, Parameter, RunConditions, VersionState, name_members,
+use workflows::{
+    jobs::{ApprovalFacts, Catalogue, Fact, FactKind, JobVersion, RunConditions, VersionState, name_members},
+    parameters::Parameter,
 };
 
 use super::{

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
 use axum::{extract::Path, response::Response};
-use client::Ballot;
+use client::{Ballot, ProposalState};
 use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::json;
@@ -190,7 +190,7 @@ pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given)
 pub(super) async fn withdraw(Path(id): Path<String>, visit: PageContext, _: Form<EmptyForm>) -> Result {
     let details = ProposalDetails::load(&id, visit.viewer()).await?;
     let is_mine = visit.is_me(&details.proposal.proposer_id);
-    if is_mine && details.proposal.state == "Withdrawn" {
+    if is_mine && details.proposal.state == ProposalState::Withdrawn {
         return Ok(redirect_to(&proposal_url(&id)));
     }
     if !details.proposal.is_open() {
@@ -207,7 +207,7 @@ pub(super) async fn redirect_to_proposal(Path(id): Path<String>) -> Response {
 }
 
 fn decided_meanwhile(details: &ProposalDetails) -> Refusal {
-    let state = details.proposal.state.to_lowercase();
+    let state = details.proposal.state.lowercase_name();
     Refusal::changed(format!(
         "The proposal's status changed to “{state}” while you were reading it, so nothing was sent."
     ))

@@ -8,8 +8,11 @@ use std::collections::BTreeMap;
 use askama::filters::Safe;
 use serde_json::{Map, Value};
 use strict_input::json::unquoted;
-pub(super) use workflows::analyses::{Analysis, ValueRange};
-use workflows::answers::{AnalysisText, Language};
+pub(super) use workflows::analyses::Analysis;
+use workflows::{
+    answers::{AnalysisText, Language},
+    parameters::Parameter,
+};
 
 use super::parameters::{SelectOption, select};
 use crate::{
@@ -44,7 +47,7 @@ pub(super) trait AnalysisHtml: Sized {
 
     /// Renders the sentence with a form field at each parameter's first occurrence. `field` renders a field from the
     /// parameter's name and allowed values.
-    fn sentence_with_fields(&self, field: impl Fn(&str, &ValueRange) -> String) -> Safe<String>;
+    fn sentence_with_fields(&self, field: impl Fn(&str, &Parameter) -> String) -> Safe<String>;
 }
 
 impl AnalysisHtml for Analysis {
@@ -92,8 +95,8 @@ impl AnalysisHtml for Analysis {
         if is_cut { summary.add_text(" …") } else { summary }
     }
 
-    fn sentence_with_fields(&self, field: impl Fn(&str, &ValueRange) -> String) -> Safe<String> {
-        let mut without_field: BTreeMap<&str, ValueRange> = self.choices().into_iter().collect();
+    fn sentence_with_fields(&self, field: impl Fn(&str, &Parameter) -> String) -> Safe<String> {
+        let mut without_field: BTreeMap<&str, Parameter> = self.choices().into_iter().collect();
         let mut sentence = render(self, &self.text, |name| match without_field.remove(name) {
             Some(range) => RichText::from_markup(field(name, &range)),
             None => placeholder(&name.replace('_', " ")),
@@ -109,7 +112,7 @@ impl AnalysisHtml for Analysis {
 
 /// Renders an HTML input for a value in `range`. `label` is for screen reader users, who cannot see the field's
 /// position in the sentence.
-pub(super) fn range_field(range: &ValueRange, name: &str, label: &str, chosen: &str) -> String {
+pub(super) fn range_field(range: &Parameter, name: &str, label: &str, chosen: &str) -> String {
     let name = value(name).0;
     let field = |kind: &str, least: &str, most: &str| {
         let (least, most, chosen) = (value(least).0, value(most).0, value(chosen).0);
@@ -119,9 +122,9 @@ pub(super) fn range_field(range: &ValueRange, name: &str, label: &str, chosen: &
         )
     };
     match range {
-        ValueRange::Date { least, most } => field("date", least, most),
-        ValueRange::Integer { least, most } => field("number", &least.to_string(), &most.to_string()),
-        ValueRange::Text { choices } => {
+        Parameter::Date { least, most } => field("date", least, most),
+        Parameter::Integer { least, most } => field("number", &least.to_string(), &most.to_string()),
+        Parameter::Text { choices } => {
             let options: Vec<_> = choices.iter().map(|choice| SelectOption::new(choice, choice)).collect();
             select(&name, label, &options, chosen).0
         }

@@ -5,7 +5,7 @@ use askama::{Template, filters::Safe};
 use axum::extract::Path;
 use client::{ContractState, TermsStatus};
 use serde::Deserialize;
-use workflows::{CurrentText, TextKind, answers::AnalysisText};
+use workflows::{CurrentText, TextKind, answers::AnalysisText, parameters::ParameterText};
 
 use super::{
     accuracy::AccuracyFacts,

@@ -9,7 +9,7 @@ use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::{Map, Value};
 use strict_input::json::unquoted;
-use workflows::TextKind;
+use workflows::{TextKind, parameters::ParameterText};
 
 use super::{
     accuracy::AccuracyFacts,
@@ -198,7 +198,7 @@ impl<'a> AskPage<'a> {
 /// Returns those of the `given` values that are within their parameters' ranges.
 fn valid_values(analysis: &Analysis, given: &Map<String, Value>) -> Map<String, Value> {
     let valid = analysis.choices().into_iter().filter_map(|(name, range)| {
-        let value = range.parse(given.text(name)?).ok()?;
+        let value = range.read_field(given.text(name)?).ok()?;
         Some((name.to_owned(), value))
     });
     valid.collect()
@@ -309,7 +309,7 @@ pub(super) async fn consent(
 fn parse_parameters(analysis: &Analysis, fields: &Choices) -> Result<Map<String, Value>, String> {
     let choices = analysis.choices().into_iter().map(|(name, range)| {
         let typed = fields.value(&format!("{PARAMETER_PREFIX}{name}"));
-        let value = range.parse(typed).map_err(|why| format!("{}: {why}.", name.replace('_', " ")))?;
+        let value = range.read_field(typed).map_err(|why| format!("{}: {why}.", name.replace('_', " ")))?;
         Ok((name.to_owned(), value))
     });
     choices.collect()
@@ -329,7 +329,7 @@ mod tests {
         let typed = |value: &str| Choices(vec![(format!("{PARAMETER_PREFIX}age_from"), value.into())]);
         assert_eq!(Value::from(parse_parameters(&analysis, &typed("60")).unwrap()), json!({"age_from": 60}));
         let why = parse_parameters(&analysis, &typed("7")).unwrap_err();
-        assert_eq!(why, "age from: “7” is not a whole number between 40 and 70.");
+        assert_eq!(why, "age from: “7” is not a whole number from 40 to 70.");
         assert!(parse_parameters(&analysis, &Choices::default()).unwrap_err().starts_with("age from: choose "));
     }
 

@@ -4,8 +4,9 @@
 
 use askama::filters::Safe;
 use tabular::{Column, Rows};
+use workflows::parameters::Parameter;
 
-use super::{analysis::ValueRange, catalog::DescribedTable};
+use super::catalog::DescribedTable;
 use crate::{
     form::value_of,
     text::{escape, value},
@@ -79,11 +80,11 @@ impl<'a> ColumnRef<'a> {
     }
 
     /// Returns the column's allowed values.
-    pub(super) fn range(self) -> ValueRange {
+    pub(super) fn range(self) -> Parameter {
         match self.column {
-            Column::Date { least, most, .. } => ValueRange::Date { least: least.clone(), most: most.clone() },
-            Column::Integer { least, most, .. } => ValueRange::Integer { least: *least, most: *most },
-            Column::Text { choices, .. } => ValueRange::Text { choices: choices.clone() },
+            Column::Date { least, most, .. } => Parameter::Date { least: least.clone(), most: most.clone() },
+            Column::Integer { least, most, .. } => Parameter::Integer { least: *least, most: *most },
+            Column::Text { choices, .. } => Parameter::Text { choices: choices.clone() },
         }
     }
 

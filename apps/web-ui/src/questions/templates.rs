@@ -5,7 +5,7 @@
 pub(super) mod tests;
 
 use tabular::{Column, Rows};
-use workflows::analyses::AvailableTables;
+use workflows::{analyses::AvailableTables, parameters::ParameterText};
 
 use super::{
     catalog::DescribedTable,

@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use client::{
-    Member, Names,
+    Member, Names, ServiceStatus,
     assessment::{Assessment, Finding, Level, PRIVATE_KEYS, expiry},
 };
 use crypto::Certificate;
@@ -46,7 +46,7 @@ pub(super) fn render(
     let is_public = |finding: &Finding| finding.what == PRIVATE_KEYS && finding.level == Level::Warning;
     let warnings = Warnings {
         problem: visit.site.agent.problem().map(|problem| sentence(&problem)),
-        is_open: settings.info.status == "Open",
+        is_open: settings.info.status == ServiceStatus::Open,
         ending: expiry(visit.service().connection().service(), client::now()),
         members: &visit.members,
         names: &visit.names,

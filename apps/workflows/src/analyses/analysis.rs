@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use strict_input::{amount::Amount, json::unquoted, visible::collapse_whitespace};
 
-use super::parameters::ValueRange;
-use crate::answers::{AnalysisText, Language};
+use crate::{
+    answers::{AnalysisText, Language},
+    parameters::{Parameter, ParameterText},
+};
 
 /// Maximum length of a title that the service accepts.
 pub const MAX_TITLE_CHARS: usize = 100;
@@ -110,9 +112,9 @@ impl Analysis {
     }
 
     /// Returns each parameter's name and allowed values.
-    pub fn choices(&self) -> Vec<(&str, ValueRange)> {
+    pub fn choices(&self) -> Vec<(&str, Parameter)> {
         let choices = self.parameters.iter();
-        choices.filter_map(|(name, range)| Some((name.as_str(), ValueRange::deserialize(range).ok()?))).collect()
+        choices.filter_map(|(name, range)| Some((name.as_str(), Parameter::deserialize(range).ok()?))).collect()
     }
 
     /// Returns a default value for each parameter: the bounds that give the widest allowed range, or the first choice
@@ -125,7 +127,7 @@ impl Analysis {
             _ => None,
         });
         let ends: BTreeSet<&str> = ends.collect();
-        let usual = |(name, range): (&str, ValueRange)| (name.to_owned(), range.default_value(ends.contains(name)));
+        let usual = |(name, range): (&str, Parameter)| (name.to_owned(), range.default_value(ends.contains(name)));
         self.choices().into_iter().map(usual).collect()
     }
 }

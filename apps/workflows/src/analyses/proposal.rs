@@ -1,6 +1,6 @@
 //! Stores a new analysis and proposes it to the owners of the budgets that it charges.
 
-use client::{Approver, ContractState, Service, UserBallot, UserDocument, UserDraft};
+use client::{Approver, ContractState, ProposalState, Service, UserBallot, UserDocument, UserDraft};
 
 use super::{Analysis, SqlSource};
 use crate::{
@@ -102,7 +102,7 @@ impl NewAnalysis {
             return Ok(document.state == ContractState::Accepted);
         }
         let ballot = DocumentBallot::check(&document, (UserBallot::Accepted, None), service).await?;
-        Ok(ballot.sign(service).await?.state == "Accepted")
+        Ok(ballot.sign(service).await?.state == ProposalState::Accepted)
     }
 
     /// Returns whether a document holds exactly this analysis.

@@ -1,7 +1,10 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::tables::{TableState, TableVersion};
+use crate::{
+    parameters::{Parameter, ParameterText},
+    tables::{TableState, TableVersion},
+};
 
 /// Each table has a budget of the same name. The budget `old` is in epsilon, and `claims` has a second description.
 fn tables() -> AvailableTables {
@@ -95,10 +98,10 @@ fn dry_run_yields_answer_or_actionable_error() {
 
 #[test]
 fn out_of_range_values_are_rejected_with_range() {
-    let years = ValueRange::Integer { least: 40, most: 70 };
-    assert_eq!(years.parse(" 60 "), Ok(60.into()));
-    assert_eq!(years.parse("71").unwrap_err(), "“71” is not a whole number between 40 and 70");
-    let days = ValueRange::Date { least: "2025-01-01".into(), most: "2025-12-31".into() };
-    assert_eq!(days.parse("2025-02-28"), Ok("2025-02-28".into()));
-    assert!(days.parse("2025-02-30").is_err() && days.parse("20250228").is_err());
+    let years = Parameter::Integer { least: 40, most: 70 };
+    assert_eq!(years.read_field(" 60 "), Ok(60.into()));
+    assert_eq!(years.read_field("71").unwrap_err(), "“71” is not a whole number from 40 to 70");
+    let days = Parameter::Date { least: "2025-01-01".into(), most: "2025-12-31".into() };
+    assert_eq!(days.read_field("2025-02-28"), Ok("2025-02-28".into()));
+    assert!(days.read_field("2025-02-30").is_err() && days.read_field("20250228").is_err());
 }

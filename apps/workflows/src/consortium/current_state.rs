@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::{
-    Action, ContractState, LogEntry, Member, NextPolicy, Proposal, Service, Switch, TermsStatus, TokenIssuers,
+    Action, ContractState, LogEntry, Member, NextPolicy, Proposal, ProposalState, Service, Switch, TermsStatus,
+    TokenIssuers,
 };
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
@@ -67,7 +68,7 @@ pub(super) struct KnownProposal {
 pub struct Decision {
     pub proposal: String,
     /// The proposal's final state: `Accepted`, `Rejected` or `Withdrawn`.
-    pub state: String,
+    pub state: ProposalState,
     /// For a rejected proposal, the IDs of the members who voted against it. Otherwise, the proposer's ID.
     pub by: Vec<String>,
     /// Time of the decision by the node's clock, in seconds since the Unix epoch.
@@ -136,9 +137,9 @@ impl CurrentState {
         is_relevant: impl Fn(&[Action]) -> bool,
     ) -> client::Result<()> {
         let closed = service.proposals().await?;
-        let closed = closed
-            .into_iter()
-            .filter(|proposal| ["Accepted", "Rejected", "Withdrawn"].contains(&proposal.state.as_str()));
+        let closed = closed.into_iter().filter(|proposal| {
+            matches!(proposal.state, ProposalState::Accepted | ProposalState::Rejected | ProposalState::Withdrawn)
+        });
         let mut closed = fetch_all(closed.map(|proposal| KnownProposal::read(proposal, service))).await?;
         closed.retain(|known| is_relevant(&known.actions));
         for known in &mut closed {
@@ -153,7 +154,7 @@ impl CurrentState {
     /// founders' setting or tracks a majority of the share holders.
     pub async fn is_threshold_voted(service: &Service) -> client::Result<bool> {
         let proposals = service.proposals().await?;
-        let accepted = proposals.iter().filter(|proposal| proposal.state == "Accepted");
+        let accepted = proposals.iter().filter(|proposal| proposal.state == ProposalState::Accepted);
         let actions = fetch_all(accepted.map(|proposal| service.proposal_actions(&proposal.id))).await?;
         Ok(actions.iter().flatten().any(|action| proposed_threshold(action).is_some()))
     }
@@ -204,7 +205,7 @@ impl KnownProposal {
     fn decision(&self) -> Decision {
         let proposal = &self.proposal;
         let votes = proposal.final_votes.iter().flatten();
-        let against = votes.filter(|(_, vote)| !**vote && proposal.state == "Rejected");
+        let against = votes.filter(|(_, vote)| !**vote && proposal.state == ProposalState::Rejected);
         let mut by: Vec<String> = against.map(|(member, _)| member.clone()).collect();
         if by.is_empty() {
             by.push(proposal.proposer_id.clone());
@@ -214,7 +215,7 @@ impl KnownProposal {
         let reasons = theirs.filter_map(|entry| entry.reason.clone()).collect();
         Decision {
             proposal: proposal.id.clone(),
-            state: proposal.state.clone(),
+            state: proposal.state,
             by,
             time: self.log.iter().filter_map(|entry| entry.time).max(),
             reasons,

@@ -9,7 +9,7 @@ mod replacements;
 
 use std::collections::BTreeSet;
 
-use client::{Action, Service};
+use client::{Action, ProposalState, Service};
 use protocol::JsonFields as _;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -379,8 +379,9 @@ impl PlannedEntry {
         } else {
             (self.step == Step::Nothing).then_some(Step::Propose)
         };
-        self.last_change = present.last_decision(|known| known.proposal.state == "Accepted" && sets_same(known));
-        let mut accepted = present.proposals.iter().filter(|known| known.proposal.state == "Accepted");
+        self.last_change =
+            present.last_decision(|known| known.proposal.state == ProposalState::Accepted && sets_same(known));
+        let mut accepted = present.proposals.iter().filter(|known| known.proposal.state == ProposalState::Accepted);
         self.restores_earlier_value = accepted.any(|known| self.restores(&known.actions));
         if let Some(step) = step {
             self.step = step;
@@ -418,10 +419,11 @@ impl PlannedEntry {
             let undone_by = self.undone_by.as_ref().filter(|_| can_be_undone)?;
             present.last_decision(|known| {
                 let mut actions = known.actions.iter();
-                known.proposal.state == "Accepted" && actions.any(|action| same::has_same_target(action, undone_by))
+                known.proposal.state == ProposalState::Accepted
+                    && actions.any(|action| same::has_same_target(action, undone_by))
             })
         };
-        last.filter(|last| last.state != "Accepted").or_else(undone)
+        last.filter(|last| last.state != ProposalState::Accepted).or_else(undone)
     }
 }
 
@@ -440,7 +442,7 @@ fn plan_member(wanted: &WantedMember, present: &CurrentState) -> PlannedEntry {
     if present.member(&wanted.id).is_some() {
         return entry;
     }
-    entry.undone_by = Some(Action::new("remove_member", json!({ "member_id": wanted.id })));
+    entry.undone_by = Some(Action::remove_member(&wanted.id, None));
     match &wanted.admission {
         Some(admission) => entry.actions.push(admission.clone()),
         None => entry.step = Step::Blocked(Obstacle::Certificate),
@@ -452,8 +454,7 @@ fn plan_recovery_threshold(number: u64, present: &CurrentState) -> PlannedEntry 
     let mut entry = PlannedEntry::new(EntryKind::Service, "recovery-threshold");
     if entry.add_if_different("recovery threshold", present.recovery_threshold.into(), number.into()) {
         entry.replaced.push(present.recovery_threshold.into());
-        let threshold = json!({ "recovery_threshold": number });
-        entry.actions.push(Action::new("set_recovery_threshold", threshold));
+        entry.actions.push(Action::set_recovery_threshold(number));
     }
     entry
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{Action, Service, UserBallot, UserDocument};
+use client::{Action, ProposalState, Service, UserBallot, UserDocument};
 use protocol::terms::Terms;
 use serde_json::{Value, json};
 
@@ -89,7 +89,7 @@ impl CarryOffer {
         for (id, chosen) in service.carry_choices()? {
             let offer = match if_found(service.proposal(&id).await)? {
                 Some(proposal) if proposal.is_open() => continue,
-                Some(proposal) if proposal.state == "Accepted" => {
+                Some(proposal) if proposal.state == ProposalState::Accepted => {
                     Self::read(&id, &service.proposal_actions(&id).await?, service).await?
                 }
                 _ => {

@@ -135,7 +135,7 @@ impl ProposalDetails {
 
     /// Returns when the proposal was decided or withdrawn.
     pub fn decided_at(&self) -> Option<i64> {
-        self.log.iter().find(|entry| matches!(entry.kind.as_str(), "decision" | "withdrawal"))?.time
+        self.log.iter().find(|entry| matches!(&*entry.kind, "decision" | "withdrawal"))?.time
     }
 
     /// Returns the reason that the proposer gave with its vote.
@@ -223,6 +223,7 @@ impl ProposalDetails {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use client::ProposalState;
     use serde_json::{Value, json};
 
     use super::*;
@@ -314,7 +315,7 @@ pub(super) mod tests {
         assert_eq!(["a", "b", "c"].map(|id| between_two.awaits(&member(id))), [false, true, false]);
         assert_eq!(between_two.missing_voters(), Some(vec!["b".into()]));
         let mut decided = waits;
-        decided.proposal.state = "Withdrawn".into();
+        decided.proposal.state = ProposalState::Withdrawn;
         assert!(!decided.awaits(&member("b")));
     }
 

@@ -1,9 +1,8 @@
 //! Explains what will happen to a proposal with the current votes.
 
-use client::{Effect, REMOVAL_DAYS};
+use client::{Effect, ProposalState, REMOVAL_DAYS, ScriptFailure};
 use itertools::Itertools;
 use protocol::JsonFields as _;
-use serde_json::Value;
 
 use super::{ProposalDetails, Viewer};
 use crate::{Phrase, check::arguments_of};
@@ -12,8 +11,8 @@ use crate::{Phrase, check::arguments_of};
 const INVITED_DAYS: u8 = 7;
 
 /// Returns the reason that the service has recorded for a failed proposal or ballot.
-pub fn failure_reason(failure: &Value) -> String {
-    let reason = failure.text("reason").map_or_else(|| failure.to_string(), client::plain_reason);
+pub fn failure_reason(failure: &ScriptFailure) -> String {
+    let reason = client::plain_reason(&failure.reason);
     // The rest of such a message already says which contract cannot be replaced.
     reason.strip_prefix("terms.replaces: ").unwrap_or(&reason).to_owned()
 }
@@ -47,10 +46,12 @@ impl ProposalDetails {
     }
 
     fn next_step(&self, effect: &Effect, viewer: Viewer<'_>) -> Phrase {
-        let missing = match (effect.would_be.as_str(), self.missing_voters()) {
-            ("Rejected", _) => return Phrase::new("With the current votes, the proposal would be rejected."),
-            ("Accepted" | "Failed", Some(missing)) => missing,
-            ("Accepted" | "Failed", None) => {
+        let missing = match (effect.would_be, self.missing_voters()) {
+            (ProposalState::Rejected, _) => {
+                return Phrase::new("With the current votes, the proposal would be rejected.");
+            }
+            (ProposalState::Accepted | ProposalState::Failed, Some(missing)) => missing,
+            (ProposalState::Accepted | ProposalState::Failed, None) => {
                 return Phrase::new("This service's custom rules determine whose signatures are required.");
             }
             _ => return self.obstacle(viewer),
@@ -134,7 +135,7 @@ fn who_has(ids: &[String], viewer: Viewer<'_>) -> Phrase {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::decisions::details::tests::{as_member, details};

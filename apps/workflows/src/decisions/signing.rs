@@ -1,7 +1,8 @@
 //! The checks that precede every ballot, and the only code that signs one for a front end.
 
 use client::{
-    Action, Ballot, ClientError, Proposal, Service, UserBallot, UserDocument, UserProposal, sealed_commitment,
+    Action, Ballot, ClientError, Proposal, ProposalState, Service, UserBallot, UserDocument, UserProposal,
+    sealed_commitment,
 };
 use protocol::JsonFields as _;
 
@@ -112,7 +113,7 @@ impl VoteOutcome {
 
     async fn generate(proposal: Proposal, requested: Vec<ServiceKey>, service: &Service) -> Self {
         let mut keys = Vec::new();
-        if proposal.state == "Accepted" {
+        if proposal.state == ProposalState::Accepted {
             for key in requested {
                 let outcome = Box::pin(key.generate(service)).await;
                 keys.push(KeyGeneration { key, outcome });

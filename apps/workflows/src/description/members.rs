@@ -222,14 +222,7 @@ fn recovery_share(arguments: &Value) -> String {
 }
 
 fn as_member(arguments: &Value) -> Member {
-    Member {
-        id: String::new(),
-        certificate: String::new(),
-        member_data: arguments.get("member_data").cloned().unwrap_or_default(),
-        public_encryption_key: None,
-        recovery_role: String::new(),
-        status: String::new(),
-    }
+    Member::newcomer(String::new(), arguments.get("member_data").cloned().unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::parameters::Parameter;
+use crate::parameters::{Parameter, ParameterText};
 
 /// A script with everything that its approval covers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,14 +19,13 @@ use super::{
     engine::Engine,
     environment::EnvironmentChoice,
     inputs::{Grants, InputName, StoreChoice, identifiers},
-    parameters::Parameter,
     private_outputs::{self, PrivateOutputOption},
     refusal::{JobRefusal, JobRemedy, invalid_job, refusal},
     script::Script,
     target::{Requirements, Target},
     version::{JobVersion, VersionState},
 };
-use crate::{purpose::Purpose, tables::write_and_propose, tasks::caller, terms::in_force};
+use crate::{parameters::Parameter, purpose::Purpose, tables::write_and_propose, tasks::caller, terms::in_force};
 
 /// The shared columns of each input, by identifier. They are `None` if they are not known.
 pub type InputColumns = BTreeMap<String, Option<Vec<SharedColumn>>>;

@@ -8,7 +8,11 @@ use protocol::{
 use serde_json::{Value, json};
 
 use super::{inputs::Grants, placement::Admission, warnings::Surroundings, *};
-use crate::{policy_lint::HOST_DATA, purpose::Purpose};
+use crate::{
+    parameters::{Parameter, ParameterText, guess_value, parse_parameters, split_assignment},
+    policy_lint::HOST_DATA,
+    purpose::Purpose,
+};
 
 fn members() -> Vec<Member> {
     let member = |(id, name)| {

@@ -2,7 +2,7 @@
 //!
 //! They come from the log, because a draft keeps no trace of a rejection once it is rewritten, deleted or proposed again.
 
-use client::{LogEntry, Service};
+use client::{ApproverKind, LogEntry, Service};
 use protocol::{jobs, table_documents};
 
 use crate::batches::fetch_all;
@@ -54,7 +54,7 @@ impl CastBallots {
 }
 
 fn is_on(ballot: &LogEntry, contract: &str, item: Item<'_>, voters: &[&str]) -> bool {
-    ballot.by_type.as_deref() == Some("member")
+    ballot.by_type == Some(ApproverKind::Member)
         && ballot.by.as_deref().is_some_and(|voter| voters.contains(&voter))
         && ballot.subject.as_deref().is_some_and(|id| item.has_document(contract, id))
 }

@@ -6,6 +6,7 @@ mod drift;
 
 use std::fs;
 
+use client::ProposalState;
 use serde_json::{Value, json};
 
 use crate::{
@@ -264,7 +265,7 @@ fn a_duplicate_admission_is_withdrawn(text: &ConsortiumFixture, all: &str) {
     let states = text.founder.online("me", async |service| {
         Ok([service.proposal(&first).await?.state, service.proposal(&second).await?.state])
     });
-    assert_eq!(states, ["Accepted", "Withdrawn"]);
+    assert_eq!(states, [ProposalState::Accepted, ProposalState::Withdrawn]);
 }
 
 fn a_removed_entry_changes_nothing(text: &ConsortiumFixture, all: &str) {

@@ -2,39 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use protocol::terms::{BudgetUnit, as_rho};
+use protocol::api::BudgetStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use strict_input::amount::Amount;
 
 use super::{Pages, path};
 use crate::{Body, Result, Service};
-
-/// An accepted contract's budget, with its remaining amount.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct BudgetStatus {
-    /// The budget's name.
-    pub name: String,
-    /// The budget's total size, in thousandths.
-    pub most: u64,
-    /// The amount that can still be charged, in thousandths.
-    pub left: u64,
-    /// The exact total as a decimal string, such as `0.000010`, if thousandths are not precise enough.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub exact_most: Option<String>,
-    /// The exact remaining amount as a decimal string, if thousandths are not precise enough.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub exact_left: Option<String>,
-    /// The unit of the amounts, which is `rho` for zero-concentrated differential privacy. A privacy budget without a
-    /// unit is measured in epsilon.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unit: Option<String>,
-    /// The percentage of the budget that must be spent before its owners are warned.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub warn_at: Option<u64>,
-}
 
 /// The ledger record of amounts that a clean room charged to budgets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,26 +60,6 @@ const CHARGES: &str = "the list of charges";
 #[derive(Deserialize)]
 struct Budgets {
     budgets: Vec<BudgetStatus>,
-}
-
-impl BudgetStatus {
-    /// Returns whether spending has reached the threshold at which the budget's owners are warned.
-    pub fn is_low(&self) -> bool {
-        let most = Amount::from_record(self.most, self.exact_most.as_deref());
-        let spent = self.spent();
-        self.warn_at.is_some_and(|share| spent.is_at_least_percent_of(most, share))
-    }
-
-    /// Compares the spending with that under a `later` contract, which may have moved the budget from epsilon to rho.
-    pub(super) fn has_spent_more_than(&self, later: &Self) -> bool {
-        let has_moved = self.unit.is_none() && later.unit.as_deref() == Some(BudgetUnit::Rho.name());
-        later.spent() < if has_moved { as_rho(self.spent()) } else { self.spent() }
-    }
-
-    pub(super) fn spent(&self) -> Amount {
-        let most = Amount::from_record(self.most, self.exact_most.as_deref());
-        most.minus(Amount::from_record(self.left, self.exact_left.as_deref()))
-    }
 }
 
 impl Service {

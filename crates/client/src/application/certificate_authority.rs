@@ -1,26 +1,10 @@
 //! Per-contract certificate authority.
 
-use serde::{Deserialize, Serialize};
+use protocol::api::AuthorityStatus;
+use serde::Deserialize;
 
 use super::path;
 use crate::{Body, Result, Service};
-
-/// Status of a contract's certificate authority.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Authority {
-    /// Whether the members have voted to enable the certificate authority.
-    pub enabled: bool,
-    /// PEM-encoded CA certificate, or `None` until the CA key is generated.
-    #[serde(rename = "caCert", default, skip_serializing_if = "Option::is_none")]
-    pub certificate: Option<String>,
-    /// PEM-encoded CA public key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub public_key: Option<String>,
-    /// IDs of open proposals to enable the certificate authority.
-    #[serde(default)]
-    pub proposal_ids: Vec<String>,
-}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -30,7 +14,7 @@ struct GeneratedCaKey {
 
 impl Service {
     /// Returns the status of a contract's certificate authority.
-    pub async fn authority(&self, contract: &str) -> Result<Authority> {
+    pub async fn authority(&self, contract: &str) -> Result<AuthorityStatus> {
         let path = path::contract(contract)? + "/ca/status";
         self.read(&path, "the certificate authority").await
     }

@@ -13,7 +13,7 @@ use super::{
     paging::{FULL_PAGE, Pages},
     path,
 };
-use crate::{Body, ClientError, ContractState, Result, Service, Vote};
+use crate::{Body, ClientError, ContractState, ProposalState, Result, Service, Vote};
 
 /// The only action that a user document proposal can contain.
 const SET_DOCUMENT: &str = "set_user_document";
@@ -159,8 +159,8 @@ pub struct UserVote {
 pub struct UserProposal {
     /// ID of the member or user that made the proposal.
     pub proposer_id: String,
-    /// The proposal's state: `Open`, `Accepted`, `Rejected` or `Withdrawn`.
-    pub state: String,
+    /// The proposal's state, which is never `Failed` or `Dropped`.
+    pub state: ProposalState,
     /// The votes cast so far.
     pub ballots: Vec<UserVote>,
 }

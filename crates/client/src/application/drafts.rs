@@ -2,10 +2,11 @@
 
 use http::Method;
 use kv::TxId;
+use protocol::Principal;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{ApproverKind, Pages, check_id, path};
+use super::{Pages, check_id, path};
 use crate::{Body, ClientError, Result, Service};
 
 /// Identifies a contract or document draft.
@@ -33,18 +34,6 @@ pub enum DraftId<'a> {
     },
 }
 
-/// The member or user that wrote a version of a draft.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct Author {
-    /// The author's member or user ID.
-    pub id: String,
-    /// Whether the author is a member or a user.
-    #[serde(rename = "idType")]
-    pub kind: ApproverKind,
-}
-
 /// An entry in a draft's version history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -57,7 +46,7 @@ pub struct DraftVersion {
     pub time: Option<i64>,
     /// The author of this version, or `None` for drafts written by early versions of the service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub by: Option<Author>,
+    pub by: Option<Principal>,
 }
 
 /// The content of a previous version of a draft.
@@ -74,7 +63,7 @@ pub struct EarlierDraft {
     pub time: Option<i64>,
     /// The author of this version, or `None` for drafts written by early versions of the service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub by: Option<Author>,
+    pub by: Option<Principal>,
     /// For a document, the ID of the contract that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contract_id: Option<String>,

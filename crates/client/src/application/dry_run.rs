@@ -1,8 +1,8 @@
 //! Asks the service whether it would refuse a sequence of proposals, without signing or storing anything.
 
 use http::Method;
-use protocol::{JsonFields as _, consent::Deposit};
-use serde::{Deserialize, Serialize};
+use protocol::{JsonFields as _, api::DryRunResult, consent::Deposit};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::path;
@@ -43,13 +43,6 @@ impl DryRunStep {
     pub fn activate(member: &str) -> Self {
         Self(json!({ "activate": member }))
     }
-}
-
-#[derive(Deserialize)]
-struct DryRunResult {
-    refusal: Option<Reason>,
-    #[serde(default)]
-    withheld: Vec<Deposit>,
 }
 
 impl Service {

@@ -1,20 +1,10 @@
 //! Clean room attestation evidence, which a contract's parties can read.
 
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use protocol::api::CleanRoomEvidence;
+use serde::Deserialize;
 
 use super::path;
 use crate::{Result, Service};
-
-/// Attestation evidence as submitted by a clean room.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct CleanRoomEvidence {
-    /// Evidence kind, named as in attestation policies.
-    pub kind: String,
-    /// The `attestation` field of the clean room's requests.
-    pub attestation: Value,
-}
 
 #[derive(Deserialize)]
 struct StoredEvidenceEntry {

@@ -1,26 +1,12 @@
 //! Requests that apply only to jobs. Otherwise, a job is a user document, and each of its runs is a question.
 
 use http::Method;
-use protocol::RunCancellation;
-use serde::{Deserialize, Serialize};
+use protocol::{RunCancellation, api::JobRejection};
+use serde::Deserialize;
 use serde_json::json;
 
-use super::{Question, UserBallot, UserDocument, UserProposal, path};
-use crate::{Body, ClientError, Result, Service};
-
-/// An owner's rejection of a job.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct JobRejection {
-    /// ID of the member that rejected the job.
-    pub by: String,
-    /// The member's explanation. Escape it before showing it in a terminal or web page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
-    /// ID of the rejected proposal.
-    pub proposal_id: String,
-}
+use super::{UserBallot, UserDocument, UserProposal, path};
+use crate::{Body, ClientError, Question, Result, Service};
 
 #[derive(Deserialize)]
 struct JobDraft {

@@ -1,20 +1,8 @@
 //! The key with which the service signs payloads.
 
-use serde::{Deserialize, Serialize};
+use protocol::api::Signing;
 
-use super::issuer::GeneratedKey;
-use crate::{Body, Result, Service};
-
-/// Status of the service's payload signing feature.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Signing {
-    /// Whether the members have voted to enable payload signing.
-    pub enabled: bool,
-    /// PEM-encoded public key for verifying signatures (RSASSA-PSS with SHA-256). Empty until the key is generated.
-    #[serde(default)]
-    pub public_key_pem: String,
-}
+use crate::{Body, GeneratedKey, Result, Service};
 
 impl Service {
     /// Returns whether payload signing is enabled, and its public key.

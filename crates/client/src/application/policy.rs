@@ -1,6 +1,7 @@
 //! The policy that the evidence of a contract's clean rooms must meet.
 
 use attestation::policy::Explanation;
+use protocol::api::Delegate;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -52,18 +53,6 @@ pub struct NextPolicy {
     /// ID of the accepted proposal that scheduled the policy.
     #[serde(default)]
     pub proposal_id: String,
-}
-
-/// A workload that a contract's clean rooms have authorised to use one of the contract's resources, under a separate
-/// attestation policy that they set.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Delegate {
-    /// Resource type: `secrets`, `oauth-federation-subjects`, `events`, `ca` or `podpolicies`.
-    #[serde(rename = "delegateType")]
-    pub kind: String,
-    /// Resource ID.
-    #[serde(rename = "delegateId")]
-    pub id: String,
 }
 
 /// The result of evaluating attestation evidence against a contract's policies.

@@ -2,110 +2,20 @@
 //! with the same ID as the question.
 
 use http::Method;
-use protocol::jobs::GroupProgress;
-use serde::{Deserialize, Serialize};
+use protocol::api::{ChargedQuestions, Question, QuestionState};
+use serde::Deserialize;
 use serde_json::{Map, Value, json, value::RawValue};
 
 use super::{
     paging::{FULL_PAGE, ListPage, Pages},
     path,
 };
-use crate::{Body, ClientError, ContractState, Reason, Result, Service};
+use crate::{Body, ClientError, ContractState, Result, Service};
 
 /// Message type of a signed question.
 const MESSAGE_TYPE: &str = "result_question";
 
 const LIST: &str = "the list of queries";
-
-/// State of a question.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum QuestionState {
-    /// Waiting for a clean room to start on the question.
-    Asked,
-    /// A clean room has charged the budgets and is computing the answer.
-    Begun,
-    /// The answer is available as the result with the question's ID.
-    Answered,
-    /// A clean room could not start on the question. No budget was charged.
-    Failed,
-    /// No clean room started or answered the question in time.
-    Expired,
-    /// A member cancelled the job's run.
-    Cancelled,
-    /// A state introduced by a newer service version.
-    #[serde(other)]
-    Unknown,
-}
-
-/// A member's request to run an approved analysis with specific parameter values.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct Question {
-    /// Question ID, unique among the contract's questions and results.
-    pub id: String,
-    /// Current state of the question.
-    pub state: QuestionState,
-    /// ID of the member that asked the question.
-    pub by: String,
-    /// ID of the document that contains the analysis.
-    pub analysis: String,
-    /// Hex-encoded SHA-256 hash of the analysis document's data.
-    pub digest: String,
-    /// Parameter values for the analysis.
-    pub parameters: Map<String, Value>,
-    /// Time at which the question was asked, such as `2027-06-30T00:00:00Z`.
-    pub time: String,
-    /// Time at which a clean room started on the question.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub begun: Option<String>,
-    /// Error code explaining why no clean room could start on the question, such as `DataMissing`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failure: Option<String>,
-    /// Why the question's answer can never be submitted or opened: an owner has removed its data since the question
-    /// was asked. Such a question is [`QuestionState::Expired`] unless it has been answered.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub closed: Option<Reason>,
-    /// Why a job's open run cannot continue: the error that a runner would receive, or `LeaseExpired` if the run has
-    /// started and no runner holds it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub blocked: Option<Reason>,
-    /// The code with which a runner gave back a job's open run, such as `SpaceMissing`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub release_code: Option<String>,
-    /// How often runners have started the job's script for this run. Runners without leases do not report this.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub executions: Option<u32>,
-    /// ID of the member that cancelled the run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cancelled_by: Option<String>,
-    /// How many runners have joined the latest group for a Spark job's open run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub group: Option<GroupProgress>,
-    /// The attempt whose group has a free seat. Only a runner's list of open questions has this field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub forming: Option<u64>,
-}
-
-impl Question {
-    /// Returns whether the question may still be answered.
-    pub fn is_open(&self) -> bool {
-        matches!(self.state, QuestionState::Asked | QuestionState::Begun)
-    }
-}
-
-/// The number of questions that one member has charged to a contract's budgets with one analysis.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct ChargedQuestions {
-    /// ID of the member that asked the questions.
-    pub by: String,
-    /// ID of the document that contains the analysis.
-    pub analysis: String,
-    /// Number of questions that a clean room has started.
-    pub count: usize,
-}
 
 #[derive(Deserialize)]
 struct Charges {

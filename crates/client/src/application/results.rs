@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{CryptoError, Zeroizing, hmac_sha256, wrap};
-use protocol::{JsonFields, add_some};
+use protocol::{JsonFields, add_some, api::ResultState};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -19,18 +19,6 @@ const MESSAGE_TYPE: &str = "result_decision";
 /// Length, in bytes, of the share of a result's key that each reviewer holds.
 const KEY_SHARE_LEN: usize = 44;
 const LIST: &str = "the list of results";
-
-/// State of a result.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum ResultState {
-    /// The result is awaiting the reviewers' decision.
-    Pending,
-    /// Enough reviewers have approved the result, so recipients can decrypt it.
-    Approved,
-    /// A reviewer rejected the result, and its key has been deleted.
-    Rejected,
-}
 
 /// A result announced by a clean room, limited to the fields that the caller may read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! The records that link an approved run of a job to the ledger.
 
 use kv::TxId;
+use protocol::api::{MemberMessage, RunProof};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -30,17 +31,6 @@ pub struct RunRecords {
     pub salt: String,
 }
 
-/// A message that a member signed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct MemberMessage {
-    /// The member's current PEM certificate. It is empty if the member has left, and does not match the signature if
-    /// the member has since replaced its key.
-    pub certificate: String,
-    /// The base64-encoded COSE_Sign1 message.
-    pub message: String,
-}
-
 /// A public record, and the receipt whose claims digest is the record's SHA-256 hash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -49,19 +39,6 @@ pub struct RecordWithReceipt {
     pub record: String,
     /// The receipt for the transaction that wrote the record.
     pub receipt: Receipt,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ProofResponse {
-    document: String,
-    ballots: Vec<MemberMessage>,
-    question: String,
-    question_transaction_id: String,
-    approval_transaction_id: String,
-    decisions: Vec<MemberMessage>,
-    description: String,
-    salt: String,
 }
 
 impl Service {
@@ -73,7 +50,7 @@ impl Service {
     /// of a job.
     pub async fn run_records(&self, contract: &str, run: &str) -> Result<RunRecords> {
         let path = format!("{}/results/{}/proof", path::contract(contract)?, path::segment("run", run)?);
-        let response: ProofResponse = self.fetch(&path, RECORDS).await?;
+        let response: RunProof = self.fetch(&path, RECORDS).await?;
         let parse = |id: &str| id.parse::<TxId>().map_err(|why| ClientError::malformed(RECORDS, why));
         let answered = parse(&response.question_transaction_id)?;
         let approved = parse(&response.approval_transaction_id)?;

@@ -1,31 +1,10 @@
 //! Signed statements that the service registers in its role as a transparency ledger.
 
 use kv::TxId;
-use serde::{Deserialize, Serialize};
+use protocol::api::StatementEntry;
 
 use super::path;
 use crate::{Answer, Body, ClientError, Pages, Result, Service};
-
-/// A registered statement.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct StatementEntry {
-    /// ID of the transaction that registered the statement.
-    pub transaction_id: String,
-    /// Hex-encoded SHA-256 hash of the statement, computed with an empty unprotected header.
-    pub digest: String,
-    /// The statement issuer's did:x509 identifier.
-    pub issuer: String,
-    /// The artifact or product line that the statement describes.
-    pub subject: String,
-    /// The security version number.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub svn: Option<u64>,
-    /// For a decision statement, the ID of the accepted proposal.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proposal_id: Option<String>,
-}
 
 impl Service {
     /// Returns the service's statement, with receipt, that the members accepted a proposal.

@@ -10,8 +10,8 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{BudgetStatus, NextPolicy, Reason, path};
-use crate::{Action, ClientError, Deciders, Matter, Parties, Result, Service, concurrent::join_all};
+use super::{NextPolicy, Reason, path};
+use crate::{Action, BudgetStatus, ClientError, Deciders, Matter, Parties, Result, Service, concurrent::join_all};
 
 /// Maximum number of predecessors to follow in a chain of replaced contracts.
 const MAX_REPLACEMENT_DEPTH: usize = 100;

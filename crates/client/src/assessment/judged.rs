@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::ServiceFacts;
-use crate::{AppVersion, Member, Proposal, Service};
+use crate::{AppVersion, Member, Proposal, ProposalState, RecoveryRole, Service, ServiceStatus};
 
 /// A snapshot of the assessed service state that can be stored and compared.
 ///
@@ -15,8 +15,8 @@ pub struct Judged {
     pub transaction_id: String,
     /// Hex-encoded SHA-256 hash of the service certificate.
     pub service: String,
-    /// Service status, such as `Opening` or `Open`.
-    pub status: String,
+    /// The service's status.
+    pub status: ServiceStatus,
     /// Hex-encoded SHA-256 hash of the constitution.
     pub constitution_digest: String,
     /// Version and build of the application.
@@ -45,7 +45,7 @@ pub struct JudgedMember {
     /// Hex-encoded SHA-256 hash of the member data.
     pub data_digest: String,
     /// The member's role in disaster recovery.
-    pub recovery_role: String,
+    pub recovery_role: RecoveryRole,
 }
 
 impl Judged {
@@ -57,13 +57,16 @@ impl Judged {
         members: &[Member],
         proposals: Vec<Proposal>,
     ) -> Self {
-        let mut accepted: Vec<String> =
-            proposals.into_iter().filter(|proposal| proposal.state == "Accepted").map(|proposal| proposal.id).collect();
+        let mut accepted: Vec<String> = proposals
+            .into_iter()
+            .filter(|proposal| proposal.state == ProposalState::Accepted)
+            .map(|proposal| proposal.id)
+            .collect();
         accepted.sort();
         Self {
             transaction_id: service.connection().highest_seen().unwrap_or_default().to_string(),
             service: service.connection().service().id(),
-            status: facts.info.status.clone(),
+            status: facts.info.status,
             constitution_digest: crypto::sha256_hex(constitution),
             application,
             platform: facts.quote.format.clone(),
@@ -85,7 +88,7 @@ impl Judged {
             }
         };
         compare("the service certificate", &self.service, &later.service);
-        compare("the status", &self.status, &later.status);
+        compare("the status", &self.status.to_string(), &later.status.to_string());
         compare("the constitution", &self.constitution_digest, &later.constitution_digest);
         compare("the cgs version", &self.application.version, &later.application.version);
         compare("the cgs build", &self.application.build, &later.application.build);
@@ -117,7 +120,7 @@ impl From<&Member> for JudgedMember {
         Self {
             name: member.name().map(str::to_owned),
             data_digest: crypto::sha256_hex(member.member_data.to_string()),
-            recovery_role: member.recovery_role.clone(),
+            recovery_role: member.recovery_role,
         }
     }
 }
@@ -127,11 +130,11 @@ pub(crate) mod tests {
     use super::*;
 
     pub(crate) fn judged() -> Judged {
-        let member = JudgedMember { name: None, data_digest: "d".into(), recovery_role: "Participant".into() };
+        let member = JudgedMember { name: None, data_digest: "d".into(), recovery_role: RecoveryRole::Participant };
         Judged {
             transaction_id: "2.5".into(),
             service: "s".into(),
-            status: "Opening".into(),
+            status: ServiceStatus::Opening,
             constitution_digest: "c".into(),
             application: AppVersion { name: "cgs".into(), version: "0.1.0".into(), build: "b".into() },
             platform: "Insecure_Virtual".into(),
@@ -159,7 +162,9 @@ pub(crate) mod tests {
             ("resume mode", |judged| judged.resume = "recovery".into()),
             ("recovery threshold", |judged| judged.recovery_threshold = 2),
             ("was removed", |judged| judged.members.clear()),
-            ("role of member one", |judged| judged.members.values_mut().for_each(|m| m.recovery_role = "Owner".into())),
+            ("role of member one", |judged| {
+                judged.members.values_mut().for_each(|m| m.recovery_role = RecoveryRole::Owner)
+            }),
             ("member two was added", |judged| {
                 let member = judged.members["one"].clone();
                 judged.members.insert("two".into(), member);

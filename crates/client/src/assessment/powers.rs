@@ -1,6 +1,6 @@
 use serde::Serialize;
 
-use crate::{Member, Names};
+use crate::{Member, Names, RecoveryRole};
 
 /// Actions that a party can take without any other party's agreement (D32).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -149,10 +149,10 @@ fn powers_by_role(name: &str, member: &Member, active: usize) -> Vec<Power> {
 }
 
 fn power_by_share(name: &str, member: &Member, recovery_threshold: u64) -> Option<Power> {
-    let enough = match member.recovery_role.as_str() {
-        "Owner" => true,
-        "Participant" => recovery_threshold <= 1,
-        _ => false,
+    let enough = match member.recovery_role {
+        RecoveryRole::Owner => true,
+        RecoveryRole::Participant => recovery_threshold <= 1,
+        RecoveryRole::NonParticipant => false,
     };
     enough.then(|| Power::new(name, SHARE))
 }
@@ -230,16 +230,20 @@ mod tests {
 
     #[test]
     fn d32_sufficient_share_is_listed_and_equal_powers_are_merged() {
-        let holder = |name: &str, role: &str| {
+        let holder = |name: &str, role| {
             let mut member = member(name, "Active", json!({}));
-            member.recovery_role = role.into();
+            member.recovery_role = role;
             member
         };
-        let members = [holder("a", "Participant"), holder("b", "Participant"), holder("c", "NonParticipant")];
+        let members = [
+            holder("a", RecoveryRole::Participant),
+            holder("b", RecoveryRole::Participant),
+            holder("c", RecoveryRole::NonParticipant),
+        ];
         assert!(has_power(&powers(&members, 1, true, false), "a, b", "one recovery share"));
         assert!(has_power(&powers(&members, 1, true, false), "a, b, c", "drafts"));
         assert!(!powers(&members, 2, true, false).iter().any(|power| power.what == SHARE));
-        assert!(has_power(&powers(&[holder("o", "Owner")], 2, true, false), "o", "recovery share"));
+        assert!(has_power(&powers(&[holder("o", RecoveryRole::Owner)], 2, true, false), "o", "recovery share"));
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::{
     },
 };
 use crate::{
-    API_VERSION, Action, AppVersion, Result, Service,
+    API_VERSION, Action, AppVersion, ProposalState, Result, Service,
     concurrent::join_all,
     custody::KeyCustody,
     protection::{AdmittedNodes, NodeProtection, Protection, ProtectionLimit, ServiceProtection, TrustedPrograms},
@@ -89,7 +89,7 @@ impl ClusterFacts {
 async fn accepted_removals(service: &Service) -> Result<Vec<Action>> {
     let examined = || service.examined_proposals().lock();
     let mut new = service.proposals().await?;
-    new.retain(|proposal| proposal.state == "Accepted" && !examined().contains_key(&proposal.id));
+    new.retain(|proposal| proposal.state == ProposalState::Accepted && !examined().contains_key(&proposal.id));
     let mut requests = Vec::new();
     for proposal in &new {
         requests.push(service.proposal_actions(&proposal.id));

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use super::{Finding, Judged, Level};
 use crate::{
-    Member, Names,
+    Member, Names, RecoveryRole,
     recovery::{REHEARSAL_DAYS, votes_to_reopen},
 };
 
 /// Reports how many recovery shares are needed to recover the service.
 pub(super) fn check_recovery_threshold(judged: &Judged) -> Finding {
-    let holds = |role: &str| judged.members.values().filter(|member| member.recovery_role == role).count();
-    let owners = holds("Owner");
-    let holders = holds("Participant");
+    let holds = |role| judged.members.values().filter(|member| member.recovery_role == role).count();
+    let owners = holds(RecoveryRole::Owner);
+    let holders = holds(RecoveryRole::Participant);
     let threshold = judged.recovery_threshold;
     let (level, text) = match (owners, holders) {
         (0, 0) => (
@@ -54,7 +54,9 @@ pub(super) fn share_holders(members: &[Member], threshold: u64, constitution: &s
     };
     let by_owners = (!owners.is_empty()).then(|| format_sole_recoverers(&owners));
     let ways: Vec<String> = by_holders.into_iter().chain(by_owners).collect();
-    if ways.is_empty() && members.iter().any(|member| !member.is_active() && member.recovery_role != "NonParticipant") {
+    if ways.is_empty()
+        && members.iter().any(|member| !member.is_active() && member.recovery_role != RecoveryRole::NonParticipant)
+    {
         return Finding::new(
             Level::Note,
             "who can recover",
@@ -143,7 +145,7 @@ mod tests {
         assert_eq!(check_recovery_threshold(&judged).level, Level::Warning);
         judged.recovery_threshold = 2;
         assert_eq!(check_recovery_threshold(&judged).level, Level::Good);
-        judged.members.values_mut().for_each(|member| member.recovery_role = "Owner".into());
+        judged.members.values_mut().for_each(|member| member.recovery_role = RecoveryRole::Owner);
         assert!(check_recovery_threshold(&judged).text.contains("owner"));
         judged.members.clear();
         assert!(check_recovery_threshold(&judged).text.contains("no member"));
@@ -151,16 +153,16 @@ mod tests {
 
     #[test]
     fn share_holders_lists_members_able_to_recover() {
-        let member = |name: &str, role: &str, status: &str| {
+        let member = |name: &str, role, status: &str| {
             let mut member = crate::types::member(name, status, json!({"identifier": name}));
-            member.recovery_role = role.into();
+            member.recovery_role = role;
             member
         };
         let members = [
-            member("ada", "Participant", "Active"),
-            member("birch", "Participant", "Active"),
-            member("cedar", "Participant", "Accepted"),
-            member("dora", "NonParticipant", "Active"),
+            member("ada", RecoveryRole::Participant, "Active"),
+            member("birch", RecoveryRole::Participant, "Active"),
+            member("cedar", RecoveryRole::Participant, "Accepted"),
+            member("dora", RecoveryRole::NonParticipant, "Active"),
         ];
         assert!(share_holders(&members, 1, "", RULES).text.contains("To require a majority of the shares"));
         assert!(share_holders(&members, 2, RULES, RULES).text.ends_with("ada, birch together"));
@@ -187,7 +189,7 @@ mod tests {
     fn stale_and_missing_recovery_drills_do_not_count() {
         let holder = |name: &str| {
             let mut member = crate::types::member(name, "Active", json!({"identifier": name}));
-            member.recovery_role = "Participant".into();
+            member.recovery_role = RecoveryRole::Participant;
             member
         };
         let members = [holder("ada"), holder("birch"), holder("cedar")];

@@ -13,7 +13,9 @@ use super::{
     state::{AcceptedRisks, Verification},
     survey::{Refusals, Survey},
 };
-use crate::{ClientError, Member, MemberKeys, MemberRequest, Result, Service, protection::TrustedPrograms};
+use crate::{
+    ClientError, Member, MemberKeys, MemberRequest, RecoveryRole, Result, Service, protection::TrustedPrograms,
+};
 
 /// What a member adds to an acknowledgement. By default, it confirms only the recovery key next to its signing key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -222,7 +224,7 @@ fn check_all_shares(survey: &Survey, key: RecoveryKeyStatus) -> Option<RiskFindi
     let confirmation = survey.custody.confirmations.get(&caller.id);
     let why = if survey.custody.head().is_none() {
         "the service has not reached format level 3. Ask the operator to upgrade all nodes"
-    } else if key == RecoveryKeyStatus::NoShare || caller.recovery_role == "Owner" {
+    } else if key == RecoveryKeyStatus::NoShare || caller.recovery_role == RecoveryRole::Owner {
         "you are not a recovery participant. Ask to be added again with your NAME_enc_pubk.pem"
     } else if caller.is_active() && !confirmation.is_some_and(|confirmation| confirmation.require_all_shares) {
         "you are already active. Propose a higher threshold with `cgs service set recovery-threshold`"

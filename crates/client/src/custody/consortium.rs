@@ -11,7 +11,7 @@ pub(super) use exposure::{Combination, Exposure, Voter};
 use protocol::custody::{Epoch, Holder, MemberConfirmation, recovery_key_digest};
 use serde::Serialize;
 
-use crate::Member;
+use crate::{Member, RecoveryRole};
 
 /// How one member can decrypt a deposit without the depositor's vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -100,7 +100,7 @@ impl Seat {
             share: registered_key(member).map(|key| Holder {
                 member: member.id.clone(),
                 key,
-                owner: member.recovery_role == "Owner",
+                owner: member.recovery_role == RecoveryRole::Owner,
             }),
             confirmation,
         }
@@ -115,7 +115,7 @@ impl Seat {
 /// that cannot be parsed has the empty digest, which nobody can confirm.
 pub(super) fn registered_key(member: &Member) -> Option<String> {
     let digest = member.public_encryption_key.as_deref().and_then(recovery_key_digest);
-    (member.recovery_role != "NonParticipant").then(|| digest.unwrap_or_default())
+    (member.recovery_role != RecoveryRole::NonParticipant).then(|| digest.unwrap_or_default())
 }
 
 impl Consortium {

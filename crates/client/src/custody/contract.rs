@@ -11,7 +11,9 @@ use super::{
     finding::{Concern, RiskFinding},
     survey::Survey,
 };
-use crate::{Contract, Member, Names, PolicyStatus, Proposal, Result, Service, protection::token_warning};
+use crate::{
+    Contract, Member, Names, PolicyStatus, Proposal, ProposalState, Result, Service, protection::token_warning,
+};
 
 /// A contract's state at the time of the check.
 #[derive(Debug, Default)]
@@ -80,7 +82,7 @@ impl Service {
         let proposals = self.proposals().await?;
         let is_unvoted = |proposal: &&Proposal| {
             let vote = proposal.final_votes.as_ref().and_then(|votes| votes.get(member));
-            proposal.state == "Accepted" && vote != Some(&true)
+            proposal.state == ProposalState::Accepted && vote != Some(&true)
         };
         let unvoted: Vec<&Proposal> = proposals.iter().filter(is_unvoted).collect();
         let decisions = self.decisions(&unvoted).await?;

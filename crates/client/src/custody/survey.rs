@@ -13,7 +13,7 @@ use super::{
     votes::{AUTOMATIC_CONSTITUTION, Outlook, Supported},
 };
 use crate::{
-    ClientError, Member, NodeState, Proposal, Result, Service, Switch,
+    ClientError, Member, NodeState, Proposal, ProposalState, Result, Service, ServiceStatus, Switch,
     concurrent::join_all,
     protection::{Protection, ServiceProtection, TrustedPrograms},
     same_copy,
@@ -139,7 +139,8 @@ impl Service {
         let state = self.gate_state()?;
         // The proposals are read first, so that one which is accepted meanwhile is not missed.
         let proposals = self.proposals().await?;
-        let accepted: Vec<&Proposal> = (proposals.iter()).filter(|proposal| proposal.state == "Accepted").collect();
+        let accepted: Vec<&Proposal> =
+            (proposals.iter()).filter(|proposal| proposal.state == ProposalState::Accepted).collect();
         let trusted = self.gate_programs()?.union(programs);
         let version = SetupVersion {
             head: custody.chain.head(),
@@ -176,7 +177,7 @@ impl Service {
         );
         let info = info?;
         let members = members?;
-        let is_open = info.status == "Open";
+        let is_open = info.status == ServiceStatus::Open;
         let mut setup = match setup {
             Setup::Checked(findings) => findings,
             Setup::Read(facts) => self.check_setup(*facts, version, is_open, refusals)?,

@@ -4,7 +4,7 @@
 use protocol::{Deciders, JsonFields as _};
 
 use super::{InboxItem, InboxKind};
-use crate::{Action, Effect, LogEntry, Member, Names, Service};
+use crate::{Action, Effect, LogEntry, Member, Names, ProposalState, Service};
 
 impl Service {
     /// Returns the vote against an open proposal that keeps it from being accepted, however the others vote. Makes no
@@ -47,7 +47,7 @@ fn find_blocking<'a>(
     (effect, deciders): (&Effect, &Deciders),
 ) -> Option<&'a LogEntry> {
     // The preview runs the service's own constitution, which can be content with a majority.
-    if !matches!(effect.would_be.as_str(), "Open" | "Rejected") {
+    if !matches!(effect.would_be, ProposalState::Open | ProposalState::Rejected) {
         return None;
     }
     // A preview also stays open during a waiting period, after which a member is removed against its will.

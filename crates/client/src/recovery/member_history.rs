@@ -159,14 +159,10 @@ impl MemberHistory {
         for (id, stored) in self.tables.iter(tables::MEMBERS_INFO) {
             let record: MemberRecord = serde_json::from_slice(&stored.value).map_err(malformed)?;
             let member = Member {
-                id: String::from_utf8_lossy(id).into_owned(),
                 certificate: String::from_utf8_lossy(&read(tables::MEMBERS_CERTS, id).unwrap_or_default()).into_owned(),
-                member_data: record.member_data,
-                public_encryption_key: None,
-                recovery_role: String::new(),
-                status: record.status,
+                ..Member::newcomer(String::from_utf8_lossy(id).into_owned(), record.member_data)
             };
-            members.extend(member.is_active().then(|| Witness::from(&member)));
+            members.extend((record.status == "Active").then(|| Witness::from(&member)));
         }
         let configuration = read(tables::SERVICE_CONFIG, &UNIT_KEY).unwrap_or_default();
         let configuration: ConfigurationRecord = serde_json::from_slice(&configuration).map_err(malformed)?;

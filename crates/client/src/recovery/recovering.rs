@@ -3,10 +3,10 @@ use crypto::{Certificate, Zeroizing};
 use kv::TxId;
 use ledger::continuity::Continuity;
 use protocol::{
+    api::ShareReceipt,
     custody::{Origin, Risk},
     handover::KeyApproval,
 };
-use serde::{Deserialize, Serialize};
 use text_diff::one_line;
 
 use super::{
@@ -43,24 +43,6 @@ pub struct Recovering {
     profiles: Profiles,
     name: String,
     accepted: Vec<Risk>,
-}
-
-/// The service's response to a submitted recovery share.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct ShareReceipt {
-    /// The service's status message.
-    pub message: String,
-    /// Number of shares submitted so far.
-    #[serde(default)]
-    pub submitted_count: u64,
-    /// Number of shares required.
-    #[serde(default)]
-    pub recovery_threshold: u64,
-    /// Whether the submitted share was the full recovery key.
-    #[serde(default)]
-    pub full_key_submitted: bool,
 }
 
 impl Recovering {

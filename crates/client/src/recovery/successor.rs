@@ -106,7 +106,7 @@ impl CandidateService {
         known: Option<&str>,
     ) -> Result<Vec<Recovery>> {
         if self.network.is_recovering() {
-            return Err(ClientError::Recovering { url: self.url.clone(), status: self.network.service_status.clone() });
+            return Err(ClientError::Recovering { url: self.url.clone(), status: self.network.service_status });
         }
         let recoveries = fetch_recoveries(&self.connection(policy)?).await?;
         let known = known.ok_or_else(|| service_changed_error(&self.url, NO_WITNESSES_MESSAGE))?;

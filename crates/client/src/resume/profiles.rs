@@ -1,7 +1,7 @@
 //! Finds restarts at no cost to other commands, and whether a profile has seen all of its member's withdrawals (D216).
 
 use http::Method;
-use serde::Deserialize;
+use protocol::api::ProfileStanding;
 use serde_json::json;
 
 use super::Checked;
@@ -18,13 +18,6 @@ pub enum ProfileDoubt {
     /// The member has registered another profile, or the service is too old to tell.
     #[display("the service does not list this profile as your only one, so it may have missed a withdrawal")]
     NotOnly,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ProfileStanding {
-    is_only: bool,
-    restart_nonce: Option<String>,
 }
 
 impl Service {

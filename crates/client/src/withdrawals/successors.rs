@@ -4,7 +4,8 @@ use protocol::{codes, consent::ConsentItem, jobs::parse_document_id};
 
 use super::{AccessWithdrawal, MAX_REPLACEMENTS, PendingWithdrawal, ProvisionalOutcome, is_conclusive, refusal_code};
 use crate::{
-    Answer, ClientError, ContractState, Result, Service, TermsStatus, UserDocument, UserVote, application::path,
+    Answer, ClientError, ContractState, ProposalState, Result, Service, TermsStatus, UserDocument, UserVote,
+    application::path,
 };
 
 impl Service {
@@ -80,7 +81,7 @@ impl Service {
         }
         let proposal = self.user_proposal(&copy.proposal_id).await?;
         let is_mine = |vote: &UserVote| Some(vote.approver_id.as_str()) == self.calling_member();
-        Ok(proposal.state == "Open" && proposal.ballots.iter().any(is_mine))
+        Ok(proposal.state == ProposalState::Open && proposal.ballots.iter().any(is_mine))
     }
 
     /// Returns the contracts that have replaced `contract`, oldest first.

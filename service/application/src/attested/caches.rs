@@ -13,9 +13,8 @@ use std::{
 use attestation::{EvidenceKind, Proven, Rejection, statement::VerifiedStatement};
 use crypto::{CryptoError, Digest, Hasher, RsaKey, sha256};
 use locks::Mutex;
+use protocol::api::CleanRoomEvidence;
 use serde_json::Value;
-
-use super::raw_evidence::Evidence;
 
 /// Maximum total size of the evidence whose verification results are cached, in bytes. Evidence is about 20 KiB, and
 /// its verification result is smaller.
@@ -41,7 +40,7 @@ pub struct Caches {
     pub(super) evidence: Cache<Digest, Arc<Proven>>,
     /// Evidence documents, keyed by their identifying digest. They are held so that they can be stored for a contract's
     /// parties when the clean room receives something under that contract.
-    pub(crate) documents: Cache<Digest, Arc<Evidence>>,
+    pub(crate) documents: Cache<Digest, Arc<CleanRoomEvidence>>,
     /// Statement verification results, keyed by a digest of their only inputs: the statement and the keys. A clean room
     /// sends the same statement with every request.
     pub(super) statements: Cache<Digest, StatementOutcome>,

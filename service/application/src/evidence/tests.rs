@@ -1,3 +1,4 @@
+use protocol::api::CleanRoomEvidence;
 use serde_json::json;
 
 use super::*;
@@ -9,9 +10,9 @@ fn digest(number: usize) -> Digest {
     sha256(&number.to_be_bytes())
 }
 
-fn evidence(signed: &str) -> Evidence {
+fn evidence(signed: &str) -> CleanRoomEvidence {
     let attestation = json!({"evidence": signed, "endorsements": "c".repeat(5000), "more": {"a": 1}});
-    Evidence { kind: "snp-caci".into(), attestation }
+    CleanRoomEvidence { kind: "snp-caci".into(), attestation }
 }
 
 fn keep_one(tx: &mut Tx, caches: &Caches, number: usize, signed: &str) {

@@ -7,11 +7,15 @@ use ledger::{
     ballots,
     tables::{COSE_HISTORY, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, SERVICE_INFO},
 };
-use protocol::tables::{DELEGATES, DOCUMENT_CONSENT, EVENTS, RECOVERY_REHEARSALS};
+use protocol::{
+    PrincipalKind,
+    api::LogEntry,
+    tables::{DELEGATES, DOCUMENT_CONSENT, EVENTS, RECOVERY_REHEARSALS},
+};
 use serde_json::Value;
 use strict_input::visible::shorten;
 
-use super::{LogEntry, MAX_TEXT_CHARS, ProposalSummaryCache, contract_from_table_name};
+use super::{MAX_TEXT_CHARS, ProposalSummaryCache, contract_from_table_name};
 use crate::{
     charges,
     drafts::{CONTRACT, MEMBER_DOCUMENT, USER_DOCUMENT},
@@ -47,9 +51,10 @@ pub(super) fn describe(
             if entry.kind == "decision" && entry.text.as_deref() == Some("Withdrawn") && request.is_some() {
                 continue;
             }
-            if matches!(entry.kind, "draft" | "result" | "documentProposal" | "documentBallot" | "documentWithdrawal") {
+            if matches!(&*entry.kind, "draft" | "result" | "documentProposal" | "documentBallot" | "documentWithdrawal")
+            {
                 entry.by = author.as_ref().map(|author| author.id.clone());
-                entry.by_type = author.as_ref().map(|author| author.kind.name());
+                entry.by_type = author.as_ref().map(|author| author.kind);
             }
             entries.push(entry);
         }
@@ -61,7 +66,7 @@ pub(super) fn describe(
         entry.transaction_id = transaction.tx_id.to_string();
         entry.time = transaction.time;
         if let Some(id) =
-            entry.proposal.as_ref().filter(|_| ["proposal", "ballot", "withdrawal", "decision"].contains(&entry.kind))
+            entry.proposal.as_ref().filter(|_| ["proposal", "ballot", "withdrawal", "decision"].contains(&&*entry.kind))
         {
             let summary = proposals.get(tx, id);
             entry.contract.clone_from(&summary.contract);
@@ -78,15 +83,15 @@ fn signed_request(transaction: &Transaction) -> Option<LogEntry> {
     let message = Sign1::from_bytes(&STANDARD.decode(message).ok()?).ok()?;
     let written = |table| transaction.writes.map(table)?.first_key_value().map(|(id, _)| lossy(id));
     let named = message.text_header("ccf.gov.msg.proposal_id").map(str::to_owned);
-    let mut entry = LogEntry { by: Some(lossy(member)), by_type: Some("member"), ..LogEntry::default() };
+    let mut entry = LogEntry { by: Some(lossy(member)), by_type: Some(PrincipalKind::Member), ..LogEntry::default() };
     match message.text_header("ccf.gov.msg.type")? {
-        "proposal" => (entry.kind, entry.proposal) = ("proposal", written(PROPOSALS)),
+        "proposal" => (entry.kind, entry.proposal) = ("proposal".into(), written(PROPOSALS)),
         "ballot" => {
-            (entry.kind, entry.proposal) = ("ballot", named);
+            (entry.kind, entry.proposal) = ("ballot".into(), named);
             entry.text = Some(classify_ballot(&parse_or_null(message.payload().unwrap_or_default())).to_owned());
             entry.reason = message.text_header(REASON).map(truncate_reason);
         }
-        "withdrawal" => (entry.kind, entry.proposal) = ("withdrawal", named),
+        "withdrawal" => (entry.kind, entry.proposal) = ("withdrawal".into(), named),
         _ => return None,
     }
     Some(entry)
@@ -96,7 +101,12 @@ fn signed_request(transaction: &Transaction) -> Option<LogEntry> {
 fn activation(transaction: &Transaction) -> Option<LogEntry> {
     let member = transaction.acknowledged_by()?;
     transaction.writes.get(MEMBERS_INFO, member.as_bytes())?;
-    Some(LogEntry { kind: "activation", by: Some(member), by_type: Some("member"), ..LogEntry::default() })
+    Some(LogEntry {
+        kind: "activation".into(),
+        by: Some(member),
+        by_type: Some(PrincipalKind::Member),
+        ..LogEntry::default()
+    })
 }
 
 /// Builds the log entry for a change to a member's keys. The entry states which key is new, and whether the change was
@@ -107,9 +117,9 @@ fn key_change(transaction: &Transaction) -> Option<LogEntry> {
     let is_renewal = transaction.writes.map(MEMBERS_CERTS).is_some();
     let subject = Some(if is_renewal { "certificate" } else { "spareKey" }.to_owned());
     Some(LogEntry {
-        kind: "keys",
+        kind: "keys".into(),
         by: Some(lossy(member)),
-        by_type: Some("member"),
+        by_type: Some(PrincipalKind::Member),
         subject,
         text: signed_by,
         ..LogEntry::default()
@@ -140,7 +150,7 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
     let id = truncate_text(&lossy(key));
     let record = value.map(|value| parse_or_null(value)).unwrap_or_default();
     let text = |name: &str| record.text(name).map(truncate_text);
-    let entry = |kind: &'static str| LogEntry { kind, ..LogEntry::default() };
+    let entry = |kind: &'static str| LogEntry { kind: kind.into(), ..LogEntry::default() };
     let of_contract = |kind| LogEntry { contract: Some(id.clone()), ..entry(kind) };
     let deleted = || value.is_none().then(|| "deleted".to_owned());
     Some(match table {
@@ -150,7 +160,7 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
         }
         SERVICE_INFO => LogEntry { text: Some(text("status")?), ..entry("service") },
         RESTARTS => entry("restart"),
-        RECOVERY_REHEARSALS => LogEntry { by: Some(id), by_type: Some("member"), ..entry("rehearsal") },
+        RECOVERY_REHEARSALS => LogEntry { by: Some(id), by_type: Some(PrincipalKind::Member), ..entry("rehearsal") },
         RELEASES => LogEntry { subject: text("item"), text: text("kind"), ..of_contract("release") },
         CHARGES => LogEntry {
             subject: text("analysis").or_else(|| text("purpose")),
@@ -160,7 +170,11 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
         },
         DELETED_SECRETS => LogEntry {
             by: text("id"),
-            by_type: Some(if text("idType").as_deref() == Some("user") { "user" } else { "member" }),
+            by_type: Some(if text("idType").as_deref() == Some("user") {
+                PrincipalKind::User
+            } else {
+                PrincipalKind::Member
+            }),
             subject: text("secretId"),
             text: Some("deleted".to_owned()),
             ..of_contract("secret")
@@ -169,7 +183,7 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
         STATEMENTS => describe_statement(id, &record),
         _ if table == ACCEPTANCES.name => {
             let by = record.pointer("/userInfo/userId").and_then(Value::as_str).map(truncate_text);
-            let by_type = by.as_ref().map(|_| "user");
+            let by_type = by.as_ref().map(|_| PrincipalKind::User);
             LogEntry { by, by_type, subject: Some(id), text: text("status"), ..entry("invitation") }
         }
         _ if table == CONTRACT.drafts.name => LogEntry { text: deleted(), ..of_contract("draft") },
@@ -198,9 +212,9 @@ fn describe_statement(id: String, record: &Value) -> LogEntry {
     let is_decision = text("digest").as_ref() != Some(&id);
     let contract = subject.strip_prefix("contracts/").filter(|_| is_decision);
     LogEntry {
-        kind: "statement",
+        kind: "statement".into(),
         by: text("by"),
-        by_type: text("byType").map(|kind| if kind == "user" { "user" } else { "member" }),
+        by_type: text("byType").map(|kind| if kind == "user" { PrincipalKind::User } else { PrincipalKind::Member }),
         contract: contract.map(str::to_owned),
         proposal: Some(id).filter(|_| is_decision),
         text: record.get("svn").map(|svn| format!("version {svn}")),
@@ -217,7 +231,7 @@ fn describe_contract_write(table: &str, id: String, is_written: bool, record: &V
         let done = if is_written { "granted" } else { "revoked" };
         let delegate = text("delegateType").zip(text("delegateId"));
         return Some(LogEntry {
-            kind: "delegation",
+            kind: "delegation".into(),
             contract,
             subject: delegate.map(|(kind, id)| format!("{kind}/{id}")),
             text: Some(done.into()),
@@ -232,7 +246,7 @@ fn describe_contract_write(table: &str, id: String, is_written: bool, record: &V
         other => truncate_text(&to_js_text(other)),
     });
     Some(LogEntry {
-        kind: "event",
+        kind: "event".into(),
         contract,
         // Scoped events have a binary key, so only unscoped events show their ID.
         subject: table.starts_with(EVENTS[0]).then_some(id),
@@ -249,8 +263,8 @@ fn describe_question(contract: Option<String>, id: String, record: &Value) -> Lo
     let asker = text("by").filter(|_| state == "asked");
     let by = asker.or_else(|| record.get("cancelled")?.text("by").map(truncate_text));
     LogEntry {
-        kind: "question",
-        by_type: by.as_ref().map(|_| "member"),
+        kind: "question".into(),
+        by_type: by.as_ref().map(|_| PrincipalKind::Member),
         by,
         contract,
         subject: Some(id),
@@ -289,7 +303,7 @@ fn describe_user_proposal(tx: &Tx, id: String, info: &Value) -> LogEntry {
     };
     let contract = text("/document/contractId");
     let subject = text("/documentId");
-    LogEntry { kind, contract, subject, proposal: Some(id), text: done, ..LogEntry::default() }
+    LogEntry { kind: kind.into(), contract, subject, proposal: Some(id), text: done, ..LogEntry::default() }
 }
 
 /// Determines whose consent a transaction changed, by comparing the consent record with its previous version in the
@@ -319,7 +333,7 @@ fn add_consent(
     };
     let part = |at: usize| changed.get(at).and_then(Value::as_str);
     entry.by = part(0).map(str::to_owned);
-    entry.by_type = Some(if part(2) == Some("user") { "user" } else { "member" });
+    entry.by_type = Some(if part(2) == Some("user") { PrincipalKind::User } else { PrincipalKind::Member });
     entry.text = Some(if part(1) == Some("disabled") { "withdrawn" } else { "given" }.to_owned());
     Ok(())
 }

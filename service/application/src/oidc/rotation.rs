@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use handler::{Caller, Input, Output, Result, Table};
 use kv::{Tx, lossy};
-use protocol::json_record;
+use protocol::{api::GeneratedKey, json_record};
 use serde_json::json;
 
 use super::{KEY, now_seconds};
@@ -12,7 +12,7 @@ use crate::{
     attested::{AttestedContext, AttestedResult, HandlerError},
     key_age::{self, KeyInUse, Written},
     records::{self, JsonFields},
-    service_key::{GeneratedKey, KeyPair},
+    service_key::KeyPair,
 };
 
 /// The table key under which the next key pair is stored. Its record has the same form as the current key pair's, plus

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, btree_map::Entry};
 
 use handler::Result;
 use kv::{Tx, TxId};
-use protocol::{LEVEL_9, Reason, codes, results::REMOVAL_LEVEL, tables::ACCEPTED_USER_DOCUMENTS};
+use protocol::{LEVEL_9, Reason, api::QuestionState, codes, results::REMOVAL_LEVEL, tables::ACCEPTED_USER_DOCUMENTS};
 use serde_json::json;
 
 use super::{QuestionTable, read_tables::read_tables};
@@ -23,7 +23,7 @@ use crate::{
     format_level::has_level,
     languages::{PEOPLE_1, PEOPLE_2, PEOPLE_3},
     principal::owner_of,
-    question_record::{QuestionRecord, QuestionState},
+    question_record::QuestionRecord,
     secrets, terms,
 };
 

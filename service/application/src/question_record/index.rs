@@ -8,10 +8,9 @@ use handler::{
     paging::{Paging, Selection, ordered_ids, ordered_key},
 };
 use kv::{Index, IndexKeys, Tx, Versioned, lossy};
-use schemars::JsonSchema;
-use serde::Serialize;
+use protocol::api::{ChargedQuestions, QuestionState};
 
-use super::{QuestionRecord, QuestionState, SECONDS_TO_ANSWER, seconds_to_begin, table};
+use super::{QuestionRecord, SECONDS_TO_ANSWER, seconds_to_begin, table};
 use crate::{
     records::QUESTIONS,
     uptime::{Instant, Uptime},
@@ -60,7 +59,7 @@ fn keys(id: &[u8], stored: &Versioned) -> Vec<Vec<u8>> {
             keys.push(key(&with_fingerprint(&sha256(text.as_bytes())), asked));
             keys.push(ANSWERED.to_vec());
         }
-        QuestionState::Failed | QuestionState::Expired | QuestionState::Cancelled => {}
+        QuestionState::Failed | QuestionState::Expired | QuestionState::Cancelled | QuestionState::Unknown => {}
     }
     if question.begun.is_some() {
         keys.push([CHARGED, question.by.as_bytes(), b" ", question.analysis.as_bytes()].concat());
@@ -84,17 +83,6 @@ fn waiting_in_boot(is_job: bool, uptime: &Uptime) -> Vec<u8> {
 
 fn with_fingerprint(fingerprint: &Digest) -> Vec<u8> {
     [BY_FINGERPRINT, fingerprint].concat()
-}
-
-/// How many questions one member has charged to the budgets with one analysis.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(inline)]
-pub(crate) struct ChargedQuestions {
-    /// The ID of the member who asked the questions.
-    by: String,
-    /// The ID of the document that contains the analysis.
-    analysis: String,
-    count: usize,
 }
 
 /// The index of one contract's questions.

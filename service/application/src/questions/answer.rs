@@ -5,7 +5,11 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Digest, Zeroizing, sha256};
 use handler::{ApiError, Caller, Output, Request, Result};
 use kv::Tx;
-use protocol::{codes, results::LEDGER_LEVEL};
+use protocol::{
+    api::{Question, QuestionState},
+    codes,
+    results::LEDGER_LEVEL,
+};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::Value;
 
@@ -16,7 +20,7 @@ use crate::{
     format_level::has_level,
     option_status::require_consent,
     question_consent::require_data_consent,
-    question_record::{QuestionRecord, QuestionState, QuestionStatus, lease::LeaseClock},
+    question_record::{QuestionRecord, lease::LeaseClock},
     records::{self, invalid},
     results, terms,
 };
@@ -37,7 +41,7 @@ pub fn answer(
     caller: &Caller,
     input: Request<'_, WithSignedData>,
     context: &mut AttestedContext,
-) -> AttestedResult<QuestionStatus> {
+) -> AttestedResult<Question> {
     let (request, data) = verify_signed_request(tx, caller, &input, context)?;
     let contract = request.contract();
     let id = input.param("questionId");

@@ -7,7 +7,7 @@ mod leases;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::{Result, Table};
 use kv::Tx;
-use protocol::results::REMOVAL_LEVEL;
+use protocol::{api::QuestionState, results::REMOVAL_LEVEL};
 use serde_json::Value;
 
 use super::{cancel::cancelled_record, check_allowed, check_job_terms, check_new, seating};
@@ -16,7 +16,7 @@ use crate::{
     format_level::has_level,
     option_status::require_consent,
     question_record::{
-        QuestionRecord, QuestionState,
+        QuestionRecord,
         lease::{Lease, LeaseClock},
     },
     records::RecordedCharge,

@@ -4,11 +4,12 @@
 
 use handler::Result;
 use kv::Tx;
+use protocol::api::QuestionState;
 
 use crate::{
     option_status::require_consent,
     question_record::{
-        QuestionRecord, QuestionState,
+        QuestionRecord,
         lease::{Lease, LeaseClock},
     },
     records::QUESTIONS,

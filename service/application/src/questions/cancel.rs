@@ -4,7 +4,12 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::{ApiError, Caller, Output, Request, Result};
 use kv::Tx;
-use protocol::{RunCancellation, codes, jobs::Job};
+use protocol::{
+    RunCancellation,
+    api::{Question, QuestionState},
+    codes,
+    jobs::Job,
+};
 use schemars::JsonSchema;
 use serde_json::json;
 
@@ -13,7 +18,7 @@ use crate::{
     analyses::job_of,
     attested::{AttestedContext, AttestedResult},
     authorisation::require_active_member,
-    question_record::{Cancellation, QuestionRecord, QuestionState, QuestionStatus},
+    question_record::{Cancellation, QuestionRecord},
     records::{self, invalid},
     signed_message,
     terms::{self, EffectiveTerms},
@@ -39,7 +44,7 @@ pub fn cancel(
     caller: &Caller,
     input: Request<'_, SignedCancellation>,
     context: &mut AttestedContext,
-) -> AttestedResult<QuestionStatus> {
+) -> AttestedResult<Question> {
     require_active_member(tx, caller)?;
     let contract = input.param("contractId");
     let id = input.param("questionId");

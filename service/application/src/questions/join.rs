@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::{Caller, Output, Request, Result};
 use kv::Tx;
-use protocol::jobs::Job;
+use protocol::{api::QuestionState, jobs::Job};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -21,7 +21,6 @@ use crate::{
     evidence::EvidenceQueue,
     groups::{Group, RunnerEndpoint, Seat, SeatLookup},
     jobs,
-    question_record::QuestionState,
     records::{JsonFields, invalid},
     results::assurance_of,
     secrets,

@@ -4,6 +4,7 @@
 
 use handler::{Caller, Output, Request, Result};
 use kv::Tx;
+use protocol::api::QuestionState;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -18,7 +19,7 @@ use crate::{
     evidence::EvidenceQueue,
     groups::RunId,
     question_record::{
-        QuestionRecord, QuestionState,
+        QuestionRecord,
         lease::{Lease, LeaseClock, LeaseStep},
     },
     records::invalid,

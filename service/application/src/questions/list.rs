@@ -6,6 +6,7 @@ use handler::{
     paging::{ListOrder, PageFields, Paging, Selection},
 };
 use kv::Tx;
+use protocol::api::{ChargedQuestions, Question};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -13,11 +14,7 @@ use super::progress::StatusReader;
 use crate::{
     authorisation::authorise,
     history::{encode_url_component, invalid_query_value},
-    question_record::{
-        QuestionRecord, QuestionStatus,
-        index::{ChargedQuestions, QuestionIndex},
-        table,
-    },
+    question_record::{QuestionRecord, index::QuestionIndex, table},
     terms,
     uptime::Instant,
 };
@@ -25,7 +22,7 @@ use crate::{
 /// A contract's questions, or the requested part of them.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct QuestionList {
-    value: Vec<QuestionStatus>,
+    value: Vec<Question>,
     #[serde(flatten)]
     page: PageFields,
     /// The number of charged questions for each asker and analysis, over the whole contract. Present on request.
@@ -69,7 +66,7 @@ pub fn list_questions(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Out
 ///
 /// # Errors
 /// Any error from [`authorise`]; 404 `QuestionNotFound`.
-pub fn get_question(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<QuestionStatus>> {
+pub fn get_question(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Question>> {
     authorise(tx, caller)?;
     let id = input.param("questionId");
     let now = now(tx, input)?;

@@ -4,14 +4,19 @@ use std::collections::BTreeMap;
 
 use handler::Result;
 use kv::Tx;
-use protocol::{Reason, codes, jobs::GroupProgress};
+use protocol::{
+    Reason,
+    api::{Question, QuestionState},
+    codes,
+    jobs::GroupProgress,
+};
 
 use super::{check_allowed, check_job_terms, require_run_consent};
 use crate::{
     groups::Group,
     question_consent::Removals,
     question_record::{
-        QuestionRecord, QuestionState, QuestionStatus,
+        QuestionRecord,
         lease::{Lease, LeaseClock},
     },
     uptime::Instant,
@@ -37,7 +42,7 @@ impl<'a> StatusReader<'a> {
     ///
     /// # Errors
     /// 404 `QuestionNotFound`; 500 if a record is invalid.
-    pub(super) fn read(&mut self, tx: &mut Tx, id: &str) -> Result<QuestionStatus> {
+    pub(super) fn read(&mut self, tx: &mut Tx, id: &str) -> Result<Question> {
         let question = QuestionRecord::require(tx, self.contract, id)?;
         let mut status = question.listed_status(tx, id, self.now)?;
         status.closed = self.removals.closure(tx, id)?;

@@ -5,8 +5,9 @@ use handler::{
     paging::{Paging, Position, ordered_ids, ordered_key},
 };
 use kv::{Index, IndexKeys, Tx, Versioned};
+use protocol::api::ResultState;
 
-use super::{ResultRecord, ResultState, table};
+use super::{ResultRecord, table};
 use crate::records::RESULTS;
 
 pub(crate) static INDEX: Index = Index { maps: RESULTS, keys };

@@ -2,14 +2,14 @@
 
 use handler::{ApiError, Caller, Result};
 use kv::Tx;
-use protocol::{ResultTerms, codes};
+use protocol::{ResultTerms, api::ResultState, codes};
 
 use super::retention::require_consent_to_open;
 use crate::{
     attested::hold::require_signed_result,
     authorisation::{Principal, authorise_write},
     question_consent::{Removals, require_data_consent},
-    result_record::{ResultRecord, ResultState},
+    result_record::ResultRecord,
     terms,
 };
 

@@ -4,7 +4,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::{Result, Table};
 use kv::Tx;
-use protocol::ResultTerms;
+use protocol::{ResultTerms, api::ResultState};
 use serde_json::Value;
 
 use super::{order, retention::require_consent_to_open, review::DecisionSubject};
@@ -12,7 +12,7 @@ use crate::{
     authorisation::Principal,
     option_status::{self, EXECUTION},
     records::{JsonFields, MEMBERS, MemberRecord},
-    result_record::{Action, Decision, ResultRecord, ResultState, Verdict},
+    result_record::{Action, Decision, ResultRecord, Verdict},
     signed_message, terms,
 };
 
@@ -59,8 +59,7 @@ pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<
         _ => Some(format!("{step} is not a valid step for a result")),
     };
     let now = after.or(before);
-    let is_same =
-        now.is_some_and(|now| (now.state.name(), now.commitment.as_str()) == (text("state"), text("commitment")));
+    let is_same = now.is_some_and(|now| now.state.to_string() == text("state") && now.commitment == text("commitment"));
     Ok(fault.or_else(|| (!is_same).then(|| "the record's state or commitment does not match the result".into())))
 }
 
@@ -97,9 +96,8 @@ fn audit_read(
         ResultState::Pending => terms.is_reviewer(by),
         ResultState::Approved => opened && (terms.is_reviewer(by) || terms.recipients.contains(by)),
     };
-    (!may).then(|| {
-        format!("{} {} was not allowed to read the result, which was {}", by.kind.name(), by.id, before.state.name())
-    })
+    (!may)
+        .then(|| format!("{} {} was not allowed to read the result, which was {}", by.kind.name(), by.id, before.state))
 }
 
 fn audit_decision(

@@ -5,7 +5,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::sha256_hex;
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::Tx;
-use protocol::codes;
+use protocol::{api::ResultState, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ use crate::{
     history::{HistoryError, LedgerHistory},
     question_consent::require_data_consent,
     records::{self, JsonFields, MEMBERS_CERTS},
-    result_record::{ResultRecord, ResultState},
+    result_record::ResultRecord,
     terms::EffectiveTerms,
 };
 

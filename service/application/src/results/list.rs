@@ -7,7 +7,7 @@ use handler::{
     paging::{ListOrder, PageFields, Paging, Selection},
 };
 use kv::Tx;
-use protocol::ResultTerms;
+use protocol::{ResultTerms, api::ResultState};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -26,7 +26,7 @@ use crate::{
     question_consent::Removals,
     question_record::{QuestionRecord, index::QuestionIndex, is_asked},
     records::{TERMS, TermsRecord, add_some},
-    result_record::{ResultRecord, ResultState, index::ResultIndex, table},
+    result_record::{ResultRecord, index::ResultIndex, table},
     terms,
 };
 

@@ -2,9 +2,10 @@
 
 use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
 use kv::{Tx, TxId};
-use protocol::codes;
-use schemars::JsonSchema;
-use serde::Serialize;
+use protocol::{
+    api::{MemberMessage, ResultState, RunProof},
+    codes,
+};
 
 use super::{
     access::{check_reader, not_approved, require_result_terms},
@@ -18,42 +19,10 @@ use crate::{
     question_consent::require_data_consent,
     question_record::{self, QuestionRecord},
     records::{BallotRecord, DocumentRecord, UserProposalRecord},
-    result_record::{self, ResultRecord, ResultState},
+    result_record::{self, ResultRecord},
     signed_message::member_certificate,
     user_proposals,
 };
-
-/// The records that link an approved run to its job, its review and the ledger.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct RunRecords {
-    /// The data of the job's document, as the exact text that the ballots' digest covers.
-    document: String,
-    /// The signed ballots on the job's document.
-    ballots: Vec<MemberMessage>,
-    /// The exact text of the question's record. Its SHA-256 is the claims digest of `questionTransactionId`.
-    question: String,
-    /// The transaction that answered the question.
-    question_transaction_id: String,
-    /// The transaction of the last approval. `resultsteps` lists its step, whose SHA-256 is the claims digest.
-    approval_transaction_id: String,
-    /// The reviewers' signed decisions.
-    decisions: Vec<MemberMessage>,
-    /// The result's description, as the exact text that the commitment covers.
-    description: String,
-    /// The commitment's hex-encoded key.
-    salt: String,
-}
-
-/// A message that a member signed.
-#[derive(Debug, Serialize, JsonSchema)]
-struct MemberMessage {
-    /// The member's current PEM certificate, which is empty if the member has left.
-    certificate: String,
-    /// The COSE_Sign1 message.
-    #[schemars(extend("format" = "byte"))]
-    message: String,
-}
 
 /// `GET /app/contracts/{contractId}/results/{resultId}/proof`: returns the records of an approved run to a recipient or
 /// reviewer, under the conditions for opening the result. It releases no key, so nothing is written to the ledger.
@@ -65,7 +34,7 @@ pub fn get_proof(
     caller: &Caller,
     input: &Input,
     context: &mut AttestedContext,
-) -> AttestedResult<RunRecords> {
+) -> AttestedResult<RunProof> {
     authorise_write(tx, caller)?;
     let contract = input.param("contractId");
     let id = input.param("resultId");
@@ -78,46 +47,44 @@ pub fn get_proof(
     }
     require_data_consent(tx, contract, id)?;
     require_consent_to_open(tx, contract, &result, context.now())?;
-    Ok(Output::from_body(&RunRecords::read(tx, contract, id, &result)?)?.into())
+    Ok(Output::from_body(&read_proof(tx, contract, id, &result)?)?.into())
 }
 
-impl RunRecords {
-    fn read(tx: &mut Tx, contract: &str, id: &str, result: &ResultRecord) -> Result<Self> {
-        let run = QuestionRecord::find(tx, contract, id)?.filter(|question| question.is_job);
-        let run = run.ok_or_else(|| {
-            let message = format!("Result {id} is not the output of a job, so it has no statement.");
-            ApiError::not_found(codes::RUN_NOT_FOUND, message)
-        })?;
-        let document = USER_DOCUMENT.accepted.get_or_default(tx, &run.analysis)?;
-        let document = DocumentRecord::new(&document);
-        let proposal = document.proposal_id.unwrap_or_default();
-        let proposal = user_proposals::STATES.get_or_default(tx, proposal)?;
-        let mut signed = |member: &str, message: &str| MemberMessage {
-            certificate: member_certificate(tx, member),
-            message: message.to_owned(),
-        };
-        let ballots = UserProposalRecord::new(&proposal).ballots.iter().map(BallotRecord::new);
-        let ballots = ballots.filter_map(|ballot| Some(signed(ballot.approver_id?, ballot.request?.as_str()?)));
-        let ballots = ballots.collect();
-        let decisions = result.decisions.iter();
-        let decisions = decisions.map(|decision| signed(&decision.member_id, &decision.request));
-        let decisions = decisions.collect();
-        let questions = question_record::table(contract).name;
-        let private = PrivateRecord::read(tx, contract, id)?;
-        // An answered question and an approved result never change again, so their last writes are the two steps.
-        let mut last_write = |table: &str| {
-            let written = tx.written(table, id);
-            written.as_ref().map(TxId::to_string).unwrap_or_default()
-        };
-        Ok(Self {
-            document: to_js_text(document.data),
-            ballots,
-            question_transaction_id: last_write(&questions),
-            approval_transaction_id: last_write(&result_record::table(contract).name),
-            question: tx.text(&questions, id).unwrap_or_default(),
-            decisions,
-            description: private.description,
-            salt: private.salt,
-        })
-    }
+fn read_proof(tx: &mut Tx, contract: &str, id: &str, result: &ResultRecord) -> Result<RunProof> {
+    let run = QuestionRecord::find(tx, contract, id)?.filter(|question| question.is_job);
+    let run = run.ok_or_else(|| {
+        let message = format!("Result {id} is not the output of a job, so it has no statement.");
+        ApiError::not_found(codes::RUN_NOT_FOUND, message)
+    })?;
+    let document = USER_DOCUMENT.accepted.get_or_default(tx, &run.analysis)?;
+    let document = DocumentRecord::new(&document);
+    let proposal = document.proposal_id.unwrap_or_default();
+    let proposal = user_proposals::STATES.get_or_default(tx, proposal)?;
+    let mut signed = |member: &str, message: &str| MemberMessage {
+        certificate: member_certificate(tx, member),
+        message: message.to_owned(),
+    };
+    let ballots = UserProposalRecord::new(&proposal).ballots.iter().map(BallotRecord::new);
+    let ballots = ballots.filter_map(|ballot| Some(signed(ballot.approver_id?, ballot.request?.as_str()?)));
+    let ballots = ballots.collect();
+    let decisions = result.decisions.iter();
+    let decisions = decisions.map(|decision| signed(&decision.member_id, &decision.request));
+    let decisions = decisions.collect();
+    let questions = question_record::table(contract).name;
+    let private = PrivateRecord::read(tx, contract, id)?;
+    // An answered question and an approved result never change again, so their last writes are the two steps.
+    let mut last_write = |table: &str| {
+        let written = tx.written(table, id);
+        written.as_ref().map(TxId::to_string).unwrap_or_default()
+    };
+    Ok(RunProof {
+        document: to_js_text(document.data),
+        ballots,
+        question_transaction_id: last_write(&questions),
+        approval_transaction_id: last_write(&result_record::table(contract).name),
+        question: tx.text(&questions, id).unwrap_or_default(),
+        decisions,
+        description: private.description,
+        salt: private.salt,
+    })
 }

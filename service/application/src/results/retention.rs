@@ -2,14 +2,14 @@
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::codes;
+use protocol::{api::ResultState, codes};
 
 use super::store;
 use crate::{
     attested::hold,
     option_status::require_consent,
     question_record::QuestionRecord,
-    result_record::{ResultRecord, ResultState},
+    result_record::ResultRecord,
     terms::{self, Lineage},
 };
 

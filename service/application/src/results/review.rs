@@ -3,7 +3,7 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::{ApiError, Caller, Input, Output, Request, Result, UntypedBody};
 use kv::Tx;
-use protocol::{ResultTerms, codes};
+use protocol::{ResultTerms, api::ResultState, codes};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -17,13 +17,12 @@ use super::{
     store,
 };
 use crate::{
-    attested::hold::require_signed_result,
-    attested::{AttestedContext, AttestedResult, release_result},
+    attested::{AttestedContext, AttestedResult, hold::require_signed_result, release_result},
     authorisation::{Principal, authorise_write, require_active_member},
     option_status::require_consent,
     question_consent::require_data_consent,
     records::{self, invalid},
-    result_record::{Action, Decision, RecordedStep, ResultRecord, ResultState, Verdict},
+    result_record::{Action, Decision, RecordedStep, ResultRecord, Verdict},
     signed_message,
     terms::{self, Moment},
 };
@@ -66,7 +65,7 @@ impl<'a> Review<'a> {
         }
         let record = ResultRecord::require(tx, contract, id)?;
         if record.state != ResultState::Pending {
-            let message = format!("Result {id} is already {}.", record.state.name());
+            let message = format!("Result {id} is already {}.", record.state);
             return Err(ApiError::new(409, codes::RESULT_ALREADY_DECIDED, message));
         }
         let time = terms::time(tx, contract, context.now())?;

@@ -6,7 +6,9 @@ use std::collections::BTreeSet;
 use handler::{ApiError, Caller, Input, List, Output, Result, Table};
 use kv::{Tx, TxId};
 use protocol::{
-    LEVEL_9, SecretId, codes,
+    LEVEL_9, SecretId,
+    api::ResultState,
+    codes,
     results::{Dependent, DependentKind},
     tables::ACCEPTED_USER_DOCUMENTS,
 };
@@ -21,8 +23,7 @@ use crate::{
     jobs::inputs::approval_obstacle,
     question_consent::Removals,
     question_record::{QuestionRecord, index::QuestionIndex},
-    records,
-    result_record::{self, ResultState},
+    records, result_record,
     results::can_be_opened,
     terms,
     uptime::Instant,

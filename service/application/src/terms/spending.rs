@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::{LEVEL_9, codes, terms::as_rho};
-use schemars::JsonSchema;
-use serde::Serialize;
+use protocol::{LEVEL_9, api::BudgetStatus, codes, terms::as_rho};
 use serde_json::json;
 use strict_input::amount::Amount;
 
@@ -24,80 +22,9 @@ use crate::{
 /// Amounts keyed by budget name.
 pub(crate) type Amounts = BTreeMap<String, Amount>;
 
-/// A budget in an accepted contract, and its remaining amount.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(rename = "BudgetStatus")]
-pub struct RemainingBudget {
-    /// The budget's name.
-    pub name: String,
-    /// The total amount, in thousandths.
-    pub most: u64,
-    /// The remaining amount, in thousandths.
-    pub left: u64,
-    /// The exact total, such as `0.000010`, if it cannot be expressed in thousandths.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub exact_most: Option<String>,
-    /// The exact remaining amount, if it cannot be expressed in thousandths.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub exact_left: Option<String>,
-    /// The unit of the amounts, which is `rho` or absent. A privacy budget without a unit is measured in epsilon.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub unit: Option<String>,
-    /// The percentage spent at which the budget's owners are warned.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub warn_at: Option<u64>,
-}
-
-impl RemainingBudget {
-    fn new(budget: &Budget, spent: Amount) -> Self {
-        let most = budget.total();
-        let left = most.minus(spent);
-        let is_finer = most.finer().or(left.finer()).is_some();
-        let exact = |amount: Amount| is_finer.then(|| amount.to_string());
-        Self {
-            name: budget.name.clone(),
-            most: budget.most,
-            left: left.thousandths(),
-            exact_most: exact(most),
-            exact_left: exact(left),
-            unit: budget.unit.as_ref().map(|unit| unit.name().to_owned()),
-            warn_at: budget.warn_at,
-        }
-    }
-
-    /// Returns the amount that can still be charged.
-    pub fn rest(&self) -> Amount {
-        Amount::from_record(self.left, self.exact_left.as_deref())
-    }
-
-    /// Returns the budget's total size.
-    pub fn agreed(&self) -> Amount {
-        Amount::from_record(self.most, self.exact_most.as_deref())
-    }
-
-    /// Returns the budget's warning threshold, in percent, if spending has reached it.
-    fn reached_warning_percent(&self) -> Option<u64> {
-        let total = self.agreed();
-        let spent = total.minus(self.rest());
-        self.warn_at.filter(|share| spent.is_at_least_percent_of(total, *share))
-    }
-
-    /// Returns a warning message for the budget's owners if spending has reached the warning threshold.
-    pub(crate) fn warning(&self) -> Option<String> {
-        let share = self.reached_warning_percent()?;
-        Some(format!(
-            "At least {share}% of budget '{}' has been spent, leaving {} of {}.",
-            self.name,
-            self.rest(),
-            self.agreed()
-        ))
-    }
-}
-
 /// Returns a contract's budgets with their remaining amounts, in the order of its terms.
-pub(crate) fn status(tx: &mut Tx, lineage: &Lineage) -> Result<Vec<RemainingBudget>> {
-    let status = |budget: &Budget| Ok(RemainingBudget::new(budget, spent(tx, lineage, &budget.name)?));
+pub(crate) fn status(tx: &mut Tx, lineage: &Lineage) -> Result<Vec<BudgetStatus>> {
+    let status = |budget: &Budget| Ok(BudgetStatus::new(budget, spent(tx, lineage, &budget.name)?));
     lineage.in_force.terms.budgets.iter().map(status).collect()
 }
 
@@ -107,7 +34,7 @@ pub(crate) fn status(tx: &mut Tx, lineage: &Lineage) -> Result<Vec<RemainingBudg
 /// # Errors
 /// 404 `BudgetNotFound`; 403 `BudgetUnitMismatch`, or `BudgetExhausted`, reporting the budget and its remaining amount;
 /// 500 if a record is invalid.
-pub(crate) fn spend(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts) -> Result<Vec<RemainingBudget>> {
+pub(crate) fn spend(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts) -> Result<Vec<BudgetStatus>> {
     let contract = lineage.contract.as_str();
     let mut charged = Vec::new();
     let may_move = has_level(tx, LEVEL_9);
@@ -124,7 +51,7 @@ pub(crate) fn spend(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts) -> Result
         }
         let total = spent.plus(*amount);
         USAGE.put(tx, &key(contract, name), &json!({ "spent": total }));
-        charged.push(RemainingBudget::new(budget, total));
+        charged.push(BudgetStatus::new(budget, total));
     }
     Ok(charged)
 }
@@ -211,7 +138,7 @@ pub(crate) fn owners(tx: &mut Tx, terms: &Terms, budget: &Budget) -> Result<Vec<
 /// Returns the budgets that a member owns and that have reached their warning threshold, each with its contract ID.
 /// Contracts that have ended or have had no recent charges are omitted. `clock` is the node's clock, in milliseconds
 /// since the Unix epoch.
-pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, RemainingBudget)>> {
+pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, BudgetStatus)>> {
     let now = super::moment_from_clock(clock);
     let mut low = Vec::new();
     for (contract, _) in in_force_with(tx, "warnAt", now) {
@@ -222,7 +149,7 @@ pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, 
 }
 
 /// Returns one contract's nearly exhausted budgets. See [`low`].
-fn low_budgets_for_contract(tx: &mut Tx, contract: &str, member: &str, now: Moment) -> Result<Vec<RemainingBudget>> {
+fn low_budgets_for_contract(tx: &mut Tx, contract: &str, member: &str, now: Moment) -> Result<Vec<BudgetStatus>> {
     let mut low = Vec::new();
     if !has_recent_record(tx, CHARGES, contract, now)? {
         return Ok(low);
@@ -230,9 +157,8 @@ fn low_budgets_for_contract(tx: &mut Tx, contract: &str, member: &str, now: Mome
     let lineage = Lineage::read(tx, contract)?;
     let terms = &lineage.in_force.terms;
     for budget in &terms.budgets {
-        let status = RemainingBudget::new(budget, spent(tx, &lineage, &budget.name)?);
-        if status.reached_warning_percent().is_some() && owners(tx, terms, budget)?.iter().any(|owner| owner == member)
-        {
+        let status = BudgetStatus::new(budget, spent(tx, &lineage, &budget.name)?);
+        if status.is_low() && owners(tx, terms, budget)?.iter().any(|owner| owner == member) {
             low.push(status);
         }
     }

@@ -6,8 +6,10 @@ use handler::{
     paging::{ordered_ids, ordered_key},
 };
 use kv::{Index, Tx, Versioned};
-use protocol::jobs::{document_id, parse_document_id};
-use schemars::JsonSchema;
+use protocol::{
+    api::JobRejection,
+    jobs::{document_id, parse_document_id},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -25,20 +27,6 @@ const INBOX_SECONDS: u64 = 7 * 86_400;
 
 /// Orders the rejected jobs by proposer and time.
 pub(crate) static INDEX: Index = Index { maps: REJECTED_JOBS.name, keys };
-
-/// An approver's rejection of a job or a query.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct JobRejection {
-    /// The ID of the member who rejected the job.
-    by: String,
-    /// The reason that the member signed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<String>,
-    proposal_id: String,
-    /// When the job was rejected, in Unix seconds.
-    time: u64,
-}
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]

@@ -7,6 +7,7 @@ use handler::ApiError;
 use kv::Tx;
 use ledger::tables;
 use protocol::{
+    api::RecoveryRole,
     codes,
     custody::{self, Confirmation, Epoch, Holder, MemberConfirmation, recovery_key_digest},
     tables::MEMBER_CONFIRMATIONS,
@@ -16,8 +17,7 @@ use super::current_epoch;
 use crate::{
     GovernanceError, Result,
     envelope::SignedRequest,
-    members::{self, RecoveryRole},
-    service,
+    members, service,
     stored::{self, Table},
 };
 

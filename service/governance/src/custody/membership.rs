@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kv::{Tx, UNIT_KEY, lossy};
 use ledger::tables;
 use protocol::{
+    api::ServiceStatus,
     custody::{self, Holder, recovery_key_digest},
     tables::{DEPARTURES, MEMBER_CONFIRMATIONS},
 };
@@ -14,8 +15,7 @@ use super::{latest_epoch, nonce, record_constitution, require_rekey, settle, sta
 use crate::{
     GovernanceError, MEMBERS_ONLY, NodeEffect, Result, ServiceContext,
     members::{self, MemberInfo},
-    recovery_shares,
-    service::{self, ServiceStatus},
+    recovery_shares, service,
 };
 
 /// The members, share holders and constitution before a proposal is applied.
@@ -63,7 +63,7 @@ impl Membership {
         if let Some((status, holders)) = &self.recovery
             && *holders != recovery_shares::holders(tx)?
         {
-            return Err(GovernanceError::Status {
+            return Err(GovernanceError::MemberStatus {
                 status: format!("{status:?}"),
                 why: "the holders of recovery shares cannot be changed before the recovery is complete",
             });

@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 use handler::{ApiError, Result};
-use protocol::codes;
-
-use crate::member_keys::SigningRole;
+use protocol::{api::SigningRole, codes};
 
 /// Maximum `created_at` of a proposal, in Unix seconds. This is the largest ten-digit value.
 pub const MAX_CREATED_AT: i64 = 9_999_999_999;

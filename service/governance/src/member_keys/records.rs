@@ -5,8 +5,10 @@ use crypto::Certificate;
 use kv::{Tx, lossy};
 use ledger::tables;
 pub use protocol::tables::MEMBER_KEYS;
-use protocol::{action_names, actions_in};
-use schemars::JsonSchema;
+use protocol::{
+    action_names, actions_in,
+    api::{NextSpareKey, SigningRole},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -31,17 +33,6 @@ pub const SPARE_KEY_WAIT_DAYS: i64 = 30;
 
 pub(super) const DAY: i64 = 86_400;
 
-/// The key that signed a change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-pub enum SigningRole {
-    /// The member's signing key.
-    Certificate,
-    /// The spare key.
-    Spare,
-}
-
 /// A member's latest key change, as stored in [`MEMBER_KEYS`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -59,17 +50,6 @@ pub struct KeyChange {
     pub signed_by: SigningRole,
     /// The signed request, as a base64-encoded COSE_Sign1 message.
     pub request: String,
-}
-
-/// A spare key that replaces a lost spare key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-pub struct NextSpareKey {
-    /// When the key takes effect if the service keeps running, in Unix seconds.
-    pub from: i64,
-    /// The PEM-encoded public key.
-    pub spare_key: String,
 }
 
 /// Returns the ID of the member whose current certificate has this fingerprint. `get` reads a record by table and key.

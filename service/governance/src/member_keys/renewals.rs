@@ -4,9 +4,9 @@ use base64::prelude::*;
 use handler::{ApiError, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::{anchor::Renewal, codes, continuity, tables::RENEWALS};
+use protocol::{anchor::Renewal, api::SigningRole, codes, continuity, tables::RENEWALS};
 
-use super::records::{SigningRole, fingerprint_of};
+use super::records::fingerprint_of;
 use crate::{envelope::SignedRequest, stored::Table};
 
 const SIGNED_RENEWALS: Table<Renewal> = Table::plain(RENEWALS);

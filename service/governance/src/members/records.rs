@@ -2,40 +2,18 @@
 
 use kv::Tx;
 use ledger::tables;
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use protocol::api::{MemberStatus, RecoveryRole};
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::{Result, stored::Table};
 
 const MEMBERS: Table<MemberInfo> = Table::new(tables::MEMBERS_INFO);
 
-/// A member's status.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(inline)]
-pub enum Status {
-    /// Added by vote, but has not yet acknowledged the service state. The member has read-only access.
-    Accepted,
-    /// Can propose and vote.
-    Active,
-}
-
-/// A member's role in disaster recovery.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(inline)]
-pub enum RecoveryRole {
-    /// Holds no recovery share.
-    NonParticipant,
-    /// Holds one recovery share.
-    Participant,
-    /// Holds the whole secret and can recover the service alone.
-    Owner,
-}
-
 /// A member's record in `members.info`.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct MemberInfo {
-    pub status: Status,
+    pub status: MemberStatus,
     /// Arbitrary data that the consortium has attached to the member.
     #[serde(default)]
     pub member_data: Value,
@@ -56,7 +34,7 @@ impl MemberInfo {
 
     /// Returns whether this is a voting member, meaning that it is active and its vote counts.
     pub fn is_voting_member(&self) -> bool {
-        self.status == Status::Active && self.is_counted()
+        self.status == MemberStatus::Active && self.is_counted()
     }
 }
 

@@ -5,10 +5,10 @@
 
 use kv::Tx;
 use ledger::tables;
-use protocol::{action_names, actions_in};
+use protocol::{action_names, actions_in, api::ProposalState};
 use serde_json::Value;
 
-use super::{ProposalInfo, ProposalState, records::STATES};
+use super::{ProposalInfo, records::STATES};
 use crate::{Result, custody, secret_chain::is_rekeyed};
 
 /// The actions that can change the share holders, the threshold or who decides them.

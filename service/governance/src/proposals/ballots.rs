@@ -2,11 +2,11 @@
 
 use handler::{ApiError, Result};
 use kv::Tx;
-use protocol::codes;
+use protocol::{api::ProposalState, codes};
 
 use super::{
-    DecidedRequest, ProposalInfo, ProposalState, check_signed_id, note_request, record_history, records,
-    resolve::UndecidedProposal, waits::is_ended_by_repeat,
+    DecidedRequest, ProposalInfo, check_signed_id, note_request, record_history, records, resolve::UndecidedProposal,
+    waits::is_ended_by_repeat,
 };
 use crate::{ServiceContext, envelope::SignedRequest, proposals, recovery, scripts::Scripts, stored};
 

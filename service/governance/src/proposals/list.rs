@@ -8,10 +8,11 @@ use handler::{
 };
 use kv::{Index, Tx, Versioned};
 use ledger::tables::PROPOSALS_INFO;
+use protocol::api::{Proposal, ProposalState};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Proposal, ProposalInfo, ProposalState};
+use super::ProposalInfo;
 use crate::stored::json_response;
 
 /// The index of proposals. A node registers it before it loads its state.

@@ -5,17 +5,20 @@ use bytes::Bytes;
 use handler::{ApiError, Output, Result};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
-use protocol::{add_some, codes};
+use protocol::{
+    add_some,
+    api::{MemberStatus, ProposalState, ScriptFailure},
+    codes,
+};
 use sandbox::Effect;
 use serde_json::{Map, Value, json};
 
 use super::{
-    ProposalInfo, ProposalState, ScriptFailure,
+    ProposalInfo,
     resolve::{self, BallotResults, UndecidedProposal},
 };
 use crate::{
-    ServiceContext,
-    members::{self, Status},
+    ServiceContext, members,
     scripts::Scripts,
     stored::{self, json_response},
 };
@@ -155,7 +158,7 @@ fn predict(tx: &mut Tx, proposal: &mut UndecidedProposal<'_, '_>, now: i64) -> R
 
 /// Returns the active members who have not voted.
 fn missing_voters(tx: &mut Tx, info: &ProposalInfo) -> Result<Vec<String>> {
-    let active = members::all(tx)?.into_iter().filter(|(_, member)| member.status == Status::Active);
+    let active = members::all(tx)?.into_iter().filter(|(_, member)| member.status == MemberStatus::Active);
     Ok(active.map(|(id, _)| id).filter(|id| !info.ballots.contains_key(id)).collect())
 }
 

@@ -10,9 +10,12 @@ use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY, lossy};
 use ledger::tables;
 use locks::Mutex;
-use protocol::{actions_in, codes};
+use protocol::{
+    actions_in,
+    api::{ProposalState, ScriptFailure},
+    codes,
+};
 use sandbox::TableWrite;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -22,40 +25,6 @@ use crate::{
 };
 
 pub(super) const STATES: Table<ProposalInfo> = Table::plain(tables::PROPOSALS_INFO);
-
-/// The state of a proposal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum ProposalState {
-    /// Open for votes. The proposer can still withdraw it.
-    Open,
-    /// Accepted and applied.
-    Accepted,
-    /// Withdrawn by its proposer.
-    Withdrawn,
-    /// Rejected by the votes.
-    Rejected,
-    /// Accepted, but the constitution's `apply` function failed.
-    Failed,
-    /// Dropped because another proposal was accepted, such as one that replaced the constitution.
-    Dropped,
-}
-
-impl ProposalState {
-    pub(super) fn lowercase_name(self) -> String {
-        format!("{self:?}").to_lowercase()
-    }
-}
-
-/// A script failure recorded in the ledger.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "Failure")]
-pub struct ScriptFailure {
-    /// The exception that was thrown or the limit that was exceeded.
-    pub reason: String,
-    /// The stack trace, if available.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub trace: Option<String>,
-}
 
 /// A proposal's record in `proposals_info`. The fields are in the same order as in CCF.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,14 +6,16 @@ use handler::{ApiError, Result, is_truthy};
 use kv::{Tx, WriteSet, lossy};
 use ledger::{ballots::constant_vote, tables};
 use protocol::{
-    JsonFields, codes,
+    JsonFields,
+    api::{ProposalState, ScriptFailure},
+    codes,
     consent::{AppliedProposal, has_policy_changed, record_policy_votes},
 };
 use sandbox::{ScriptOutcome, TableWrite};
 use serde_json::{Value, json};
 
 use super::{
-    DecidedRequest, ProposalInfo, ProposalState, ScriptFailure, abandoned,
+    DecidedRequest, ProposalInfo, abandoned,
     records::{reindex, written_by as written_proposals},
     waits,
 };

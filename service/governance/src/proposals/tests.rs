@@ -7,6 +7,8 @@ mod indexing;
 mod reading;
 mod voting;
 
+use std::collections::BTreeMap;
+
 use handler::Body;
 use ledger::tables;
 use sandbox::{Effect, ScriptError, ScriptOutcome, TableWrite};

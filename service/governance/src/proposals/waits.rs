@@ -16,12 +16,13 @@ use ledger::tables;
 pub use protocol::tables::WAITING_DECISIONS as WAITS;
 use protocol::{
     action_names, actions_in,
+    api::ProposalState,
     tables::{CONTRACT_TERMS, NEXT_POLICIES},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::records::{self, ProposalState};
+use super::records;
 use crate::{
     GovernanceError, Result,
     envelope::{MAX_CREATED_AT, SignedRequest},

@@ -3,6 +3,7 @@
 use handler::{ApiError, Output};
 use kv::{Tx, UNIT_KEY, lossy};
 use protocol::{
+    api::ServiceStatus,
     codes,
     custody::AttestedOrigin,
     handover::Offer,
@@ -15,7 +16,7 @@ use crate::{
     GovernanceError, MEMBERS_ONLY, OPTIONS_OF_SERVICE, Result, binding, custody,
     envelope::SignedRequest,
     key_approvals::{self, Approval},
-    service::{self, ServiceStatus},
+    service,
     stored::{SERVICE, Table},
 };
 

@@ -14,7 +14,10 @@ use crypto::{Digest, sha256_hex};
 use handler::{ApiError, Output};
 use kv::Tx;
 use ledger::{shares::expected_proof, tables};
-use protocol::codes;
+use protocol::{
+    api::{MemberStatus, RecoveryRole, ServiceStatus},
+    codes,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -22,10 +25,9 @@ use super::submit::issued_shares;
 use crate::{
     Result, ServiceContext,
     envelope::SignedRequest,
-    members::{self, RecoveryRole, Status},
+    members,
     proposals::note_request,
-    recovery_shares,
-    service::{self, ServiceStatus},
+    recovery_shares, service,
     stored::{self, Table, json_response},
 };
 
@@ -149,7 +151,7 @@ fn recovery_key_digest(tx: &mut Tx, member_id: &str) -> Option<String> {
 pub(super) fn last_drill_times(tx: &mut Tx) -> Result<BTreeMap<String, i64>> {
     let mut all = BTreeMap::new();
     for id in tx.text_keys(REHEARSALS) {
-        let is_active = members::info(tx, &id)?.is_some_and(|info| info.status == Status::Active);
+        let is_active = members::info(tx, &id)?.is_some_and(|info| info.status == MemberStatus::Active);
         if let Some(rehearsal) = valid_rehearsal(tx, &id)?.filter(|_| is_active) {
             all.insert(id, rehearsal.at);
         }

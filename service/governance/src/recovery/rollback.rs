@@ -8,16 +8,14 @@ use handler::ApiError;
 use kv::Tx;
 use ledger::tables;
 use protocol::{
-    AckStatement, codes,
+    AckStatement,
+    api::ServiceStatus,
+    codes,
     tables::{ACCEPTED_ROLLBACKS, UNCONFIRMED_RECOVERY},
 };
 use serde_json::json;
 
-use crate::{
-    members,
-    service::{self, ServiceStatus},
-    stored::Table,
-};
+use crate::{members, service, stored::Table};
 
 /// Records the rollback statement in a member's acknowledgement.
 ///

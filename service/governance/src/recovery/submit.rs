@@ -9,8 +9,11 @@ use ledger::{
     shares::{RecoveryShares, Share, combine},
     tables,
 };
-use protocol::{action_names, actions_in, add_some, codes};
-use schemars::JsonSchema;
+use protocol::{
+    action_names, actions_in, add_some,
+    api::{ProposalState, ServiceStatus, ShareReceipt},
+    codes,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -18,9 +21,8 @@ use super::REQUESTS;
 use crate::{
     GovernanceError, Result, ServiceContext,
     envelope::SignedRequest,
-    proposals::{ProposalInfo, ProposalState},
-    recovery_shares,
-    service::{self, ServiceStatus},
+    proposals::ProposalInfo,
+    recovery_shares, service,
     stored::{self, PREVIOUS_IDENTITY, Table, json_response},
 };
 
@@ -154,18 +156,6 @@ fn start_over(tx: &mut Tx) -> ShareSubmission {
     ShareSubmission { output: Output::new(error.status, Body::Json(error.body())), ledger_secret: None }
 }
 
-/// The response to a submitted recovery share.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct SubmittedShare {
-    /// Whether this share alone is sufficient.
-    full_key_submitted: bool,
-    /// A human-readable summary.
-    message: String,
-    recovery_threshold: u64,
-    submitted_count: usize,
-}
-
 fn response(share: &Share, submitted: usize, needed: u64) -> Output {
     let is_full = share.is_full();
     let mut message = match is_full {
@@ -175,7 +165,7 @@ fn response(share: &Share, submitted: usize, needed: u64) -> Output {
     if is_full || submitted as u64 >= needed {
         message += "\nEnd of recovery procedure initiated";
     }
-    json_response(&SubmittedShare {
+    json_response(&ShareReceipt {
         full_key_submitted: is_full,
         message,
         recovery_threshold: needed,

@@ -32,7 +32,7 @@ fn acknowledging_digest_activates_member() {
     let digest = body(&read(&mut consortium.tx(), &id).unwrap());
     let acknowledged = send_ack(&mut consortium, 0, &digest).unwrap();
     assert_eq!((acknowledged.output.status, acknowledged.activated), (204, true));
-    assert_eq!(members::info(&mut consortium.tx(), &id).unwrap().unwrap().status, Status::Active);
+    assert_eq!(members::info(&mut consortium.tx(), &id).unwrap().unwrap().status, MemberStatus::Active);
     let stored = consortium.tx().text(tables::MEMBERS_ACKS, &id).unwrap();
     assert_eq!(stored, format!(r#"{{"cose_sign1_req":"cmF3","state_digest":"{ROOT}"}}"#));
     let again = send_ack(&mut consortium, 0, &digest).unwrap();

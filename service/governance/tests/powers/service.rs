@@ -17,12 +17,12 @@ use crypto::{
 use governance::{
     Issuer, Scripts, ServiceContext,
     envelope::{self, MessageType, Policy, SignedRequest},
-    member_keys::SigningRole,
     proposals, state_digests,
 };
 use handler::{ApiError, Body, Output};
 use kv::{State, Tx, TxId, UNIT_KEY, WriteSet};
 use ledger::{secrets::Secret, tables};
+use protocol::api::SigningRole;
 use sandbox::{Budget, Call, Engine, Pool, PoolOptions, ScriptError, ScriptOutcome, Tables};
 use serde_json::{Value, json};
 

@@ -102,7 +102,7 @@ impl World {
         let open = json!([action("transition_service_to_open", json!({ "next_service_identity": certificate }))]);
         let effects = world.pass(0, &open, 3);
         assert_eq!(effects, [NodeEffect::ChunkLedger, NodeEffect::Snapshot]);
-        assert_eq!(service::status(&mut world.tx()).unwrap(), service::ServiceStatus::Open);
+        assert_eq!(service::status(&mut world.tx()).unwrap(), protocol::api::ServiceStatus::Open);
         assert_eq!(world.single(tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET), json!({ "next_version": 1 }));
         let shares = world.single(tables::RECOVERY_SHARES);
         assert!(shares["encrypted_shares"][world.member_id(0)].is_string(), "{shares}");

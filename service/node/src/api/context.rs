@@ -5,12 +5,12 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use governance::service::{self, ServiceStatus};
+use governance::service;
 use handler::{ApiError, Output, Result, UntypedBody};
 use kv::{State, Tx, TxId, UNIT_KEY};
 use ledger::tables;
 use limiter::Limiter;
-use protocol::codes;
+use protocol::{api::ServiceStatus, codes};
 use serde::Serialize;
 
 use super::{

@@ -3,7 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use governance::{genesis::ResumeMode, members::RecoveryRole, service::ServiceConfiguration};
+use governance::{genesis::ResumeMode, service::ServiceConfiguration};
+use protocol::api::RecoveryRole;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

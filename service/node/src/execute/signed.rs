@@ -472,7 +472,8 @@ impl Queues {
 
 #[cfg(test)]
 mod tests {
-    use governance::{envelope::MessageType, member_keys::SigningRole};
+    use governance::envelope::MessageType;
+    use protocol::api::SigningRole;
 
     use super::*;
 

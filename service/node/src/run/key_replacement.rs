@@ -6,11 +6,12 @@
 use std::time::Duration;
 
 use application::{AttestedContext, stale_keys};
-use governance::service::{self, ServiceStatus};
+use governance::service;
 use handler::{Output, Result};
 use kv::Tx;
 use ledger::tables::{SERVICE_INFO, TLS_CA_CERT_BUNDLES};
 use protocol::{
+    api::ServiceStatus,
     custody,
     tables::{CUSTODY_TIP, FORMAT},
 };

@@ -9,7 +9,7 @@ use governance::{
     ServiceContext, effects,
     genesis::ResumeMode,
     resume::{self, CARRIED_SECRET_FIELD, RESUMES},
-    service::{self, ServiceStatus},
+    service,
 };
 use handler::Table;
 use kv::{State, Tx, UNIT_KEY};
@@ -17,7 +17,7 @@ use ledger::{
     secrets::{HistoricalSecret, LedgerSecrets, PreviousSecret, Secret},
     tables,
 };
-use protocol::{handover, nodes::NodeRecord};
+use protocol::{api::ServiceStatus, handover, nodes::NodeRecord};
 use replication::{CommittedState, PendingTransaction, RestartRecorder, TermOpener};
 use sandbox::Effect;
 use serde_json::{Value, json};

@@ -6,7 +6,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use protocol::jobs::JobLimits;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use workflows::jobs::{Engine, EnvironmentChoice, FileSelection, InputName, JobOptions, Lock, Parameter, Script};
+use workflows::{
+    jobs::{Engine, EnvironmentChoice, FileSelection, InputName, JobOptions, Lock, Script},
+    parameters::{Parameter, ParameterText},
+};
 
 /// A job to propose. Unknown fields are refused, because a misspelt restriction would otherwise be lost.
 #[derive(Deserialize)]

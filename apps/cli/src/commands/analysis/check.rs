@@ -14,6 +14,7 @@ use workflows::{
         Accuracy, Analysis, AvailableTables, DescribedTable, Draft, DryRun, SqlQuery, SqlSource, Translation,
         engine_request, is_sql, parse_parameters,
     },
+    parameters::ParameterText,
     privacy::format_amount,
     purpose::Purpose,
 };

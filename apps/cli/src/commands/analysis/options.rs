@@ -6,7 +6,7 @@ use crypto::shell_word;
 use toolkit::error::{Result, argument};
 use workflows::{
     analyses::{MAX_TITLE_CHARS, clean_title, parameter_uses},
-    jobs::split_assignment,
+    parameters::split_assignment,
 };
 
 use crate::context::Context;

@@ -7,11 +7,9 @@ use ::attestation::{
     snp,
     statement::{self, Ledgers},
 };
+use protocol::without_nulls;
 use serde_json::{Value, json};
-use toolkit::{
-    error::Exit,
-    files::{extend, without_nulls},
-};
+use toolkit::{error::Exit, files::extend};
 
 use super::files::EvidenceParseResult;
 

@@ -2,7 +2,7 @@
 
 use std::{ops::Deref, path::PathBuf};
 
-use client::Action;
+use client::{Action, ProposalState};
 use itertools::Itertools;
 use operations::consortium::comparison::Comparison;
 use serde_json::{Value, json};
@@ -340,9 +340,9 @@ impl ConsortiumPlan {
 
     /// Describes who rejected, withdrew, disabled or removed an entry, when, and why.
     fn describe_decision(&self, entry: &PlannedEntry, ended: &Decision) -> String {
-        let how = match (ended.state.as_str(), entry.kind) {
-            ("Rejected", _) => "rejected",
-            ("Withdrawn", _) => "withdrawn",
+        let how = match (ended.state, entry.kind) {
+            (ProposalState::Rejected, _) => "rejected",
+            (ProposalState::Withdrawn, _) => "withdrawn",
             (_, EntryKind::Option) => "disabled",
             (_, EntryKind::Policy) => "cancelled",
             _ => "removed",

@@ -1,6 +1,7 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use client::{ChangeKind, Charge, ClientError, Contract, ContractState, DraftId, Names, TermsStatus};
+use protocol::without_nulls;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
@@ -51,7 +52,7 @@ pub(super) async fn list(state: Option<ContractState>, session: &Session, contex
     let suspended = suspended_contracts(session).await?;
     let with_change = |(id, state): &(String, _)| {
         let listed = json!({ "id": id, "state": state, "suspendedBy": suspended.get(id) });
-        dates.with_change(&files::without_nulls(listed), id)
+        dates.with_change(&without_nulls(listed), id)
     };
     let value: Vec<_> = found.iter().map(with_change).collect();
     context.show(&value, || {

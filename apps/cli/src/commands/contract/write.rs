@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use client::{Action, Member, SealedText};
+use client::{Action, Member, RecoveryRole, SealedText};
 use operations::{
     policy_input::InitialPolicyArgs,
     terms::args::{ExpiryAndLimitArgs, TermsArgs},
@@ -201,7 +201,7 @@ fn successor(change: &str, people: &MemberDirectory) -> Result<NewPartyId> {
 
 /// Warns if a single member who is not a party could read sealed text from a copy of the ledger.
 pub(super) async fn warn_of_sole_holder(session: &Session, context: &Context) -> Result {
-    let is_owner = |member: &Member| member.recovery_role == "Owner";
+    let is_owner = |member: &Member| member.recovery_role == RecoveryRole::Owner;
     let threshold = session.service_info().await?.configuration.recovery_threshold;
     if threshold == 1 || session.members().await?.iter().any(is_owner) {
         context.remark(

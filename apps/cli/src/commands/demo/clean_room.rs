@@ -165,7 +165,7 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
         let mut opened = Zeroizing::new(Vec::new());
         let read = streaming_aead::decrypt(&key, encrypted.as_slice(), &mut *opened)?;
         let digest = announced.description.as_ref().map(|description| &*description.digest);
-        expect(&hex::encode(read.digest), digest.unwrap_or_default(), "the result digest")?;
+        expect(hex::encode(read.digest).as_str(), digest.unwrap_or_default(), "the result digest")?;
         Ok::<_, CliError>(announced)
     };
     // Let the hospital review last. It is also a recipient of the result, so it can open the file only after all other

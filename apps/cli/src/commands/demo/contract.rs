@@ -128,11 +128,11 @@ impl Scenario<'_> {
         let spec = spec(&contract, &url, &helio.connection().service().to_pem())?;
         let info = json!({ "where": "germany-west", "url": "https://sepsis.example" });
         let mut actions = vec![
-            Action::new("set_deployment_spec", json!({ "contractId": CONTRACT, "spec": { "data": &spec } })),
-            Action::new("set_deployment_info", json!({ "contractId": CONTRACT, "info": { "data": info } })),
-            Action::new("enable_ca", json!({ "contractId": CONTRACT })),
-            Action::new("enable_oidc_issuer", json!({ "kid": "clean-rooms" })),
-            Action::new("set_oidc_issuer_url", json!({ "issuer_url": ISSUER })),
+            Action::set_deployment_spec(CONTRACT, &spec),
+            Action::set_deployment_info(CONTRACT, &info),
+            Action::enable_ca(CONTRACT),
+            Action::enable_oidc_issuer("clean-rooms"),
+            Action::set_oidc_issuer_url(ISSUER),
         ];
         for policy in &self.environment.machine.policies {
             let mut policy = policy.clone();

@@ -1,6 +1,9 @@
 //! The demo's working directory and the nodes that run in it.
 
-use std::path::{Path, PathBuf};
+use std::{
+    fmt::Debug,
+    path::{Path, PathBuf},
+};
 
 use client::Profiles;
 use operations::{
@@ -116,10 +119,10 @@ fn no_node() -> CliError {
 }
 
 /// Returns an error, which stops the demo, unless `got` equals `expected`.
-pub(super) fn expect(got: &str, expected: &str, subject: &str) -> Result {
+pub(super) fn expect<T: PartialEq + Debug>(got: T, expected: T, subject: &str) -> Result {
     if got == expected {
         Ok(())
     } else {
-        Err(CliError::Demo(format!("expected {subject} to be {expected}, but found {got}")))
+        Err(CliError::Demo(format!("expected {subject} to be {expected:?}, but found {got:?}")))
     }
 }

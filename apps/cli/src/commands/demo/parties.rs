@@ -43,8 +43,7 @@ impl Organisation {
         let text = |file: &Path| std::fs::read_to_string(file).map_err(CliError::file(file));
         let key = files.encryption_certificate.as_deref().map(text).transpose()?;
         let data = json!({ "identifier": self.name });
-        let member = json!({ "cert": text(&files.certificate)?, "encryption_pub_key": key, "member_data": data });
-        Ok(Action::new("set_member", member))
+        Ok(Action::set_member(&text(&files.certificate)?, &data, key.as_deref(), None))
     }
 
     /// Saves the organisation's profile and connects to the service, as `cgs login` does.

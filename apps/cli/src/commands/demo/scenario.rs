@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::{
-    Action, ClientError, Contract, ContractState, Invitation, Proposal, Service, Switch, TxId,
+    Action, ClientError, Contract, ContractState, Invitation, Proposal, ProposalState, Service, Switch, TxId,
     assessment::{Assessment, Expectations, Level, Verdict, assess},
     custody::{Acknowledge, Risk},
     protection::TrustedPrograms,
@@ -93,7 +93,7 @@ impl<'a> Scenario<'a> {
         let members = [ADA.set_member_action(&of_ada)?, BIRCH.set_member_action(&of_birch)?];
         let proposal = helio.propose(&members).await?;
         let proposal = ProposalBallot::for_own_actions(&proposal.id, &members, None).sign(&helio).await?.proposal;
-        expect(&proposal.state, "Accepted", "the proposal to add two members")?;
+        expect(proposal.state, ProposalState::Accepted, "the proposal to add two members")?;
         let [ada, birch] = [ADA.name, BIRCH.name];
         helio.print_step(format!("adds {ada} and {birch} as members and sends them invitations")).await?;
         timeline.summarise(format!("Helio starts a service at {url} and invites Ada and Birch.")).await?;
@@ -109,16 +109,13 @@ impl<'a> Scenario<'a> {
     /// Casts every party's vote for a proposal, and fails unless the proposal is accepted.
     pub(super) async fn accept(&self, proposal: Proposal, subject: &str) -> Result {
         let parties = self.parties().map(|party| &**party);
-        expect(&vote_for(proposal, &parties).await?, "Accepted", subject)
+        expect(vote_for(proposal, &parties).await?, ProposalState::Accepted, subject)
     }
 
     async fn open(&self) -> Result {
         let helio = &self.helio;
         let certificate = helio.connection().service().to_pem();
-        let actions = [
-            Action::new("set_recovery_threshold", json!({ "recovery_threshold": 2 })),
-            Action::new("transition_service_to_open", json!({ "next_service_identity": certificate })),
-        ];
+        let actions = [Action::set_recovery_threshold(2), Action::transition_service_to_open(None, &certificate)];
         self.accept(helio.propose(&actions).await?, "the proposal to open the service").await?;
         wait_until_open(helio, CliError::Demo).await?;
         helio.print_step("proposes to open the service with a recovery threshold of 2; all vote yes").await?;
@@ -170,7 +167,7 @@ impl<'a> Scenario<'a> {
     /// Proposes the contract, casts the parties' votes and returns the accepted contract.
     async fn agree(&mut self, has_several_nodes: bool) -> Result<Contract> {
         let contract = self.helio.contract_json(CONTRACT).await?;
-        let action = Action::new("set_contract", json!({ "contractId": CONTRACT, "contract": contract }));
+        let action = Action::set_contract(CONTRACT, &contract);
         let proposal = self.helio.propose(&[action]).await?;
         self.helio.print_step(format!("proposes the contract (proposal {})", short(&proposal.id))).await?;
         let vote = async |party: &Party| {
@@ -189,8 +186,8 @@ impl<'a> Scenario<'a> {
             return Err(CliError::Demo(format!("the contract is {}", accepted.state)));
         }
         let states = self.birch.proposal_history(&proposal.id).await?;
-        let last = states.last().map(|state| state.proposal_state.as_str());
-        expect(last.unwrap_or_default(), "Accepted", "the final state in the proposal history")?;
+        let last = states.last().map(|state| state.proposal_state);
+        expect(last, Some(ProposalState::Accepted), "the final state in the proposal history")?;
         let text =
             format!("have accepted the contract in transaction {}, so it can no longer be changed", accepted.version);
         self.timeline.print_step("all", text).await?;

@@ -236,8 +236,7 @@ fn write(directory: &Path, generated: &GeneratedDeployment) -> Result<Vec<PathBu
 async fn propose(args: &GenerateArgs, generated: &GeneratedDeployment, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     let template: Value = serde_json::from_str(&generated.template).unwrap_or_default();
-    let spec = json!({ "contractId": contract, "spec": { "data": template } });
-    let mut actions = vec![Action::new("set_deployment_spec", spec)];
+    let mut actions = vec![Action::set_deployment_spec(contract, &template)];
     let voted = session.policy(contract).await?.claims;
     let change = PolicyChange::for_deployment(generated, &voted);
     context.warn_each(change.nonce_warning(&voted).filter(|_| generated.has_fresh_evidence));

@@ -169,8 +169,8 @@ pub(super) fn checked_memory(image: &GuestImage, memory: Option<u32>) -> Result<
 pub(super) fn policy(role: GuestRole, measurement: &str, host_data: &str) -> Value {
     match role {
         GuestRole::Node => json!({"actions": [
-            Action::new("add_snp_measurement", json!({"measurement": measurement})),
-            Action::new("add_snp_host_data", json!({"host_data": host_data, "security_policy": ""})),
+            Action::add_snp_measurement(measurement),
+            Action::add_snp_host_data(host_data),
         ]}),
         GuestRole::CleanRoom | GuestRole::Jobs => {
             PolicyChange::for_guest(measurement, host_data).requiring_nonce(&Map::new()).claims.into()

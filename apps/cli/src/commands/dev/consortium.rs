@@ -1,7 +1,7 @@
 //! Opens the local service of `cgs dev`, and has its parties accept their contracts.
 
 use client::{
-    Action, Profiles, Service,
+    Action, Profiles, ProposalState, Service,
     custody::{Acceptance, Risk},
 };
 use operations::{
@@ -66,15 +66,14 @@ impl DevConsortium {
         let proposal = self.first()?.propose(actions).await?;
         let parties: Vec<&Service> = self.parties.iter().map(|party| &party.service).collect();
         let state = local_service::vote_for(proposal, &parties).await?;
-        if state == "Accepted" {
+        if state == ProposalState::Accepted {
             return Ok(());
         }
         Err(CliError::Node(format!("the test contract was not accepted: {state}")))
     }
 
     pub(super) async fn open(&self, certificate: &str) -> Result {
-        let identity = json!({ "next_service_identity": certificate });
-        self.pass(&[Action::new("transition_service_to_open", identity)]).await?;
+        self.pass(&[Action::transition_service_to_open(None, certificate)]).await?;
         local_service::wait_until_open(self.first()?, CliError::Node).await
     }
 
@@ -89,14 +88,14 @@ impl DevConsortium {
             first.put_contract_with_terms(id, &text, Some(&terms), None).await?;
             let draft = first.contract_json(id).await?;
             let policy = json!({ "contractId": id, "type": "add", "claims": local_service::policy() });
-            let accept = Action::new("set_contract", json!({ "contractId": id, "contract": draft }));
+            let accept = Action::set_contract(id, &draft);
             self.pass(&[accept, Action::new("set_clean_room_policy", policy)]).await?;
         }
         self.pass(&[
-            Action::new("enable_ca", json!({ "contractId": workload })),
-            Action::new("enable_signing", json!({ "kid": "signing" })),
-            Action::new("enable_oidc_issuer", json!({ "kid": "tokens" })),
-            Action::new("set_oidc_issuer_url", json!({ "issuer_url": ISSUER })),
+            Action::enable_ca(workload),
+            Action::enable_signing("signing"),
+            Action::enable_oidc_issuer("tokens"),
+            Action::set_oidc_issuer_url(ISSUER),
         ])
         .await?;
         tokio::try_join!(

@@ -7,8 +7,9 @@ use std::{
 
 use crypto::shell_path;
 use operations::local_api;
+use protocol::without_nulls;
 use serde_json::{Value, json};
-use toolkit::{error::Result, files};
+use toolkit::error::Result;
 use web_ui::SampleAnalysis;
 
 use super::{jobs, options::OwnedArgument, sample};
@@ -62,7 +63,7 @@ impl Instructions<'_> {
         let sample = self
             .sample_with_url()
             .map(|(sample, url)| json!({ "contract": sample.contract, "analysis": sample.document, "url": url }));
-        files::without_nulls(json!({
+        without_nulls(json!({
             "sidecar": self.sidecar_url(), "contract": self.contract, "members": members, "profiles": self.profiles,
             "data": self.data, "warning": WARNING, "sample": sample,
             "outputs": self.jobs.as_ref().map(|setup| setup.outputs),

@@ -9,9 +9,9 @@ use toolkit::{
     files, job_check,
     output::one_line,
 };
-use workflows::jobs::{
-    ApprovalFacts, EnvironmentChoice, InputName, JobOptions, Lock, Parameter, PreparedJob, StoreChoice, WarningKind,
-    parse_parameters,
+use workflows::{
+    jobs::{ApprovalFacts, EnvironmentChoice, InputName, JobOptions, Lock, PreparedJob, StoreChoice, WarningKind},
+    parameters::{Parameter, parse_parameters},
 };
 
 use super::{

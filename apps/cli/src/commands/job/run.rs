@@ -9,8 +9,9 @@ use toolkit::{
     members::MemberDirectory,
     output::{one_line, visible},
 };
-use workflows::jobs::{
-    Catalogue, JobVersion, Run, RunConditions, RunObstacle, RunStage, VersionState, list_members, split_assignment,
+use workflows::{
+    jobs::{Catalogue, JobVersion, Run, RunConditions, RunObstacle, RunStage, VersionState, list_members},
+    parameters::split_assignment,
 };
 
 use super::{options::JobName, text};

@@ -20,9 +20,9 @@ use toolkit::{
     output::one_line,
     program::Program,
 };
-use workflows::jobs::{
-    InputColumns, Lock, Script, format_of, guess_value, parse_parameters, split_assignment, unpacking_note,
-    unresolved_private_outputs,
+use workflows::{
+    jobs::{InputColumns, Lock, Script, format_of, unpacking_note, unresolved_private_outputs},
+    parameters::{ParameterText, guess_value, parse_parameters, split_assignment},
 };
 
 use super::{

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use client::{
-    Member,
+    Member, ServiceStatus,
     custody::{Acceptance, Acknowledge, Acknowledged, RecoveryKey},
     with_shared_reads,
 };
@@ -134,7 +134,7 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
             if let Some(file) = file {
                 extend(&mut value, "", json!({ "spareKey": file }));
             }
-            let is_open = session.network().await.is_ok_and(|network| network.service_status == "Open");
+            let is_open = session.network().await.is_ok_and(|network| network.service_status == ServiceStatus::Open);
             let next = if is_open { "cgs status" } else { "cgs service open, or cgs status" };
             context.show(&value, || context.complete(&format!("acknowledged state {digest}\nnext: {next}")))?;
             gate::warn(&acknowledged.warnings, context);

@@ -94,9 +94,7 @@ pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
             if successors.is_none() {
                 check_holders(member, needs_own_vote.is_some(), &people, session, context).await?;
             }
-            let arguments = json!({ "member_id": member.id, "recovery_keys": successors });
-            let action = Action::new("remove_member", files::without_nulls(arguments));
-            let actions = [action];
+            let actions = [Action::remove_member(&member.id, successors.as_deref())];
             let proposing = voting::propose(session, context, &actions, args.proposing);
             args.accept.deposit(context, proposing).await
         })
@@ -121,7 +119,7 @@ pub(super) async fn set_data(args: &SetDataArgs, context: &Context) -> Result {
         let people = session.people().await?;
         let member = people.find(&args.who)?;
         context.note_each(members::removed_fields(&member.member_data, &data));
-        let action = Action::new("set_member_data", json!({ "member_id": member.id, "member_data": data }));
+        let action = Action::set_member_data(&member.id, &data.into());
         voting::propose(session, context, &[action], args.proposing).await
     });
     args.accept.deposit(context, proposing).await
@@ -174,7 +172,7 @@ async fn explain_removal(
     viewer: Viewer<'_>,
     context: &Context,
 ) -> Result {
-    let action = Action::new("remove_member", json!({ "member_id": member.id }));
+    let action = Action::remove_member(&member.id, None);
     let mut text = departures::consequences(&[action], viewer).await?.join("\n");
     if member.decides() {
         let name = viewer.names.of(&member.id);

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use client::{Action, Connection, Invitation, Proposal};
+use client::{Action, Connection, Invitation, Proposal, ProposalState};
 use operations::{
     admission::{self, JoinRequest},
     proposals,
@@ -159,7 +159,7 @@ async fn wait_for_votes(mut proposal: Proposal, session: &Session, context: &Con
         tokio::time::sleep(POLL_INTERVAL).await;
         proposal = despite_outage(Duration::MAX, context, || session.proposal(&id)).await?;
     }
-    if proposal.state != "Accepted" {
+    if proposal.state != ProposalState::Accepted {
         return Err(CliError::NotAsExpected(format!("the proposal to admit the member is {}", proposal.state)));
     }
     Ok(())

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use client::{ChangeKind, Member, MemberKeys, Removal};
+use client::{ChangeKind, Member, MemberKeys, Removal, SigningRole};
 use serde_json::{Value, json};
 use toolkit::{
     error::{Result, bail},
@@ -35,7 +35,7 @@ pub(crate) async fn run(context: &Context) -> Result {
             let keys = keys?.unwrap_or_default();
             dates.sort(&mut members, |member| &member.id);
             let removals = session.removals().await?;
-            let value: Vec<_> = members.iter().map(|member| value(member, &dates, removals.get(&member.id))).collect();
+            let value: Vec<_> = members.iter().map(|member| dates.with_change(&to_json(member), &member.id)).collect();
             let people = MemberDirectory::new(members);
             if !context.output.is_json() {
                 for (id, removal) in &removals {
@@ -47,11 +47,10 @@ pub(crate) async fn run(context: &Context) -> Result {
         .await
 }
 
-fn value(member: &Member, dates: &ChangeDates, removal: Option<&Removal>) -> Value {
-    let mut value = dates.with_change(member, &member.id);
-    if let Some(removal) = removal {
-        extend(&mut value, "", json!({ "removal": removal }));
-    }
+/// Adds the null that the service omits, and that the command's output has, for a member without a recovery key.
+fn to_json(member: &Member) -> Value {
+    let mut value = json!(member);
+    extend(&mut value, "", json!({ "publicEncryptionKey": member.public_encryption_key }));
     value
 }
 
@@ -71,7 +70,7 @@ fn table(
             format!("{}{pending}", member.status),
             dates.format_time(&member.id),
             roles(member),
-            member.recovery_role.clone(),
+            member.recovery_role.to_string(),
             certificate_summary(member, keys),
             if me == Some(&member.id) { "me".into() } else { String::new() },
         ]);
@@ -103,7 +102,7 @@ pub(crate) async fn show(args: &ShowArgs, context: &Context) -> Result {
             };
             let certificate = crypto::Certificate::from_pem(&member.certificate).ok();
             let keys = keys.iter().find(|keys| keys.member_id == member.id);
-            context.show(member, || describe(member, certificate.as_ref(), keys))
+            context.show(&to_json(member), || describe(member, certificate.as_ref(), keys))
         })
         .await
 }
@@ -112,9 +111,9 @@ fn describe(member: &Member, certificate: Option<&crypto::Certificate>, keys: Op
     let mut table = Table::pairs();
     table.pair("member", &member.id);
     table.pair("name", member.name().unwrap_or("-"));
-    table.pair("status", &member.status);
+    table.pair("status", member.status);
     table.pair("roles", roles(member));
-    table.pair("recovery", &member.recovery_role);
+    table.pair("recovery", member.recovery_role.to_string());
     table.pair("data", &member.member_data);
     let shown = certificate.map_or_else(
         || "none (this member was admitted with only a public key)".to_owned(),
@@ -127,7 +126,7 @@ fn describe(member: &Member, certificate: Option<&crypto::Certificate>, keys: Op
     table.pair("certificate", shown);
     if let Some(keys) = keys.filter(|keys| keys.change > 0) {
         let signer =
-            if keys.signed_by.as_deref() == Some("spare") { "the spare key" } else { "the previous signing key" };
+            if keys.signed_by == Some(SigningRole::Spare) { "the spare key" } else { "the previous signing key" };
         let last = keys.transaction_id.as_deref().unwrap_or("-");
         table.pair(
             "keys changed",

@@ -7,7 +7,6 @@ use operations::nodes::{
     lookup::{find, only_pending},
     validity::ValidityArgs,
 };
-use serde_json::json;
 use toolkit::{error::Result, files};
 
 use crate::{
@@ -73,13 +72,13 @@ pub(super) async fn trust(args: &TrustArgs, context: &Context) -> Result {
 }
 
 pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
-    let action = |id: &str| Ok(Action::new("remove_node", json!({ "node_id": id })));
+    let action = |id: &str| Ok(Action::remove_node(id));
     change(context, Some(&args.id), args.proposing, action).await
 }
 
 pub(super) async fn set_data(args: &SetDataArgs, context: &Context) -> Result {
     let data = files::json(&args.data)?;
-    let action = |id: &str| Ok(Action::new("set_node_data", json!({ "node_id": id, "node_data": data })));
+    let action = |id: &str| Ok(Action::set_node_data(id, &data));
     change(context, Some(&args.id), args.proposing, action).await
 }
 

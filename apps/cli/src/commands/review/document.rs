@@ -1,6 +1,6 @@
 //! The review of a job, an analysis or another user document.
 
-use client::{ContractState, Names, UserBallot, UserDocument};
+use client::{ContractState, Names, ProposalState, UserBallot, UserDocument};
 use serde_json::Value;
 use toolkit::{
     error::{Result, bail},
@@ -116,15 +116,17 @@ impl ProposedDocument {
         let approvers = document.approvers.iter().flatten().map(|approver| approver.id.as_str());
         let missing: Vec<&str> =
             approvers.filter(|id| after.ballots.iter().all(|vote| vote.approver_id != *id)).collect();
-        Ok(match (after.state.as_str(), Analysis::from_document(&document.data)) {
-            ("Open", _) => format!("It still needs the approval of {}", one_line(&list_members(&missing, &self.names))),
-            ("Accepted", Some(query)) => {
+        Ok(match (after.state, Analysis::from_document(&document.data)) {
+            (ProposalState::Open, _) => {
+                format!("It still needs the approval of {}", one_line(&list_members(&missing, &self.names)))
+            }
+            (ProposalState::Accepted, Some(query)) => {
                 let subject = Subject::Document(document.id.clone());
                 let name = subject.name(Some(&document.contract_id));
                 let run = analysis::run_command(&document.contract_id, name, &query, context);
                 format!("Any party can now run it: {}", one_line(&run))
             }
-            (state, _) => format!("Its proposal is {}", state.to_lowercase()),
+            (state, _) => format!("Its proposal is {}", state.lowercase_name()),
         })
     }
 }

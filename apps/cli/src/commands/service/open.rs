@@ -1,6 +1,6 @@
 //! `cgs service open`.
 
-use client::Action;
+use client::{Action, ServiceStatus};
 use crypto::Certificate;
 use operations::proposals;
 use serde_json::json;
@@ -12,11 +12,9 @@ use crate::{
     support::voting::ProposalOutcome,
 };
 
-const OPEN_ACTION: &str = "transition_service_to_open";
-
 pub(super) async fn run(session: &Session, context: &Context) -> Result {
     let network = session.network().await?;
-    if network.service_status == "Open" {
+    if network.service_status == ServiceStatus::Open {
         return context.show(&json!({ "status": "Open" }), || "the service is already open".into());
     }
     let actions = [opening_action(session).await?];
@@ -36,5 +34,5 @@ async fn opening_action(session: &Session) -> Result<Action> {
     let pinned = session.connection().service();
     let shown = Certificate::from_pem(&session.service_info().await?.certificate)?;
     let certificate = if shown.spki_der() == pinned.spki_der() { &shown } else { pinned };
-    Ok(Action::new(OPEN_ACTION, json!({ "next_service_identity": certificate.to_pem() })))
+    Ok(Action::transition_service_to_open(None, &certificate.to_pem()))
 }

@@ -3,7 +3,6 @@
 use client::{Action, Body};
 use protocol::stale_keys::POD_AUTHORITY_BUNDLE;
 use serde::Deserialize;
-use serde_json::json;
 use toolkit::error::Result;
 
 use crate::{
@@ -20,8 +19,8 @@ struct Successor {
 pub(super) async fn rotate(proposing: ProposeOptions, session: &Session, context: &Context) -> Result {
     let response = session.connection().post("/app/pods/authority/next", Body::Empty).await?;
     let successor: Successor = response.json("the new certificate authority for pods")?;
-    let arguments = json!({ "name": POD_AUTHORITY_BUNDLE, "cert_bundle": successor.certificate });
-    voting::propose(session, context, &[Action::new("set_ca_cert_bundle", arguments)], proposing).await?;
+    let action = Action::set_ca_cert_bundle(POD_AUTHORITY_BUNDLE, &successor.certificate);
+    voting::propose(session, context, &[action], proposing).await?;
     context.remark(
         "once the proposal is accepted, pods can connect only if their init data contains the new certificate, and \
          the contracts' policies must allow that init data\nnext: cgs service pod-authority > pods.pem",

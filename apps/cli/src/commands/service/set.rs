@@ -1,4 +1,4 @@
-use client::Action;
+use client::{Action, ServiceStatus};
 use operations::nodes::validity::ValidityArgs;
 use serde_json::json;
 use toolkit::{
@@ -130,7 +130,7 @@ async fn check_threshold(shares: u64, session: &Session) -> Result {
         .filter(|member| member.holds_share())
         .map(|member| member.name().unwrap_or(&member.id))
         .collect();
-    if holders.len() as u64 >= shares || session.network().await?.service_status != "Open" {
+    if holders.len() as u64 >= shares || session.network().await?.service_status != ServiceStatus::Open {
         return Ok(());
     }
     Err(usage!(
@@ -144,22 +144,22 @@ async fn check_threshold(shares: u64, session: &Session) -> Result {
 impl ServiceSettingCommand {
     /// Returns the proposal action for this setting. `find` resolves a node argument to a node ID.
     fn action(&self, find: impl Fn(&str) -> Result<String>) -> Result<(Action, ProposeOptions)> {
-        let (name, arguments, proposing) = match self {
+        let (action, proposing) = match self {
             Self::RecoveryThreshold { shares, proposing, .. } => {
-                ("set_recovery_threshold", json!({ "recovery_threshold": shares }), proposing)
+                (Action::set_recovery_threshold((*shares).into()), proposing)
             }
             Self::CertificateValidity { validity, proposing } => {
-                ("set_service_certificate_validity", validity.arguments(None)?, proposing)
+                (Action::set_service_certificate_validity(validity.period()?), proposing)
             }
             Self::NodeCertificateValidity { validity, node: None, proposing } => {
-                ("set_all_nodes_certificate_validity", validity.arguments(None)?, proposing)
+                (Action::set_all_nodes_certificate_validity(validity.period()?), proposing)
             }
             Self::NodeCertificateValidity { validity, node: Some(node), proposing } => {
-                ("set_node_certificate_validity", validity.arguments(Some(&find(node)?))?, proposing)
+                (Action::set_node_certificate_validity(&find(node)?, validity.period()?), proposing)
             }
             Self::RecentProposals { count, proposing } => {
                 let arguments = json!({ "recent_cose_proposals_window_size": count });
-                ("set_service_configuration", arguments, proposing)
+                (Action::new("set_service_configuration", arguments), proposing)
             }
             Self::ScriptLimits(limits) => {
                 let arguments = json!({
@@ -167,10 +167,10 @@ impl ServiceSettingCommand {
                     "max_stack_bytes": limits.stack_bytes,
                     "max_execution_time_ms": limits.time_ms,
                 });
-                ("set_js_runtime_options", arguments, &limits.proposing)
+                (Action::new("set_js_runtime_options", arguments), &limits.proposing)
             }
         };
-        Ok((Action::new(name, arguments), *proposing))
+        Ok((action, *proposing))
     }
 }
 

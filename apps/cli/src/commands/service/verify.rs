@@ -1,7 +1,7 @@
 use std::path::PathBuf;
 
 use client::{
-    Invitation, Member,
+    Invitation, Member, RecoveryRole,
     assessment::{
         Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, QUORUMS, RECOVERY_DRILLS,
         RESUME, RISK, SERVICE_KEY, Verdict, assess,
@@ -178,7 +178,7 @@ async fn verify(
 /// Returns whether the service has the default rules and equal members, and its host can do anything. The report then
 /// adds nothing to its warnings.
 fn is_ordinary_without_tee(assessment: &Assessment) -> bool {
-    let is_equal = |member: &Member| member.recovery_role == "Participant" && roles(member) == "votes";
+    let is_equal = |member: &Member| member.recovery_role == RecoveryRole::Participant && roles(member) == "votes";
     assessment.judged.platform == VIRTUAL_PLATFORM
         && assessment.constitution == sandbox::DEFAULT_CONSTITUTION
         && assessment.members.iter().all(is_equal)
@@ -347,8 +347,8 @@ fn details(assessment: &Assessment, difference: &str, verbose: bool) -> String {
         members.row([
             short(&member.id).into(),
             name_in_column(member),
-            member.status.clone(),
-            member.recovery_role.clone(),
+            member.status.to_string(),
+            member.recovery_role.to_string(),
             if member.is_counted() { "yes" } else { "no" }.into(),
         ]);
     }

@@ -4,11 +4,7 @@
 
 use client::{Action, ChangeKind, UserIdentity};
 use governance::jwt::{is_github, repository_without_ids};
-use serde_json::json;
-use toolkit::{
-    error::{Result, bail, usage},
-    files::without_nulls,
-};
+use toolkit::error::{Result, bail, usage};
 
 use crate::{
     context::{Context, Session},
@@ -18,9 +14,6 @@ use crate::{
         voting::{self, ProposeOptions},
     },
 };
-
-/// The only account type in the default constitution. It has no effect on users.
-pub(crate) const ACCOUNT_TYPE: &str = "microsoft";
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -93,7 +86,7 @@ pub(crate) async fn run(verb: &UserIdentityCommand, context: &Context) -> Result
             UserIdentityCommand::List => list(session, context).await,
             UserIdentityCommand::Add(args) => add(args, session, context).await,
             UserIdentityCommand::Remove { id, proposing } => {
-                let action = Action::new("remove_user_identity", json!({ "id": id }));
+                let action = Action::remove_user_identity(id);
                 voting::propose(session, context, &[action], *proposing).await
             }
         })
@@ -123,9 +116,7 @@ async fn add(args: &AddArgs, session: &Session, context: &Context) -> Result {
     {
         context.note(missing_ids_warning(repository));
     }
-    let data = without_nulls(json!({ "tenantId": tenant, "identifier": args.name }));
-    let arguments = json!({ "accountType": ACCOUNT_TYPE, "invitationId": args.invitation, "id": id, "data": data });
-    let action = Action::new("set_user_identity", without_nulls(arguments));
+    let action = Action::set_user_identity(&id, &tenant, args.name.as_deref(), args.invitation.as_deref());
     voting::propose_with_personal_data(session, context, action, args.publishing, args.proposing).await
 }
 

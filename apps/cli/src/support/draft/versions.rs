@@ -1,7 +1,7 @@
 //! Lists and shows previous versions of drafts.
 
 use client::{
-    ApproverKind, Author, ChangeKind, ClientError, ContractState, DraftVersion, EarlierDraft, MemberDocument,
+    ApproverKind, ChangeKind, ClientError, ContractState, DraftVersion, EarlierDraft, MemberDocument, Principal,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -30,11 +30,11 @@ struct VersionRow {
     #[serde(skip_serializing_if = "Option::is_none")]
     changed_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    by: Option<Author>,
+    by: Option<Principal>,
 }
 
 impl VersionRow {
-    fn new(version: String, state: ContractState, time: Option<i64>, by: Option<Author>) -> Self {
+    fn new(version: String, state: ContractState, time: Option<i64>, by: Option<Principal>) -> Self {
         Self { version, state, time, changed_at: time.map(timestamp), by }
     }
 }
@@ -170,10 +170,10 @@ pub(crate) async fn show(
     })
 }
 
-fn author(by: Option<&Author>, people: &MemberDirectory) -> String {
+fn author(by: Option<&Principal>, people: &MemberDirectory) -> String {
     match by {
-        Some(Author { id, kind: ApproverKind::Member, .. }) => people.name(id).to_owned(),
-        Some(Author { id, .. }) => format!("user {}", short(id)),
+        Some(Principal { id, kind: ApproverKind::Member, .. }) => people.name(id).to_owned(),
+        Some(Principal { id, .. }) => format!("user {}", short(id)),
         None => "-".into(),
     }
 }

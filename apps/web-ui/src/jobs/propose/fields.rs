@@ -12,9 +12,12 @@ use protocol::{
         MAX_SERVICE_OUTPUT_KIB, MAX_WORKERS, OutputStore, PrivateOutput,
     },
 };
-use workflows::jobs::{
-    Engine, EnvironmentChoice, FileSelection, InputName, JobDefinition, JobOptions, Lock, Script, StoreChoice,
-    environment_label, environment_name, format_label, parse_parameters,
+use workflows::{
+    jobs::{
+        Engine, EnvironmentChoice, FileSelection, InputName, JobDefinition, JobOptions, Lock, Script, StoreChoice,
+        environment_label, environment_name, format_label,
+    },
+    parameters::{ParameterText, parse_parameters},
 };
 
 use crate::{context::PartContext, error_page::Result, form::MultipartForm, jobs::urls, page::render_part};

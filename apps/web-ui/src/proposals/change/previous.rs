@@ -1,7 +1,7 @@
 //! Compares a proposal with the last unsuccessful proposal on the same subject, such as a policy, deployment, member
 //! data or option. Contracts and documents are compared through their draft versions instead.
 
-use client::{Action, Proposal};
+use client::{Action, Proposal, ProposalState};
 use futures_util::future::join_all;
 use serde_json::{Map, Value, json};
 
@@ -60,7 +60,12 @@ pub(super) async fn parts(
     }
     let service = visit.service();
     let mut ended = proposals::latest_first(service).await?;
-    ended.retain(|candidate| ["Rejected", "Withdrawn", "Failed", "Dropped"].contains(&candidate.state.as_str()));
+    ended.retain(|candidate| {
+        matches!(
+            candidate.state,
+            ProposalState::Rejected | ProposalState::Withdrawn | ProposalState::Failed | ProposalState::Dropped
+        )
+    });
     ended.truncate(MAX_COMPARED);
     let actions = ended.iter().map(|candidate| service.proposal_actions(&candidate.id));
     let actions = join_all(actions.collect::<Vec<_>>()).await;
@@ -81,7 +86,7 @@ fn comparison_sections(
     now: &[&Action],
     limit: TimeLimit,
 ) -> Vec<ChangeSection> {
-    let state = proposal.state.to_lowercase();
+    let state = proposal.state.lowercase_name();
     let link =
         format!("<p class=\"note\"><a href=\"{}\">View the {state} proposal</a></p>", proposal_url(&proposal.id));
     let title = "Compared with the previous proposal";

@@ -12,7 +12,7 @@ use deployment::{
 };
 use itertools::Itertools;
 use protocol::{JsonFields as _, consent::PolicyEdit};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 use workflows::{
     policy_change::{Operation, PolicyChange, SOFTWARE_PUBLISHER},
     policy_lint::{HOST_DATA, container_policy::ContainerPolicy},
@@ -201,8 +201,7 @@ impl UploadedDeployment {
         }
         let mut actions = Vec::new();
         if let Some(template) = self.template {
-            let spec = json!({ "contractId": contract, "spec": { "data": template } });
-            actions.push(Action::new("set_deployment_spec", spec));
+            actions.push(Action::set_deployment_spec(contract, &template));
         }
         for change in self.changes {
             let needs_nonce = !self.kinds_from_files.contains(&change.kind);
@@ -265,6 +264,7 @@ pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageCont
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use workflows::policy_lint::NO_HOST_DATA;
 
     use super::*;

@@ -10,9 +10,6 @@ use super::{
 };
 use crate::context::PageContext;
 
-/// The only account type in the default constitution. It has no effect for users.
-const ACCOUNT_TYPE: &str = "microsoft";
-
 /// Returns the actions for the proposal form or link `what`, or `None` if this module does not handle it.
 pub(super) async fn actions(
     what: &str,
@@ -26,22 +23,22 @@ pub(super) async fn actions(
         "member-data" => member_data_action(fields, visit)?,
         "member-removal" => {
             let member = visit.member(&of)?;
-            Action::new("remove_member", json!({ "member_id": member.id }))
+            Action::remove_member(&member.id, None)
         }
         "user" => user_action(fields, visit).await?,
         "user-removal" => {
             require_known_id(service.users().await?.iter().map(|user| user.id.as_str()), &of)?;
-            Action::new("remove_user", json!({ "user_id": of }))
+            Action::remove_user(&of)
         }
         "identity" => identity_action(fields, visit).await?,
         "identity-removal" => {
             require_known_id(service.user_identities().await?.iter().map(|user| user.id.as_str()), &of)?;
-            Action::new("remove_user_identity", json!({ "id": of }))
+            Action::remove_user_identity(&of)
         }
         "invitation" => invitation_action(fields, visit).await?,
         "invitation-removal" => {
             require_known_id(service.user_invitations().await?.iter().map(|open| open.id.as_str()), &of)?;
-            Action::new("remove_user_invitation_by_jwt_claims", json!({ "invitationId": of }))
+            Action::remove_user_invitation_by_jwt_claims(&of)
         }
         _ => return Ok(None),
     };
@@ -89,11 +86,7 @@ fn member_action(fields: &mut ProposalFields, visit: &PageContext) -> Result<Act
     if is_operator {
         data.insert("isOperator".into(), true.into());
     }
-    let mut arguments = json!({ "cert": certificate.to_pem(), "member_data": data });
-    if let (Some(arguments), Some(key)) = (arguments.as_object_mut(), share_key) {
-        arguments.insert("encryption_pub_key".into(), key.into());
-    }
-    Ok(Action::new("set_member", arguments))
+    Ok(Action::set_member(&certificate.to_pem(), &data.into(), share_key.as_deref(), None))
 }
 
 /// Guards against accidentally overwriting an existing member. A member is identified by its certificate, so proposing
@@ -116,7 +109,7 @@ fn member_data_action(fields: &ProposalFields, visit: &PageContext) -> Result<Ac
     if data == member.member_data {
         return Err(ProposeError::input("You have not made any changes."));
     }
-    Ok(Action::new("set_member_data", json!({ "member_id": member.id, "member_data": data })))
+    Ok(Action::set_member_data(&member.id, &data))
 }
 
 /// Returns the initial field values for the form that edits a member's data.
@@ -159,25 +152,24 @@ async fn user_action(fields: &mut ProposalFields, visit: &PageContext) -> Result
     if visit.service().users().await?.iter().any(|user| user.id == id) {
         return Err(ProposeError::input("A user with this certificate already exists."));
     }
-    Ok(Action::new("set_user", json!({ "cert": certificate.to_pem() })))
+    Ok(Action::set_user(&certificate.to_pem(), None))
 }
 
 /// Returns the action that admits a token-authenticated user, who either accepted an invitation or comes from another
 /// issuer.
 async fn identity_action(fields: &ProposalFields, visit: &PageContext) -> Result<Action, ProposeError> {
-    let mut arguments = Map::from_iter([("accountType".to_owned(), Value::from(ACCOUNT_TYPE))]);
+    let invitation = Some(fields.text("invitation")).filter(|id| !id.is_empty());
     let mut name = Some(fields.text("name").to_owned()).filter(|name| !name.is_empty());
-    let (id, tenant) = match fields.text("invitation") {
-        "" => {
+    let (id, tenant) = match invitation {
+        None => {
             let issuer = fields.required("issuer", "an issuer")?;
             if !visit.session.service().token_issuers().await?.issuers.contains_key(&issuer) {
                 return Err(ProposeError::input(format!("{issuer} is not a trusted issuer.")));
             }
             (fields.required("subject", "the user ID")?, issuer)
         }
-        invitation => {
+        Some(invitation) => {
             let found = visit.service().user_invitation(invitation).await?;
-            arguments.insert("invitationId".into(), invitation.into());
             let user =
                 found.user_info.ok_or_else(|| ProposeError::input("The invitation has not been accepted yet."))?;
             let account = found.claims.get("preferred_username").and_then(|names| names.first()?.as_str());
@@ -185,10 +177,7 @@ async fn identity_action(fields: &ProposalFields, visit: &PageContext) -> Result
             (user.user_id, user.data.tenant_id)
         }
     };
-    let mut data = Map::from_iter([("tenantId".to_owned(), Value::from(tenant))]);
-    data.extend(name.map(|name| ("identifier".to_owned(), name.into())));
-    arguments.extend([("id".to_owned(), id.into()), ("data".to_owned(), data.into())]);
-    Ok(Action::new("set_user_identity", arguments.into()))
+    Ok(Action::set_user_identity(&id, &tenant, name.as_deref(), invitation))
 }
 
 async fn invitation_action(fields: &ProposalFields, visit: &PageContext) -> Result<Action, ProposeError> {
@@ -196,8 +185,7 @@ async fn invitation_action(fields: &ProposalFields, visit: &PageContext) -> Resu
     let known = visit.service().user_invitations().await?;
     let id = new_id(fields.text("role"), &known)?;
     let claims = json!({ "preferred_username": [account] });
-    let arguments = json!({ "invitationId": id, "type": "add", "accountType": ACCOUNT_TYPE, "claims": claims });
-    Ok(Action::new("set_user_invitation_by_jwt_claims", arguments))
+    Ok(Action::set_user_invitation_by_jwt_claims(&id, &claims))
 }
 
 /// Returns an unused ID for a new invitation. Reusing an ID would make one invitation valid for both users.

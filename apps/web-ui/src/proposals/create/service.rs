@@ -1,9 +1,8 @@
 //! Builds proposals about the service: its nodes, certificates, recovery and token issuers.
 
-use client::Action;
+use client::{Action, IssuerTrust, Validity};
 use crypto::Certificate;
-use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde_json::json;
 use workflows::{delegations::DELEGATIONS, versions::Versions};
 
 use super::{ProposeError, fields::ProposalFields};
@@ -17,25 +16,19 @@ pub(super) async fn actions(
 ) -> Result<Option<Vec<Action>>, ProposeError> {
     let service = visit.service();
     let of = fields.text("of").to_owned();
+    let validity = Validity::starting_now(client::now(), None);
     let action = match what {
         "opening" => {
             let certificate = service.connection().service().to_pem();
-            Action::new("transition_service_to_open", json!({ "next_service_identity": certificate }))
+            Action::transition_service_to_open(None, &certificate)
         }
-        "service-certificate" => Action::new("set_service_certificate_validity", validity_from_now()),
-        "machine-certificates" => Action::new("set_all_nodes_certificate_validity", validity_from_now()),
+        "service-certificate" => Action::set_service_certificate_validity(validity),
+        "machine-certificates" => Action::set_all_nodes_certificate_validity(validity),
         "machine" | "machine-removal" => {
             if !service.nodes().await?.iter().any(|node| node.id == of) {
                 return Err(ProposeError::input("This node does not exist."));
             }
-            let (name, mut arguments) = match what {
-                "machine" => ("transition_node_to_trusted", validity_from_now()),
-                _ => ("remove_node", json!({})),
-            };
-            if let Some(arguments) = arguments.as_object_mut() {
-                arguments.insert("node_id".into(), of.into());
-            }
-            Action::new(name, arguments)
+            if what == "machine" { Action::transition_node_to_trusted(&of, validity) } else { Action::remove_node(&of) }
         }
         "recovery-threshold" => {
             let shares: u8 = fields
@@ -44,14 +37,14 @@ pub(super) async fn actions(
                 .ok()
                 .filter(|shares| (1..=254).contains(shares))
                 .ok_or_else(|| ProposeError::input("The number of recovery shares must be between 1 and 254."))?;
-            Action::new("set_recovery_threshold", json!({ "recovery_threshold": shares }))
+            Action::set_recovery_threshold(shares.into())
         }
-        "recovery-shares" => Action { name: "trigger_recovery_shares_refresh".into(), args: None },
+        "recovery-shares" => Action::trigger_recovery_shares_refresh(),
         "delegation-end" => {
             if !DELEGATIONS.iter().any(|delegation| delegation.option == of) {
                 return Err(ProposeError::input("This option does not exist."));
             }
-            Action::new("set_cgs_runtime_options", json!({ "option": of, "status": "disabled" }))
+            Action::set_cgs_runtime_options(&of, false)
         }
         "software-withdrawal" => {
             let digest = fields.text("digest");
@@ -68,13 +61,13 @@ pub(super) async fn actions(
         }
         "software-hold" => {
             let versions = Versions::read(service, &of).await?;
-            Action::new("hold_software", json!({ "contractId": versions.latest() }))
+            Action::hold_software(versions.latest())
         }
-        "software-admission" => Action::new("admit_software", json!({ "contractId": of })),
+        "software-admission" => Action::admit_software(&of),
         "token-address" => {
             let url = fields.text("url").trim_end_matches('/');
             issuer_host(url)?;
-            Action::new("set_oidc_issuer_url", json!({ "issuer_url": url }))
+            Action::set_oidc_issuer_url(url)
         }
         "issuer" => return issuer_actions(fields, visit).await.map(Some),
         "audiences" | "issuer-removal" => {
@@ -83,7 +76,7 @@ pub(super) async fn actions(
             }
             match what {
                 "audiences" => audiences(&of, &fields.required("audience", "an audience")?),
-                _ => Action::new("remove_jwt_issuer", json!({ "issuer": of })),
+                _ => Action::remove_jwt_issuer(&of),
             }
         }
         _ => return Ok(None),
@@ -91,16 +84,9 @@ pub(super) async fn actions(
     Ok(Some(vec![action]))
 }
 
-/// Returns validity arguments for the maximum period, backdated by a few minutes to allow for slow clocks.
-fn validity_from_now() -> Value {
-    let from = Timestamp::from_second(client::now() - 300).unwrap_or(Timestamp::UNIX_EPOCH);
-    // CCF expects the X.509 UTCTime format.
-    json!({ "valid_from": from.strftime("%y%m%d%H%M%SZ").to_string() })
-}
-
 fn audiences(issuer: &str, list: &str) -> Action {
-    let list: Vec<&str> = list.split_whitespace().collect();
-    Action::new("set_jwt_issuer_audiences", json!({ "issuer": issuer, "audiences": list }))
+    let list: Vec<String> = list.split_whitespace().map(str::to_owned).collect();
+    Action::set_jwt_issuer_audiences(issuer, &list)
 }
 
 /// Returns the actions that trust a token issuer whose keys the service fetches, including the CA certificates for the
@@ -124,12 +110,8 @@ async fn issuer_actions(fields: &mut ProposalFields, visit: &PageContext) -> Res
             "Different CA certificates are already registered for {host}, and other issuers depend on them."
         )));
     }
-    let trust = json!({ "issuer": issuer, "auto_refresh": true, "ca_cert_bundle_name": host });
-    Ok(vec![
-        Action::new("set_ca_cert_bundle", json!({ "name": host, "cert_bundle": bundle })),
-        Action::new("set_jwt_issuer", trust),
-        audiences(&issuer, &audience),
-    ])
+    let trust = IssuerTrust { issuer: &issuer, auto_refresh: true, ca_bundle: Some(host), ..IssuerTrust::default() };
+    Ok(vec![Action::set_ca_cert_bundle(host, &bundle), Action::set_jwt_issuer(trust), audiences(&issuer, &audience)])
 }
 
 /// Validates an issuer URL and returns its host.
@@ -143,6 +125,7 @@ fn issuer_host(issuer: &str) -> Result<&str, ProposeError> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]
@@ -151,12 +134,5 @@ mod tests {
         for bad in ["http://a", "a", "https://", "https://a?b", "https://a b", "https://user@a", ""] {
             assert!(issuer_host(bad).is_err(), "{bad}");
         }
-    }
-
-    #[test]
-    fn certificate_validity_starts_now() {
-        let from = validity_from_now()["valid_from"].as_str().unwrap().to_owned();
-        assert_eq!((from.len(), from.ends_with('Z')), (13, true), "{from}");
-        assert!(from.starts_with(&Timestamp::now().strftime("%y").to_string()), "{from}");
     }
 }

@@ -3,7 +3,10 @@
 use askama::{Template, filters::Safe};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use workflows::analyses::{ValueRange, parameter_uses, parse_parameters};
+use workflows::{
+    analyses::{parameter_uses, parse_parameters},
+    parameters::{Parameter, ParameterText},
+};
 
 use crate::questions::parameters::{Choices, SelectOption, select};
 
@@ -76,32 +79,32 @@ impl Inputs {
     }
 
     fn from_definition(definition: &Value) -> Option<Self> {
-        let range = ValueRange::deserialize(definition).ok()?;
+        let range = Parameter::deserialize(definition).ok()?;
         let (least, most) = range.bounds();
         let (kind, choices) = match range {
-            ValueRange::Integer { .. } => ("integer", String::new()),
-            ValueRange::Date { .. } => ("date", String::new()),
-            ValueRange::Text { choices } => ("text", choices.join("\n").trim().to_owned()),
+            Parameter::Integer { .. } => ("integer", String::new()),
+            Parameter::Date { .. } => ("date", String::new()),
+            Parameter::Text { choices } => ("text", choices.join("\n").trim().to_owned()),
         };
         Some(Self { kind: kind.to_owned(), least, most, choices })
     }
 
     /// Returns the allowed values, or says what must be entered.
-    fn range(&self) -> Result<ValueRange, &'static str> {
+    fn range(&self) -> Result<Parameter, &'static str> {
         match self.kind.as_str() {
             "text" if self.choices.is_empty() => Err("at least one choice"),
             "text" => {
                 let lines = self.choices.lines().map(str::trim).filter(|line| !line.is_empty());
-                Ok(ValueRange::Text { choices: lines.map(str::to_owned).collect() })
+                Ok(Parameter::Text { choices: lines.map(str::to_owned).collect() })
             }
             "date" => match (self.least.parse::<jiff::civil::Date>(), self.most.parse::<jiff::civil::Date>()) {
                 (Ok(least), Ok(most)) if least <= most => {
-                    Ok(ValueRange::Date { least: least.to_string(), most: most.to_string() })
+                    Ok(Parameter::Date { least: least.to_string(), most: most.to_string() })
                 }
                 _ => Err("the earliest and then the latest date"),
             },
             _ => match (self.least.parse::<i64>(), self.most.parse::<i64>()) {
-                (Ok(least), Ok(most)) if least <= most => Ok(ValueRange::Integer { least, most }),
+                (Ok(least), Ok(most)) if least <= most => Ok(Parameter::Integer { least, most }),
                 _ => Err("the lowest and then the highest whole number"),
             },
         }

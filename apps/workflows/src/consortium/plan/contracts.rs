@@ -56,7 +56,7 @@ pub(super) fn plan_next_policy(
         arguments.insert("from".into(), next.from.clone().into());
     }
     entry.actions.push(action);
-    entry.undone_by = Some(Action::new("keep_clean_room_policy", json!({ "contractId": wanted.id })));
+    entry.undone_by = Some(Action::keep_clean_room_policy(&wanted.id));
     // Replacing the current policy cancels a scheduled replacement, so changes to the contract must come first.
     if contract.step != Step::Nothing || !contract.actions.is_empty() {
         entry.step = Step::Later(vec![Prerequisite::Contract(wanted.id.clone())]);
@@ -70,12 +70,9 @@ pub(super) fn plan_option(option: &str, contract: &str, present: &CurrentState) 
     if known.is_some_and(|known| known.options.contains(option)) {
         return entry;
     }
-    let switch = |verb: &str| {
-        let name = format!("set_contract_runtime_options_{verb}_{option}");
-        Action::new(&name, json!({ "contractId": contract }))
-    };
-    entry.actions.push(switch("enable"));
-    entry.undone_by = Some(switch("disable"));
+    let switch = |is_enabled| Action::set_contract_runtime_options(contract, option, is_enabled);
+    entry.actions.push(switch(true));
+    entry.undone_by = Some(switch(false));
     if known.is_none() {
         entry.step = Step::Later(vec![Prerequisite::Contract(contract.to_owned())]);
     }
@@ -93,8 +90,7 @@ pub(super) fn plan_document(wanted: &WantedDocument, present: &CurrentState) -> 
         return entry;
     }
     let document = json!({ "contractId": wanted.contract, "data": wanted.data });
-    let arguments = json!({ "documentId": wanted.id, "document": document });
-    entry.actions.push(Action::new("set_member_document", arguments));
+    entry.actions.push(Action::set_member_document(&wanted.id, &document));
     if let Some(known) = known.filter(|known| !is_same(known)) {
         entry.add_difference("text", same::data(&known.data), same::data(&wanted.data));
         if known.state == ContractState::Accepted {
@@ -126,8 +122,7 @@ fn plan_draft_contract(
 ) {
     let terms = wanted.terms.clone().unwrap_or_else(|| json!({}));
     let contract = json!({ "data": purpose::join(&wanted.data, wanted.purpose), "terms": terms });
-    let arguments = json!({ "contractId": wanted.id, "contract": contract });
-    entry.actions.push(Action::new("set_contract", arguments));
+    entry.actions.push(Action::set_contract(&wanted.id, &contract));
     // For a contract without terms, the constitution allows a policy only after the contract has been accepted.
     if terms == json!({}) {
         entry.deferred.extend(policy_actions(wanted, Operation::Add));

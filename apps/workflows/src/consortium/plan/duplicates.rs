@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{Action, Proposal, Service, TxId};
+use client::{Action, Proposal, ProposalState, Service, TxId};
 
 use super::{Plan, PlannedEntry, Step};
 
@@ -28,7 +28,7 @@ impl<'p> EquivalentProposals<'p> {
     pub async fn find(&mut self, entry: &PlannedEntry, service: &Service) -> client::Result<Vec<Proposal>> {
         let mut found = Vec::new();
         for proposal in service.proposals().await? {
-            if (proposal.is_open() || proposal.state == "Accepted")
+            if (proposal.is_open() || proposal.state == ProposalState::Accepted)
                 && self.matches(entry, &proposal.id, service).await?
             {
                 found.push(proposal);

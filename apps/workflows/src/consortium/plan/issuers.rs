@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use client::Action;
+use client::{Action, IssuerTrust};
 use crypto::PeerPublicKey;
-use protocol::{JsonFields as _, add_some};
-use serde_json::{Map, Value, json};
+use protocol::JsonFields as _;
+use serde_json::{Value, json};
 
 use super::PlannedEntry;
 use crate::consortium::{CurrentState, EntryKind, WantedIssuer, same};
@@ -32,7 +32,7 @@ pub(super) fn plan_issuer(wanted: &WantedIssuer, present: &CurrentState) -> Plan
         };
         let name = used.filter(|used| used_content.is_some_and(is_same) || users(used) == 1).unwrap_or(name);
         bundle_name = Some(name.clone());
-        let action = Action::new("set_ca_cert_bundle", json!({ "name": name, "cert_bundle": content }));
+        let action = Action::set_ca_cert_bundle(name, content);
         if bundles.get(name).is_some_and(is_same) {
             entry.also.push(action);
         } else {
@@ -44,13 +44,14 @@ pub(super) fn plan_issuer(wanted: &WantedIssuer, present: &CurrentState) -> Plan
     let keys = wanted.keys.as_ref().filter(|_| !wanted.auto_refresh);
     let has_keys = keys.is_none_or(|keys| public_keys(keys) == known_keys(url, present));
     let is_same = known.is_some_and(|known| known.auto_refresh == wanted.auto_refresh) && used == bundle_name.as_ref();
-    let mut arguments = Map::from_iter([("issuer".to_owned(), json!(url))]);
-    add_some(&mut arguments, "auto_refresh", wanted.auto_refresh.then_some(true));
-    add_some(&mut arguments, "ca_cert_bundle_name", bundle_name);
-    add_some(&mut arguments, "jwks", wanted.keys.clone());
     let accepts_any_audience = wanted.audiences.as_ref().is_some_and(Vec::is_empty);
-    add_some(&mut arguments, "any_audience", (known.is_none() && accepts_any_audience).then_some(true));
-    let action = Action::new("set_jwt_issuer", arguments.into());
+    let action = Action::set_jwt_issuer(IssuerTrust {
+        issuer: url,
+        auto_refresh: wanted.auto_refresh,
+        ca_bundle: bundle_name.as_deref(),
+        keys: wanted.keys.as_ref(),
+        any_audience: known.is_none() && accepts_any_audience,
+    });
     if is_same && has_keys {
         entry.also.push(action);
     } else {
@@ -63,8 +64,7 @@ pub(super) fn plan_issuer(wanted: &WantedIssuer, present: &CurrentState) -> Plan
 
     if let Some(audiences) = &wanted.audiences {
         let voted = present.audiences.get(url).into_iter().flatten().collect::<BTreeSet<_>>();
-        let arguments = json!({ "issuer": url, "audiences": audiences });
-        let action = Action::new("set_jwt_issuer_audiences", arguments);
+        let action = Action::set_jwt_issuer_audiences(url, audiences);
         if voted == audiences.iter().collect() {
             entry.also.push(action);
         } else {
@@ -74,7 +74,7 @@ pub(super) fn plan_issuer(wanted: &WantedIssuer, present: &CurrentState) -> Plan
         }
     }
     if known.is_none() {
-        entry.undone_by = Some(Action::new("remove_jwt_issuer", json!({ "issuer": url })));
+        entry.undone_by = Some(Action::remove_jwt_issuer(url));
     }
     entry
 }

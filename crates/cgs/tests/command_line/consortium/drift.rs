@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, ffi::OsString, fs, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{Action, Ballot, Result, Service, Switch};
+use client::{Action, Ballot, ProposalState, Result, Service, Switch};
 use crypto::{
     Certificate, Curve, SigningKey,
     issue::{Validity, self_signed},
@@ -161,7 +161,7 @@ async fn accept(service: &Service, name: &str, arguments: Value) -> Result<()> {
     if proposal.is_open() {
         proposal = service.vote(&proposal.id, &Ballot::Accept).await?;
     }
-    assert_eq!(proposal.state, "Accepted", "{name}: {proposal:?}");
+    assert_eq!(proposal.state, ProposalState::Accepted, "{name}: {proposal:?}");
     Ok(())
 }
 

@@ -8,7 +8,7 @@ mod servers;
 
 use std::fs;
 
-use client::custody::Risk;
+use client::{ProposalState, custody::Risk};
 use serde_json::{Value, json};
 
 use super::{Consortium, succeed};
@@ -376,7 +376,7 @@ fn vote_that_lets_one_other_member_decrypt_needs_acceptance() {
     assert_eq!(vote("").status, 409);
     assert_eq!(vote(page.field("accept")).location, address);
     let decided = consortium.founder.online("me", async |service| service.proposal(id).await);
-    assert_eq!(decided.state, "Accepted");
+    assert_eq!(decided.state, ProposalState::Accepted);
 }
 
 #[test]

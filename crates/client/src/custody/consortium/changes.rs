@@ -11,7 +11,7 @@ use protocol::{
 use serde_json::Value;
 
 use super::{Consortium, Seat};
-use crate::{Action, Member};
+use crate::{Action, Member, RecoveryRole};
 
 /// An action's effect on the members, their shares or the threshold.
 #[derive(Debug, Clone)]
@@ -45,14 +45,18 @@ impl Change {
             "set_member" => {
                 let pem = action.text("cert").unwrap_or_default();
                 let key = action.text("encryption_pub_key");
-                let default_role = if key.is_some() { "Participant" } else { "NonParticipant" };
+                // An unknown role counts as the most powerful one.
+                let recovery_role = match action.text("recovery_role") {
+                    None if key.is_some() => RecoveryRole::Participant,
+                    None => RecoveryRole::NonParticipant,
+                    Some(role) => serde_json::from_value(role.into()).unwrap_or(RecoveryRole::Owner),
+                };
                 Self::SetMember(Member {
-                    id: member_id(pem, members),
                     certificate: pem.to_owned(),
-                    member_data: data(),
+
                     public_encryption_key: key.map(str::to_owned),
-                    recovery_role: action.text("recovery_role").unwrap_or(default_role).to_owned(),
-                    status: "Accepted".into(),
+                    recovery_role,
+                    ..Member::newcomer(member_id(pem, members), data())
                 })
             }
             "set_member_data" => Self::SetData { id: id()?, data: data() },

@@ -78,7 +78,7 @@ mod tests {
     fn invite(id: &str, role: &str) -> Change {
         let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
         let mut member = crate::types::member(id, "Accepted", json!({}));
-        member.recovery_role = role.into();
+        member.recovery_role = serde_json::from_value(role.into()).unwrap();
         member.public_encryption_key = Some(key.public().to_pem());
         Change::SetMember(member)
     }

@@ -2,13 +2,13 @@
 
 use handler::{Result, Table};
 use kv::{Tx, WriteSet};
+use protocol::api::QuestionState;
 use serde_json::Value;
 
 use crate::{
     attested::{policy_difference, release},
     groups::{Group, RunId, Seat, groups_table, seats_table},
     option_status::require_consent,
-    question_record::QuestionState,
     questions::{check_allowed, check_job_terms, require_open, require_run, seating},
     records::{RELEASES, RecordedRelease},
     runtime_options::require_document_consent,

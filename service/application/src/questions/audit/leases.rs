@@ -3,14 +3,12 @@
 
 use handler::Result;
 use kv::Tx;
+use protocol::api::QuestionState;
 
 use crate::{
     attested::policy_difference,
     option_status::require_consent,
-    question_record::{
-        QuestionState,
-        lease::{Lease, LeaseClock, LeaseStep},
-    },
+    question_record::lease::{Lease, LeaseClock, LeaseStep},
     questions::{require_open, require_run, seating},
     runtime_options::require_document_consent,
     terms,

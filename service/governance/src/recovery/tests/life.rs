@@ -1,9 +1,9 @@
 use ledger::secrets::{HistoricalSecret, decrypt_chain};
+use protocol::api::ServiceStatus;
 
 use super::*;
 use crate::{
     recovery_shares,
-    service::ServiceStatus,
     state_digests::{self, acknowledge},
 };
 
@@ -214,7 +214,7 @@ fn shares_holders_and_threshold_are_frozen_during_recovery() {
     for consortium in [&waiting, &recovering] {
         for effect in [Effect::RefreshRecoveryShares, Effect::RekeyLedger] {
             let error = effects::apply(&mut consortium.tx(), effect, &testing::context()).unwrap_err();
-            assert!(matches!(error, GovernanceError::Status { .. }), "{error}");
+            assert!(matches!(error, GovernanceError::MemberStatus { .. }), "{error}");
         }
         let mut tx = consortium.tx();
         tx.put(tables::SERVICE_CONFIG, UNIT_KEY.to_vec(), r#"{"recovery_threshold":1}"#);

@@ -2,10 +2,11 @@
 
 use ::ledger::tables;
 use crypto::{Certificate, PublicKey};
-use governance::service::{self, ServiceStatus};
+use governance::service;
 use handler::{ApiError, Input, Nullable, Result, paging::invalid_query_value};
 use kv::{State, Tx};
 use protocol::{
+    api::ServiceStatus,
     codes,
     nodes::{NodeInterface, NodeRecord, NodeStatus},
 };

@@ -2,12 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use governance::{
-    genesis::ResumeMode,
-    recovery, resume,
-    service::{self, ServiceStatus},
-};
+use governance::{genesis::ResumeMode, recovery, resume, service};
 use handler::{Input, Output};
+use protocol::api::ServiceStatus;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};

@@ -2,14 +2,11 @@
 
 use base64::prelude::*;
 use crypto::cose::sign_governance;
-use governance::{
-    members::{self, Status},
-    service,
-};
+use governance::{members, service};
 use handler::{ApiError, Input};
 use kv::Tx;
 use ledger::tables;
-use protocol::add_some;
+use protocol::{add_some, api::MemberStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -74,7 +71,7 @@ fn sign_witnesses(context: &NodeContext, with_names: bool) -> HandlerResult<Witn
 
 fn active_members(tx: &mut Tx, with_names: bool) -> Result<Vec<Value>, ApiError> {
     let mut active = Vec::new();
-    for (id, info) in members::all(tx)?.into_iter().filter(|(_, info)| info.status == Status::Active) {
+    for (id, info) in members::all(tx)?.into_iter().filter(|(_, info)| info.status == MemberStatus::Active) {
         let certificate = tx.text(tables::MEMBERS_CERTS, &id).unwrap_or_default();
         let has = |flag: &str| info.member_data.get(flag).is_some_and(protocol::is_truthy);
         let mut member = Map::new();

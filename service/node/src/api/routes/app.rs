@@ -6,7 +6,7 @@ use application::{
     AttestedContext, AttestedOutput, AttestedResult,
     attested::release,
     ca, changes, contracts, countersigning, delegates, deposits, documents,
-    dry_run::{DryRun, DryRunResult},
+    dry_run::DryRun,
     events, evidence,
     history::{HistoryEndpoint, LedgerHandler, LedgerHistory, TypedLedgerHandler},
     inbox, invitations, log, member_list, oidc, permissions, profiles, proposals, release_policy, runtime_options,
@@ -14,7 +14,7 @@ use application::{
 };
 use handler::{Caller, Input, Output, ResponseSchema};
 use kv::Tx;
-use protocol::countersigning::ChainQuery;
+use protocol::{api::DryRunResult, countersigning::ChainQuery};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 

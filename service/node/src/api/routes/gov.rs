@@ -5,17 +5,15 @@ use std::sync::LazyLock;
 use application::personal_data;
 use governance::{
     api_version::ApiVersion,
-    jwt, key_leak_scan,
-    member_keys::{self, MemberKeys},
-    members, nodes,
-    proposals::{self, Proposal, Proposals},
-    recovery::{self, RecoveryDrillResponse, SubmittedShare},
-    resume::Confirmations,
+    jwt, key_leak_scan, member_keys, members, nodes,
+    proposals::{self, Proposals},
+    recovery::{self, RecoveryDrillResponse},
     service,
     state_digests::{self, StateDigest},
 };
 use handler::{ApiError, Caller, Input, Output, ResponseSchema, percent_decode};
 use kv::Tx;
+use protocol::api::{MemberKeys, Proposal, ShareReceipt, Signatures};
 
 use super::{
     Actor, ApiRoute, Guarantee, OperatorAccess, ReceiptFormat, RouteHandler,
@@ -143,7 +141,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         })
         .summary("Returns a member's recovery share, encrypted with the member's recovery key."),
         signed("/recovery/members/{memberId}:recover", Kind::RecoveryShare)
-            .responds::<SubmittedShare>()
+            .responds::<ShareReceipt>()
             .summary("Submits a member's decrypted recovery share. The signed message type is `recovery_share`."),
         signed("/recovery/members/{memberId}:rehearse", Kind::Rehearsal)
             .responds::<RecoveryDrillResponse>()
@@ -156,7 +154,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .no_content()
             .errors(&[409])
             .summary("Approves the key of a successor or of a recovery. The signed message type is `service_key`."),
-        signed("/resume/members/{memberId}:witness", Kind::Witness).responds::<Confirmations>().summary(
+        signed("/resume/members/{memberId}:witness", Kind::Witness).responds::<Signatures>().summary(
             "Confirms that the ledger still contains every transaction that the member saw before a restart. The \
                  signed message type is `resume`.",
         ),

@@ -2,14 +2,13 @@
 
 use application::{
     deposits::withheld_after,
-    dry_run::{DryRun, DryRunResult, DryRunStep, write_drafts},
+    dry_run::{DryRun, DryRunStep, write_drafts},
     personal_data::PersonalData,
 };
 use bytes::Bytes;
 use governance::{
     Scripts, ServiceContext,
     envelope::{MessageType, SignedRequest},
-    member_keys::SigningRole,
     members,
     proposals::{self, Viewer},
     resume, state_digests,
@@ -17,7 +16,11 @@ use governance::{
 use handler::{ApiError, Caller, CallerPolicy, Output, Result};
 use kv::Tx;
 use ledger::tables;
-use protocol::{ActionView, Reason, action_names, codes};
+use protocol::{
+    ActionView, Reason, action_names,
+    api::{DryRunResult, SigningRole},
+    codes,
+};
 use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 use serde_json::{Value, json};
 

@@ -7,9 +7,10 @@ use std::{
 };
 
 use crypto::AesKey;
-use governance::service::{self, ServiceStatus};
+use governance::service;
 use kv::{State, Tx};
 use locks::Mutex;
+use protocol::api::ServiceStatus;
 use replication::{PrivateTables, ReplicationError};
 use tokio::{
     sync::oneshot,

@@ -4,12 +4,12 @@ use application::terms::BlockedContracts;
 use governance::{
     recovery::shares_rehearsed_since,
     resume::{self, RESUMES},
-    service::{self, ServiceStatus},
+    service,
 };
 use kv::Tx;
 use ledger::chunk::ChunkName;
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
-use protocol::handover::has_handed_over;
+use protocol::{api::ServiceStatus, handover::has_handed_over};
 use replication::BATCH_SIZE_BUCKETS;
 
 use super::{HAS_PRIMARY, Page, Process, Throttle};

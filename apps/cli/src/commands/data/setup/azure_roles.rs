@@ -2,8 +2,9 @@
 
 use crypto::shell_word;
 use owner_services::{BlobStore, Endpoint, ReleasableKey};
+use protocol::without_nulls;
 use serde_json::{Value, json};
-use toolkit::{error::Result, files::without_nulls};
+use toolkit::error::Result;
 
 use super::{
     entra::ASSIGNEE,

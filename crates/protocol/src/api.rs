@@ -1,0 +1,28 @@
+//! The responses that the node writes and its clients read.
+//!
+//! The order of the fields is their order on the wire, and the doc comments become the OpenAPI descriptions. A field
+//! that our node always sends has a default only if CCF or Azure's service can omit it.
+
+mod contracts;
+mod delegates;
+mod history;
+mod keys;
+mod member_keys;
+mod members;
+mod proposals;
+mod results;
+mod runs;
+mod service;
+mod software;
+
+pub use contracts::{BudgetStatus, CleanRoomEvidence, ContractState, DryRunResult, JobRejection};
+pub use delegates::{Delegate, InactiveDelegate};
+pub use history::{Change, LogEntry, StatementEntry};
+pub use keys::{AuthorityStatus, GeneratedKey, Signing};
+pub use member_keys::{ExposedRecord, MemberKeys, NextSpareKey, SigningRole};
+pub use members::{Member, MemberContracts, MemberStatus, RecoveryRole, Removal, User};
+pub use proposals::{Proposal, ProposalState, ScriptFailure};
+pub use results::{MemberMessage, ResultState, RunProof};
+pub use runs::{ChargedQuestions, FailureCode, Question, QuestionState};
+pub use service::{ProfileStanding, ServiceStatus, ShareReceipt, Signatures};
+pub use software::{SoftwareRelease, SoftwareStatus, TrustedLedger, Withdrawal};
