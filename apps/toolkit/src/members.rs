@@ -2,7 +2,7 @@
 
 use client::{Member, Names};
 use itertools::Itertools;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use crate::{
     error::{Result, argument, did_you_mean, usage},
@@ -143,9 +143,16 @@ pub fn file_name(name: &str) -> String {
     }
 }
 
+/// Returns a member as commands print it in JSON, with the empty fields that the service omits.
+pub fn member_json(member: &Member) -> Value {
+    let mut shown = json!(member);
+    let fields = json!({ "certificate": member.certificate, "publicEncryptionKey": member.public_encryption_key });
+    crate::files::extend(&mut shown, "", fields);
+    shown
+}
+
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 
@@ -204,5 +211,14 @@ mod tests {
             serde_json::from_value(member).unwrap()
         };
         MemberDirectory::new(vec![member("aaaa1111", "ada"), member("aaaa2222", "birch"), member("bbbb", "birch")])
+    }
+
+    #[test]
+    fn json_has_the_fields_that_a_member_lacks() {
+        let shown = member_json(&Member::newcomer("m".into(), Value::Null));
+        assert_eq!(
+            (shown.get("certificate"), shown.get("publicEncryptionKey")),
+            (Some(&json!("")), Some(&Value::Null))
+        );
     }
 }

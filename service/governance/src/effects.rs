@@ -79,7 +79,7 @@ fn refresh_shares(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     match service::status(tx)? {
         ServiceStatus::Open => recovery_shares::issue(tx, context),
         ServiceStatus::Opening => Ok(()),
-        status => Err(GovernanceError::MemberStatus {
+        status => Err(GovernanceError::Status {
             status: format!("{status:?}"),
             why: "recovery shares cannot be refreshed during a recovery",
         }),

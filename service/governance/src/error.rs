@@ -49,7 +49,7 @@ pub enum GovernanceError {
     },
     /// The operation is not allowed in the service's current status.
     #[error("the service is {status}: {why}")]
-    MemberStatus {
+    Status {
         status: String,
         /// Explains which operation is not allowed in this status.
         why: &'static str,

@@ -248,7 +248,7 @@ pub struct CompleteInput<'a> {
 pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
     let info = service::record(tx)?;
     if info.status != ServiceStatus::WaitingForRecoveryShares {
-        return Err(GovernanceError::MemberStatus {
+        return Err(GovernanceError::Status {
             status: format!("{:?}", info.status),
             why: "a recovery can only be completed while the service is waiting for recovery shares",
         });
@@ -326,7 +326,7 @@ pub(crate) fn check_threshold(tx: &mut Tx) -> Result {
     if !status.is_recovering() || service::recovery_threshold(&mut before)? == threshold {
         return Ok(());
     }
-    Err(GovernanceError::MemberStatus {
+    Err(GovernanceError::Status {
         status: format!("{status:?}"),
         why: "the recovery threshold cannot be changed before the recovery is complete",
     })

@@ -36,7 +36,7 @@ const IV_LABEL: &[u8] = b"previous ledger secret";
 pub(crate) fn rekey(tx: &mut Tx, context: &ServiceContext<'_>) -> Result<Vec<NodeEffect>> {
     let status = service::status(tx)?;
     if status != ServiceStatus::Open {
-        return Err(GovernanceError::MemberStatus {
+        return Err(GovernanceError::Status {
             status: format!("{status:?}"),
             why: "the ledger can be rekeyed only while the service is open",
         });

@@ -231,10 +231,11 @@ async fn run_trust(verb: &TrustCommand, context: &Context) -> Result {
 
 async fn list(contract: &str, session: &Session, context: &Context) -> Result {
     let status = session.software(contract).await?;
-    // The service omits a false flag, which the command's output always has.
+    // The service omits empty fields, which the command's output always has.
     let mut shown = json!(status);
     for (at, release) in status.releases.iter().enumerate() {
-        files::extend(&mut shown, &format!("/value/{at}"), json!({ "withdrawn": release.withdrawn }));
+        let fields = json!({ "since": release.since.unwrap_or_default(), "withdrawn": release.withdrawn });
+        files::extend(&mut shown, &format!("/value/{at}"), fields);
     }
     context.show(&shown, || context.complete(&text(contract, &status)))
 }

@@ -137,7 +137,6 @@ fn who_has(ids: &[String], viewer: Viewer<'_>) -> Phrase {
 mod tests {
     use serde_json::{Value, json};
 
-    use super::*;
     use crate::decisions::details::tests::{as_member, details};
 
     #[test]

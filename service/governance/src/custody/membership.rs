@@ -63,7 +63,7 @@ impl Membership {
         if let Some((status, holders)) = &self.recovery
             && *holders != recovery_shares::holders(tx)?
         {
-            return Err(GovernanceError::MemberStatus {
+            return Err(GovernanceError::Status {
                 status: format!("{status:?}"),
                 why: "the holders of recovery shares cannot be changed before the recovery is complete",
             });

@@ -5,7 +5,7 @@ use protocol::without_nulls;
 use serde_json::{Value, json};
 use toolkit::{
     error::Result,
-    files::{self, Source},
+    files::Source,
     output::{Table, one_line, short},
 };
 use workflows::{

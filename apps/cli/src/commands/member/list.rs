@@ -1,11 +1,9 @@
 use std::collections::BTreeMap;
 
 use client::{ChangeKind, Member, MemberKeys, Removal, SigningRole};
-use serde_json::{Value, json};
 use toolkit::{
     error::{Result, bail},
-    files::extend,
-    members::{MemberDirectory, name_in_column, roles},
+    members::{MemberDirectory, member_json, name_in_column, roles},
     output::{Table, date, pluralise, short},
     time_format::format_minute,
 };
@@ -35,7 +33,8 @@ pub(crate) async fn run(context: &Context) -> Result {
             let keys = keys?.unwrap_or_default();
             dates.sort(&mut members, |member| &member.id);
             let removals = session.removals().await?;
-            let value: Vec<_> = members.iter().map(|member| dates.with_change(&to_json(member), &member.id)).collect();
+            let value: Vec<_> =
+                members.iter().map(|member| dates.with_change(&member_json(member), &member.id)).collect();
             let people = MemberDirectory::new(members);
             if !context.output.is_json() {
                 for (id, removal) in &removals {
@@ -45,13 +44,6 @@ pub(crate) async fn run(context: &Context) -> Result {
             context.show(&value, || table(&people, &removals, &dates, &keys, session.me()).to_string())
         })
         .await
-}
-
-/// Adds the null that the service omits, and that the command's output has, for a member without a recovery key.
-fn to_json(member: &Member) -> Value {
-    let mut value = json!(member);
-    extend(&mut value, "", json!({ "publicEncryptionKey": member.public_encryption_key }));
-    value
 }
 
 fn table(
@@ -102,7 +94,7 @@ pub(crate) async fn show(args: &ShowArgs, context: &Context) -> Result {
             };
             let certificate = crypto::Certificate::from_pem(&member.certificate).ok();
             let keys = keys.iter().find(|keys| keys.member_id == member.id);
-            context.show(&to_json(member), || describe(member, certificate.as_ref(), keys))
+            context.show(&member_json(member), || describe(member, certificate.as_ref(), keys))
         })
         .await
 }

@@ -13,7 +13,7 @@ use itertools::Itertools;
 use serde_json::json;
 use toolkit::{
     error::{CliError, Exit, Result},
-    members::{name_in_column, roles},
+    members::{member_json, name_in_column, roles},
     output::{Table, one_line, pluralise, short},
 };
 
@@ -227,7 +227,7 @@ fn print(
         "risks": report.risks,
         "findings": assessment.findings,
         "constitutionDifference": difference,
-        "members": assessment.members,
+        "members": assessment.members.iter().map(member_json).collect::<Vec<_>>(),
         "alone": assessment.powers,
         "judged": assessment.judged,
     });

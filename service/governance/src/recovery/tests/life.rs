@@ -214,7 +214,7 @@ fn shares_holders_and_threshold_are_frozen_during_recovery() {
     for consortium in [&waiting, &recovering] {
         for effect in [Effect::RefreshRecoveryShares, Effect::RekeyLedger] {
             let error = effects::apply(&mut consortium.tx(), effect, &testing::context()).unwrap_err();
-            assert!(matches!(error, GovernanceError::MemberStatus { .. }), "{error}");
+            assert!(matches!(error, GovernanceError::Status { .. }), "{error}");
         }
         let mut tx = consortium.tx();
         tx.put(tables::SERVICE_CONFIG, UNIT_KEY.to_vec(), r#"{"recovery_threshold":1}"#);
