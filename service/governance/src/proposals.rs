@@ -111,7 +111,7 @@ impl ProposalInfo {
     fn describe(&self, proposal_id: &str) -> Proposal {
         Proposal {
             ballot_count: self.ballots.len(),
-            ballot_submitters: self.ballots.keys().cloned().collect(),
+            ballot_submitters: Some(self.ballots.keys().cloned().collect()),
             failure: self.failure.clone(),
             final_votes: self.final_votes.clone(),
             id: proposal_id.to_owned(),

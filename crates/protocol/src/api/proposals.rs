@@ -50,9 +50,10 @@ pub struct Proposal {
     #[cfg_attr(feature = "schema", schemars(!default))]
     pub ballot_count: usize,
     /// The IDs of the members who have voted.
-    #[serde(default)]
-    #[cfg_attr(feature = "schema", schemars(!default))]
-    pub ballot_submitters: Vec<String>,
+    // Clients do not read this field, because the agent passes proposals on and Azure's agent lacks it.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(!skip_deserializing, required))]
+    pub ballot_submitters: Option<Vec<String>>,
     /// The error that prevented the proposal from being applied, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<ScriptFailure>,
