@@ -161,7 +161,7 @@ def test_two_parties_ask_and_read_an_answer(tmp_path: Path) -> None:
     for loss in (
         "A value of total claims.amount outside 0 to 1000 counts as the nearest end.",
         f"Values of claims.amount outside 0 to {amount['most']} count as the nearest end.",
-        "Of each person in claims, at most 1000 rows can be used.",
+        "Of each person in claims, at most the earliest 1000 rows can be used, so later dates can be missing.",
     ):
         assert unwrapped.count(loss) >= 3, said
     assert not list(files.iterdir()), "cgs dev has left files"

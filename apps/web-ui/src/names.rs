@@ -138,8 +138,8 @@ mod tests {
     fn displayed(names: &[&str]) -> Vec<String> {
         let member = |(at, name): (usize, &&str)| {
             let member = json!({
-                "memberId": format!("{at}").repeat(64), "certificate": "", "memberData": {"identifier": name}, "recoveryRole": "",
-                "status": "Active",
+                "memberId": format!("{at}").repeat(64), "certificate": "", "memberData": {"identifier": name},
+                "recoveryRole": "Participant", "status": "Active",
             });
             serde_json::from_value(member).unwrap()
         };
@@ -170,7 +170,7 @@ mod tests {
             let certificate = crypto::issue::self_signed(&key, common_name, &[], validity).unwrap();
             let member = json!({
                 "memberId": format!("{at}").repeat(64), "certificate": certificate.to_pem(),
-                "memberData": {"identifier": registered}, "recoveryRole": "", "status": "Active",
+                "memberData": {"identifier": registered}, "recoveryRole": "Participant", "status": "Active",
             });
             serde_json::from_value(member).unwrap()
         };

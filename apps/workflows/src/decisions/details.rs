@@ -267,8 +267,7 @@ pub(super) mod tests {
     }
 
     fn member(id: &str) -> Member {
-        let member =
-            json!({"memberId": id, "certificate": "", "memberData": {}, "recoveryRole": "", "status": "Active"});
+        let member = json!({"memberId": id, "certificate": "", "memberData": {}, "recoveryRole": "Participant", "status": "Active"});
         serde_json::from_value(member).unwrap()
     }
 

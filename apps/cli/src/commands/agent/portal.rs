@@ -38,8 +38,8 @@ pub(crate) struct InitArgs {
 /// Check a portal configuration without changing anything
 ///
 /// Reads every file that the configuration refers to, tests the identity provider and the client
-/// secret, and prints the URLs to register with the provider. Exits with code 1 if the portal would fail
-/// to start, or if the provider rejects the secret.
+/// secret, and prints the URLs to register with the provider. Exits with code 1 if the portal would
+/// fail to start, or if the provider rejects the secret.
 ///
 ///   cgs agent check portal.json
 #[derive(Debug, clap::Args)]
