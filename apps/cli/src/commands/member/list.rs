@@ -32,7 +32,8 @@ pub(crate) async fn run(context: &Context) -> Result {
             let dates = dates?;
             let keys = keys?.unwrap_or_default();
             dates.sort(&mut members, |member| &member.id);
-            let removals = session.removals().await?;
+            let removals: BTreeMap<String, Removal> =
+                members.iter().filter_map(|member| Some((member.id.clone(), member.removal.clone()?))).collect();
             let value: Vec<_> =
                 members.iter().map(|member| dates.with_change(&member_json(member), &member.id)).collect();
             let people = MemberDirectory::new(members);
