@@ -66,16 +66,17 @@ const GPU_VERIFIER: &str = "nv-local-gpu-verifier==2.7.3";
 /// the path. By default the verifier gets its own virtual environment, because it needs older versions of the packages
 /// in `PACKAGES`.
 pub(crate) fn gpu_verifier(variable: &str) -> Result<PathBuf> {
-    std::env::var_os(variable).map_or_else(|| with_package("gpu-verifier", GPU_VERIFIER), |python| Ok(python.into()))
+    std::env::var_os(variable).map_or_else(|| with_packages("gpu-verifier", GPU_VERIFIER), |python| Ok(python.into()))
 }
 
-/// Returns the Python interpreter of the virtual environment `name`, which contains only one package.
-pub(crate) fn with_package(name: &str, package: &str) -> Result<PathBuf> {
+/// Returns the Python interpreter of the virtual environment `name`, which contains only the `packages`, separated by
+/// spaces.
+pub(crate) fn with_packages(name: &str, packages: &str) -> Result<PathBuf> {
     let directory = target().join(name);
     let python = directory.join("bin/python");
-    install_once(&directory, package, || {
+    install_once(&directory, packages, || {
         make_environment(&directory)?;
-        succeed(pip_install(&python).arg(package))
+        succeed(pip_install(&python).args(packages.split(' ')))
     })?;
     Ok(python)
 }

@@ -27,8 +27,8 @@ pub(crate) const MINIO_VARIABLE: &str = "CGS_MINIO";
 /// The npm package of Microsoft's emulator of Azure Blob Storage.
 const AZURITE: &str = "azurite@3.35.0";
 
-/// The PyPI package of Hugging Face's client.
-const HUB_CLIENT: &str = "huggingface_hub==2.8.0";
+/// The PyPI packages of Hugging Face's client. With httpx2 2.19, a long `HF_HUB_ETAG_TIMEOUT` fails every connection.
+const HUB_CLIENT: &str = "huggingface_hub==2.8.0 httpx2==2.18.5";
 
 /// The name of the model that `examples/jobs/scoring` uses, followed by its files.
 const ONNX_MODEL: [&str; 3] = ["Xenova/all-MiniLM-L6-v2", "tokenizer.json", "onnx/model.onnx"];
@@ -176,7 +176,7 @@ fn onnx_model() -> Result<PathBuf> {
     let directory = target().join("onnx-model");
     let model = directory.join("model");
     install_once(&directory, &ONNX_MODEL.join("\n"), || {
-        let mut download = Command::new(python::with_package("hub-client", HUB_CLIENT)?.with_file_name("hf"));
+        let mut download = Command::new(python::with_packages("hub-client", HUB_CLIENT)?.with_file_name("hf"));
         succeed(download.args(["download", "--quiet"]).args(ONNX_MODEL).arg("--local-dir").arg(&model))
     })?;
     Ok(model)

@@ -25,6 +25,6 @@ pub(super) fn run(binaries: &Settings, report: &mut Report) -> Result<()> {
     let words = ["pytest", "--verbose", "-p", "no:cacheprovider", "--ignore=test_kvm.py"];
     let mut tests = python::tool(&python::environment()?, &folder, &words);
     tests.envs(settings.iter().chain(binaries).cloned());
-    tests.env("CGS_AZ_PYTHON", python::with_package("azure-cli", AZURE_CLI)?);
+    tests.env("CGS_AZ_PYTHON", python::with_packages("azure-cli", AZURE_CLI)?);
     report.check(TITLE, RERUN_COMMAND, &mut tests)
 }
