@@ -8,6 +8,7 @@ use std::{
 use indexmap::IndexMap;
 use itertools::Itertools as _;
 use jiff::tz::TimeZone;
+use protocol::parameter::is_date;
 use serde::{Deserialize, Serialize, de::Error};
 use serde_json::{Value, json};
 use time::{Date, format_description::BorrowedFormatItem, macros::format_description};
@@ -339,7 +340,7 @@ impl Column {
         }
         match self {
             Self::Date { least, most, .. } => {
-                let is_right = is_day(least) && is_day(most) && least <= most;
+                let is_right = is_date(least) && is_date(most) && least <= most;
                 let wrong = "least and most must be dates such as 2025-01-31, and least must not be later than most";
                 is_right.then_some(()).ok_or_else(|| wrong.into())
             }
@@ -451,11 +452,6 @@ pub fn is_name(text: &str) -> bool {
     let is_known = text.bytes().all(|byte| is_letter(byte) || byte.is_ascii_digit());
     let begins = text.bytes().next().is_some_and(is_letter);
     is_known && begins && text.len() <= MAX_NAME_BYTES
-}
-
-/// Returns whether `text` is a date in the form `2025-01-31`.
-fn is_day(text: &str) -> bool {
-    Date::parse(text, DAY).is_ok_and(|day| day.to_string() == text)
 }
 
 /// Parses a bound of a date column's range.

@@ -194,7 +194,8 @@ struct ResultView {
 impl ResultView {
     fn new(view: ContractContext<'_>, result: CleanRoomResult, terms: &ResultTerms, changed: Option<i64>) -> Self {
         let name = |id: &str| view.names.of(id).to_owned();
-        let with_reason = |id: &String| (name(id), result.reasons.get(id).cloned());
+        let with_reason =
+            |id: &String| (name(id), result.reasons.as_ref().and_then(|reasons| reasons.get(id).cloned()));
         let me = view.session.member_id();
         let is_pending = result.state == ResultState::Pending && result.closed.is_none();
         let undecided = terms.reviewers.iter().filter(|id| is_pending && !result.approvals.contains(id));

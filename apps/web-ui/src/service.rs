@@ -16,6 +16,7 @@ use client::{
     assessment::{Assessment, Expectations, assess_state},
 };
 use crypto::Certificate;
+use protocol::api::SnpPolicy;
 
 use crate::{
     FormPermission,
@@ -31,7 +32,7 @@ use crate::{
     user::{ApprovalPage, FormAction, approval_page},
 };
 use confirmation::{Confirmation, sign};
-use machines::{AdmittedSoftware, Issuers, Machine, MachineState};
+use machines::{Issuers, Machine, MachineState};
 use rules::Rules;
 use settings::Settings;
 use verifiers::VerifierCache;
@@ -67,7 +68,7 @@ struct ServicePage {
     holders: usize,
     rules: Rules,
     machines: Vec<Machine>,
-    admitted: AdmittedSoftware,
+    admitted: SnpPolicy,
     issuers: Issuers,
     settings: Settings,
     may_propose: bool,
@@ -96,7 +97,7 @@ async fn service(visit: PageContext, Extension(verifiers): Extension<VerifierCac
         assess_current_state(service),
         verifiers.get_or_fetch(service),
         Machine::fetch_all(service),
-        AdmittedSoftware::fetch(service),
+        async { if_allowed(service.snp_join_policy().await).map(Option::unwrap_or_default) },
         Issuers::fetch(service),
         Settings::fetch(service),
     );

@@ -1,7 +1,7 @@
 //! The keys that the service holds for clean rooms. A vote only approves a key, so the client that casts the deciding
 //! vote also asks the service to generate it.
 
-use client::{Action, GeneratedKey, IssuerKey, Service};
+use client::{Action, GeneratedKey, Service};
 use protocol::JsonFields as _;
 use serde::Serialize;
 
@@ -19,7 +19,7 @@ pub enum ServiceKey {
 #[derive(Debug, Clone, Serialize)]
 #[serde(untagged, rename_all_fields = "camelCase")]
 pub enum NewKey {
-    Token(IssuerKey),
+    Token(GeneratedKey),
     Signing(GeneratedKey),
     Authority { request_id: String },
 }
@@ -49,7 +49,7 @@ impl ServiceKey {
     /// Generates the key that the members approved last, unless it already exists.
     pub async fn generate(&self, service: &Service) -> client::Result<NewKey> {
         Ok(match self {
-            Self::Token => NewKey::Token(service.make_issuer_key().await?),
+            Self::Token => NewKey::Token(service.generate_issuer_key().await?),
             Self::Signing => NewKey::Signing(service.generate_signing_key().await?),
             Self::Authority(contract) => {
                 NewKey::Authority { request_id: service.generate_authority_key(contract).await? }

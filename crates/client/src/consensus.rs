@@ -7,6 +7,7 @@ use std::{
 
 use http::Method;
 use kv::TxId;
+use protocol::api::{CommitResponse, Transaction};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -185,16 +186,6 @@ impl Service {
 
 // State, attestation evidence and transactions of an individual node.
 
-#[derive(Deserialize)]
-struct CommitResponse {
-    transaction_id: String,
-}
-
-#[derive(Deserialize)]
-struct TxStatusResponse {
-    status: String,
-}
-
 impl Service {
     /// Returns the service status (`GET /node/network`).
     pub async fn network(&self) -> Result<Network> {
@@ -217,11 +208,11 @@ impl Service {
         answer.transaction_id.parse().map_err(|why| ClientError::malformed("/node/commit", why))
     }
 
-    /// Returns a transaction's status: `Committed`, `Invalid`, `Pending` or `Unknown` (`GET /node/tx`).
+    /// Returns a transaction's status (`GET /node/tx`).
     pub async fn transaction_status(&self, tx_id: TxId) -> Result<String> {
         let path = format!("/node/tx?transaction_id={tx_id}");
-        let answer: TxStatusResponse = self.connection().get(&path).await?.json("/node/tx")?;
-        Ok(answer.status)
+        let answer: Transaction = self.connection().get(&path).await?.json("/node/tx")?;
+        Ok(answer.status.to_string())
     }
 
     /// Returns whether the service is open to users (`GET /node/ready/app`).

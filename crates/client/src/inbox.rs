@@ -6,6 +6,7 @@ mod rejections;
 mod spare_key;
 
 use crypto::shell_word;
+pub use protocol::api::InboxKind;
 use protocol::{JsonFields, codes};
 use serde::{Deserialize, Serialize};
 use strict_input::visible::shorten;
@@ -88,99 +89,6 @@ pub struct InboxItem {
     pub until: Option<i64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     awaits_others: bool,
-}
-
-/// The kind of an [`InboxItem`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub enum InboxKind {
-    /// The caller has been accepted as a member and must acknowledge the service state.
-    Membership,
-    /// An invitation that the caller's token can accept.
-    Invitation,
-    /// An open proposal that needs the caller's vote.
-    Proposal,
-    /// A proposed user document that the caller has to approve or reject.
-    UserDocument,
-    /// A clean room result that awaits the caller's review.
-    Review,
-    /// An approved result that the caller has neither opened nor approved.
-    Result,
-    /// The service has restarted, and the caller must [confirm](crate::resume) that no transactions are missing.
-    Resume,
-    /// The caller's certificate has expired or will expire soon, and must be renewed.
-    Certificate,
-    /// The service certificate has expired or will expire soon. Renewing it requires a vote.
-    ServiceCertificate,
-    /// The CA certificates that authenticate token issuers have expired or will expire soon. Replacing them requires a
-    /// vote. Without them, the service cannot refresh the issuers' keys.
-    CaBundle,
-    /// All the other members have voted to remove the caller. The caller can cancel the removal by signing any request.
-    OwnRemoval,
-    /// All the other members have voted to remove a member, which can still cancel the removal.
-    Removal,
-    /// The caller's signing key was used to register a replacement for a lost spare key. If an attacker did this, only
-    /// the existing spare key can cancel the replacement.
-    SpareKey,
-    /// The service was recovered, and a contract's clean rooms receive nothing until the caller signs the recovered
-    /// state. If the item has no contract, the service was recovered without the caller, and nothing that belongs to
-    /// the caller is released.
-    Recovery,
-    /// A budget that protects the caller's data is almost exhausted. The parties can agree to raise it or let it run
-    /// out.
-    Budget,
-    /// A contract's clean rooms have used most of a key release limit, for example because a workload keeps crashing
-    /// and restarting. The parties can raise the limit or investigate the cause.
-    Limit,
-    /// A contract's clean rooms are running a new software version. Any party can withdraw the version unilaterally, or
-    /// require a vote on future versions.
-    Software,
-    /// Another party has withdrawn software that a contract's clean rooms run.
-    Withdrawal,
-    /// A token issuer's keys cannot be fetched, for example because it switched to another certificate authority. Its
-    /// users will be locked out when the keys are rotated.
-    TokenIssuer,
-    /// The caller's last signed request is dated in the future. Its contracts are evaluated against that date until it
-    /// signs another request.
-    Date,
-    /// The service runs an older constitution, under which reopening it after the loss of its nodes requires all
-    /// members.
-    Rules,
-    /// The caller should run a recovery drill to prove that it can decrypt its recovery share. It has not done so in
-    /// eleven months, or not with its current key.
-    Rehearsal,
-    /// The caller has accepted a rollback. None of its data is released until it has [reviewed](Service::permissions)
-    /// and confirmed its consents.
-    Rollback,
-    /// Another party has blocked a contract's clean rooms, for example by withdrawing consent, or has deleted a secret.
-    Blocked,
-    /// One other member can decrypt a secret that the caller has stored, or may be able to. The caller must replace it.
-    ExposedDeposit,
-    /// A secret that the caller has stored is not released, because the caller has not approved the policy in force.
-    WithheldDeposit,
-    /// A group that is no longer a recovery quorum could read one of the service's keys, which must be replaced.
-    StaleKey,
-    /// The service's token keys differ from those that the caller's key service or storage trusts.
-    TokenKeys,
-    /// The custody chain, the caller's deposits or the stale keys could not be checked.
-    Custody,
-    /// The caller has not confirmed its recovery key, which can stop the other members' deposits.
-    RecoveryKey,
-    /// An owner has rejected a job that the caller proposed.
-    JobRejection,
-    /// New nodes wait for the caller's approval to take over the service.
-    Upgrade,
-    /// A spare key is still in the profile directory, and must be moved off this machine.
-    SpareKeyInProfile,
-    /// The caller has paused its data before a removal, and has neither removed nor kept it.
-    Pause,
-    /// A member has rejected the caller's proposal, which cannot be accepted, but stays open until it is withdrawn.
-    ProposalRejection,
-    /// A reviewer has rejected a result that the caller has requested, or would have received without a request.
-    ResultRejection,
-    /// The members have approved a key of the service that nobody has generated yet.
-    MissingKey,
 }
 
 impl InboxItem {

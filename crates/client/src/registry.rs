@@ -2,34 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use protocol::api::{ExposedRecord, User};
+pub use protocol::api::Node as NodeRecord;
+use protocol::api::{ExposedRecord, SnpPolicy, User};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::{Result, Service, SignedWitnesses, Witness, Witnesses, witnesses::key_id};
-
-/// A node's record in the governance tables.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct NodeRecord {
-    /// Hex-encoded node ID.
-    #[serde(rename = "nodeId")]
-    pub id: String,
-    /// Node status: `Pending`, `Trusted` or `Retired`.
-    pub status: String,
-    /// Data that the members have assigned to the node.
-    #[serde(default)]
-    pub node_data: Value,
-    /// The PEM-encoded node certificate, issued by the service.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub certificate: Option<String>,
-    /// The node's attestation evidence. The `format` field is always present.
-    #[serde(default)]
-    pub quote_info: Value,
-    /// The published address of each of the node's RPC interfaces.
-    #[serde(default)]
-    pub rpc_interfaces: Value,
-}
 
 /// Token issuers and their keys (`GET /gov/service/jwk`).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -89,6 +66,16 @@ impl Service {
         let mut nodes: Vec<NodeRecord> = self.get_governance("service/nodes").await?.list("/gov/service/nodes")?;
         nodes.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(nodes)
+    }
+
+    /// Returns the SEV-SNP part of the join policy (`GET /gov/service/join-policy`).
+    pub async fn snp_join_policy(&self) -> Result<SnpPolicy> {
+        #[derive(Deserialize)]
+        struct JoinPolicy {
+            #[serde(default)]
+            snp: SnpPolicy,
+        }
+        Ok(self.get_governance("service/join-policy").await?.json::<JoinPolicy>("the join policy")?.snp)
     }
 
     /// Returns the token issuers and their keys (`GET /gov/service/jwk`).

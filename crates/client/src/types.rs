@@ -1,36 +1,15 @@
-use protocol::api::{ContractState, ProposalState, ServiceStatus};
+use protocol::api::{ContractState, Extensible, NodeStage, ProposalState};
+pub use protocol::api::{Network, Quote, ServiceInfo, ServiceLimits as ServiceConfiguration, Vote};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-/// The service status (`GET /node/network`).
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Network {
-    /// The service's status.
-    pub service_status: ServiceStatus,
-    /// PEM-encoded service certificate.
-    pub service_certificate: String,
-    /// The current Raft view.
-    #[serde(default)]
-    pub current_view: Option<u64>,
-    /// Number of disaster recoveries so far.
-    #[serde(default)]
-    pub recovery_count: Option<u64>,
-}
-
-impl Network {
-    /// Returns whether the service is being recovered and the members have not opened it yet.
-    pub fn is_recovering(&self) -> bool {
-        self.service_status.is_recovering()
-    }
-}
 
 /// A node's state (`GET /node/state`).
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NodeState {
     /// Hex-encoded node ID.
     pub node_id: String,
-    /// The node's lifecycle state, such as `PartOfNetwork`.
-    pub state: String,
+    /// The node's lifecycle stage.
+    pub state: Extensible<NodeStage>,
     /// The node's resume mode (D31).
     #[serde(default)]
     pub resume: Option<Resume>,
@@ -46,34 +25,6 @@ pub struct Resume {
     pub warning: Option<String>,
 }
 
-/// A node's attestation evidence (`GET /node/quotes/self`).
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Quote {
-    /// Evidence format: `Insecure_Virtual`, `AMD_SEV_SNP_v1` or `OE_SGX_v1`.
-    pub format: String,
-    /// Hex-encoded launch measurement.
-    #[serde(default)]
-    pub measurement: Option<String>,
-    /// ID of the node whose key the evidence binds.
-    pub node_id: String,
-    /// The base64-encoded attestation report.
-    #[serde(default)]
-    pub raw: String,
-    /// The report's certificate chain, as base64-encoded PEM.
-    #[serde(default)]
-    pub endorsements: String,
-    /// The base64-encoded endorsement of the utility VM that hosts the container.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub uvm_endorsements: Option<String>,
-}
-
-impl Quote {
-    /// Returns whether the node runs on the `virtual` platform, whose evidence provides no security guarantees.
-    pub fn is_virtual(&self) -> bool {
-        self.format == "Insecure_Virtual"
-    }
-}
-
 /// The application version (`GET /app/version`, D2).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppVersion {
@@ -85,44 +36,6 @@ pub struct AppVersion {
     /// this value.
     #[serde(alias = "buildDigest", alias = "build_digest")]
     pub build: String,
-}
-
-/// The service's certificate, status and settings (`GET /gov/service/info`).
-#[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ServiceInfo {
-    /// PEM-encoded service certificate.
-    pub certificate: String,
-    /// The service's settings.
-    pub configuration: ServiceConfiguration,
-    /// ID of the service's first transaction.
-    #[serde(default)]
-    pub creation_transaction_id: Option<String>,
-    /// Number of disaster recoveries so far.
-    #[serde(default)]
-    pub recovery_count: u64,
-    /// Data that the operator has assigned to the service.
-    #[serde(default)]
-    pub service_data: Value,
-    /// The service's status.
-    pub status: ServiceStatus,
-}
-
-/// A service's settings.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ServiceConfiguration {
-    /// Number of recovery shares needed to restore the ledger secret.
-    pub recovery_threshold: u64,
-    /// Maximum validity of node certificates, in days.
-    #[serde(default)]
-    pub maximum_node_certificate_validity_days: Option<u64>,
-    /// Maximum validity of the service certificate, in days.
-    #[serde(default)]
-    pub maximum_service_certificate_validity_days: Option<u64>,
-    /// Number of recent proposals that are stored to detect replays.
-    #[serde(default)]
-    pub recent_cose_proposals_window_size: Option<u64>,
 }
 
 /// A disaster recovery that a client has verified and followed.
@@ -200,14 +113,4 @@ pub struct Deployment {
     /// IDs of open proposals that would change the content.
     #[serde(default)]
     pub proposal_ids: Vec<String>,
-}
-
-/// A member's vote on a contract.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Vote {
-    /// ID of the member that voted.
-    pub member_id: String,
-    /// Whether the member voted in favour.
-    pub vote: bool,
 }

@@ -5,24 +5,30 @@
 
 mod contracts;
 mod delegates;
+mod extensible;
 mod history;
+mod inbox;
 mod keys;
 mod member_keys;
 mod members;
+mod nodes;
 mod proposals;
 mod results;
 mod runs;
 mod service;
 mod software;
 
-pub use contracts::{BudgetStatus, CleanRoomEvidence, ContractState, DryRunResult, JobRejection};
+pub use contracts::{BudgetStatus, CleanRoomEvidence, ContractState, DryRunResult, JobRejection, Judgement};
 pub use delegates::{Delegate, InactiveDelegate};
+pub use extensible::Extensible;
 pub use history::{Change, LogEntry, StatementEntry};
+pub use inbox::{InboxAction, InboxEntry, InboxKind};
 pub use keys::{AuthorityStatus, GeneratedKey, Signing};
 pub use member_keys::{ExposedRecord, MemberKeys, NextSpareKey, SigningRole};
-pub use members::{Member, MemberContracts, MemberStatus, RecoveryRole, Removal, User};
-pub use proposals::{Proposal, ProposalState, ScriptFailure};
-pub use results::{MemberMessage, ResultState, RunProof};
+pub use members::{DigestOpening, InvitationState, Member, MemberContracts, MemberStatus, RecoveryRole, Removal, User};
+pub use nodes::{CommitResponse, Node, NodeStage, Quote, SnpPolicy, Transaction, TransactionStatus};
+pub use proposals::{Proposal, ProposalState, ScriptFailure, UserBallot, UserVote, Vote};
+pub use results::{MemberMessage, ResultState, ResultStatus, ResultStep, RunProof};
 pub use runs::{ChargedQuestions, FailureCode, Question, QuestionState};
-pub use service::{ProfileStanding, ServiceStatus, ShareReceipt, Signatures};
+pub use service::{Network, ProfileStanding, ServiceInfo, ServiceLimits, ServiceStatus, ShareReceipt, Signatures};
 pub use software::{SoftwareRelease, SoftwareStatus, TrustedLedger, Withdrawal};

@@ -1,5 +1,6 @@
 //! A node's record in `nodes.info`, and the status that decides whether the node receives the service keys.
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::json_record;
@@ -8,7 +9,9 @@ use crate::json_record;
 pub const KEEPS_KEY_FIELD: &str = "keeps_encryption_key";
 
 /// A node's status as recorded in the ledger.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+#[display("{}", self.name())]
 pub enum NodeStatus {
     /// The node is waiting for admission.
     Pending,
@@ -17,6 +20,7 @@ pub enum NodeStatus {
     /// The node was removed from the service, and must leave the Raft group.
     Retired,
     /// The node was removed and has left the Raft group. Its record is `Retired`, with `retired_committed` set.
+    #[serde(skip)]
     Left,
 }
 

@@ -27,7 +27,7 @@ use crate::{
     terms::{self, Lineage, Moment, Terms},
 };
 pub use deployment::{VotedDeployment, get_info, get_spec};
-pub use policy::{ContractPolicy, ExplainedEvidence, check_proposal, explain_policy, get_policy};
+pub use policy::{ContractPolicy, check_proposal, explain_policy, get_policy};
 
 const VOTED: VotedKind<ContractContent> = VotedKind {
     kind: CONTRACT,

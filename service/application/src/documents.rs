@@ -8,7 +8,7 @@ use handler::{
 use kv::Tx;
 use protocol::{
     Approver,
-    api::{ContractState, JobRejection},
+    api::{ContractState, JobRejection, UserVote},
     codes,
 };
 use schemars::JsonSchema;
@@ -24,7 +24,7 @@ use crate::{
     principal::approvers,
     proposals,
     records::{self, DocumentRecord, RawObject, UserAction, UserProposalRecord, invalid},
-    schemas::{ApproverBallot, Labels},
+    schemas::Labels,
     table_documents::NewDocument,
     user_proposals::{open_proposal_for, rejections},
 };
@@ -187,7 +187,7 @@ pub struct AcceptedUserDocument {
     #[serde(skip_serializing_if = "Option::is_none")]
     proposer_id: Option<StoredJson<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    final_votes: Option<StoredJson<Vec<ApproverBallot>>>,
+    final_votes: Option<StoredJson<Vec<UserVote>>>,
     /// The IDs of the members that signed their approvals. Omitted if no approval is signed.
     #[serde(skip_serializing_if = "Option::is_none")]
     signed_by: Option<StoredJson<Vec<String>>>,

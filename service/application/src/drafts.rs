@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use handler::{ApiError, Caller, Output, Result, StoredJson, Table, UncheckedField, is_truthy};
 use kv::Tx;
 use protocol::{
-    api::ContractState,
+    api::{ContractState, Vote},
     codes,
     tables::{ACCEPTED_MEMBER_DOCUMENTS, ACCEPTED_USER_DOCUMENTS},
 };
@@ -175,7 +175,7 @@ pub struct AcceptedResource<C> {
     #[serde(skip_serializing_if = "Option::is_none")]
     proposal_id: Option<StoredJson<String>>,
     /// The votes, sorted by member ID.
-    final_votes: Vec<FinalVote>,
+    final_votes: Vec<Vote>,
 }
 
 /// A proposed contract or document.
@@ -207,14 +207,6 @@ pub struct Draft<C> {
     content: C,
     /// Always empty.
     proposal_id: String,
-}
-
-/// A member's vote on an accepted proposal.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct FinalVote {
-    member_id: String,
-    vote: StoredJson<bool>,
 }
 
 /// A kind of resource that the consortium accepts by voting on a proposal.
@@ -306,9 +298,9 @@ pub(crate) fn ids(tx: &mut Tx, table: &str) -> BTreeSet<String> {
 }
 
 /// Returns the final votes on an accepted resource, sorted by member ID.
-fn final_votes(record: &RawObject<'_>) -> Vec<FinalVote> {
+fn final_votes(record: &RawObject<'_>) -> Vec<Vote> {
     let votes = record.get("finalVotes").unwrap_or_default();
     let mut votes: Vec<(&String, &Value)> = votes.as_object().into_iter().flatten().collect();
     votes.sort_by_key(|(member, _)| *member);
-    votes.into_iter().map(|(member, vote)| FinalVote { member_id: member.clone(), vote: vote.into() }).collect()
+    votes.into_iter().map(|(member, vote)| Vote { member_id: member.clone(), vote: *vote == true }).collect()
 }

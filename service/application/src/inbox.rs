@@ -6,10 +6,15 @@ mod upkeep;
 
 use std::collections::BTreeMap;
 
-use handler::{Caller, Input, Output, Result, Table, to_js_text};
+use handler::{Caller, Input, Output, Result, Table};
 use kv::{Tx, lossy};
-use protocol::{ActionView, Matter, parties_in};
+use protocol::{
+    ActionView, Matter,
+    api::{InboxAction, InboxEntry, InboxKind},
+    parties_in,
+};
 use schemars::JsonSchema;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -17,8 +22,8 @@ use crate::{
     principal::is_voting_member,
     proposals::{self, OpenProposal},
     records::{
-        self, JsonFields, MEMBER_KEYS, MEMBERS, MEMBERS_CERTS, MemberRecord, RESUME_WITNESSES, TERMS, TermsRecord,
-        WaitRecord, WitnessRecord,
+        self, MEMBER_KEYS, MEMBERS, MEMBERS_CERTS, MemberRecord, RESUME_WITNESSES, TERMS, TermsRecord, WaitRecord,
+        WitnessRecord,
     },
     rehearsals, results, secrets, software,
     terms::{self, LowLimit},
@@ -32,74 +37,10 @@ const MAX_ACTIONS: usize = 4;
 const SUBJECT_ARGS: [&str; 4] = ["contractId", "documentId", "member_id", "option"];
 
 /// Decisions that are waiting for the caller.
-#[derive(Debug, JsonSchema)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub struct Inbox {
     /// The items.
-    pub value: Vec<InboxItem>,
-}
-
-/// An inbox item.
-#[derive(Debug, JsonSchema)]
-#[schemars(rename_all = "camelCase")]
-pub struct InboxItem {
-    /// The kind of item.
-    #[schemars(extend("enum" = [
-        "membership", "resume", "removal", "ownRemoval", "spareKey", "recovery", "budget", "limit", "software",
-        "proposal", "userDocument", "review", "result", "date", "rules", "tokenIssuer", "withdrawal", "rehearsal",
-        "rollback", "blocked", "jobRejection", "pause", "proposalRejection", "resultRejection", "missingKey",
-    ]))]
-    pub kind: String,
-    /// Identifies the item's subject. Depending on the kind, this is a member, proposal, document or result ID; the
-    /// name of a token issuer, budget or software product line; or a restart number. For a key release limit, it is the
-    /// secret ID or the kind of item that is limited. For a blocked contract, it is the error code that its clean rooms
-    /// receive. For a missing key, it is `oidc`, `signing` or `ca`.
-    pub id: String,
-    /// The software version.
-    pub version: Option<u64>,
-    /// The hex-encoded software digest.
-    pub digest: Option<String>,
-    /// The percentage of the budget that has been spent.
-    pub share: Option<u64>,
-    /// The kind of item that the limit counts.
-    #[schemars(extend("enum" = ["secret", "token", "certificate", "signature"]))]
-    pub released: Option<String>,
-    /// The number of key releases that the limit allows, in total or per window.
-    pub most: Option<u64>,
-    /// The number of key releases remaining under the limit.
-    pub left: Option<u64>,
-    /// The length of the limit's window, in seconds.
-    pub per_seconds: Option<u64>,
-    /// The contract that the item belongs to.
-    pub contract_id: Option<String>,
-    /// The proposer, or the party that blocked the clean rooms or rejected the job or result.
-    pub by: Option<String>,
-    /// The result's name, or the ID of the deleted secret that blocks a contract.
-    pub name: Option<String>,
-    /// A sequence number before which the caller cannot have opened the result. Present only with `recent=true`.
-    pub openable_from: Option<u64>,
-    /// The first few actions in the proposal.
-    #[schemars(length(max = 4))]
-    pub actions: Option<Vec<InboxAction>>,
-    /// The total number of actions in the proposal.
-    pub action_count: Option<u64>,
-    /// Whether another member has voted against the open proposal. The constitution decides whether it can still pass.
-    pub opposed: Option<bool>,
-    /// The member that all other members are removing.
-    pub member_id: Option<String>,
-    /// When the removal or the replacement spare key takes effect, in Unix seconds. If the caller's last signed request
-    /// is dated in the future, this is the date of that request.
-    pub until: Option<i64>,
-    /// When fetching the token issuer's keys began to fail, or when the job or result was rejected, in Unix seconds.
-    pub since: Option<i64>,
-}
-
-/// An action in a proposal.
-#[derive(Debug, JsonSchema)]
-pub struct InboxAction {
-    /// The action's name.
-    pub name: String,
-    /// The arguments that identify the action's subject. Other arguments are omitted.
-    pub args: Map<String, Value>,
+    pub value: Vec<InboxEntry>,
 }
 
 /// `GET /app/inbox`: lists the items that need the caller's attention:
@@ -125,102 +66,93 @@ pub fn get_inbox(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<I
     let mut items = if me.kind == PrincipalKind::Member { member_items(tx, &me.id, input.now)? } else { Vec::new() };
     items.extend(user_proposals::awaiting(tx, &me)?);
     items.extend(results::awaiting(tx, &me, input)?);
-    for item in items.iter_mut().filter_map(Value::as_object_mut) {
-        item.retain(|_, value| !value.is_null());
-    }
-    Ok(Output::with_json(to_js_text(&json!({ "value": items }))))
+    Output::from_body(&Inbox { value: items })
 }
 
 /// Returns a member's inbox items. A member that is not yet Active gets only a reminder to activate. Otherwise the
 /// items include an unconfirmed restart and the proposals that need its vote. `clock` is the node's clock, in
 /// milliseconds since the Unix epoch.
-fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
+fn member_items(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<InboxEntry>> {
     let info = MEMBERS.get_or_default(tx, me)?;
     if MemberRecord::new(&info).awaits_activation() {
-        return Ok(vec![json!({ "kind": "membership", "id": me })]);
+        return Ok(vec![InboxEntry::new(InboxKind::Membership, me)]);
     }
     // Operators cannot vote but can hold a recovery share, so they may have a recovery drill due.
     let is_due = rehearsals::is_due(tx, me, terms::moment_from_clock(clock).0)?;
-    let rehearsal = is_due.then(|| json!({ "kind": "rehearsal", "id": me }));
+    let rehearsal = is_due.then(|| InboxEntry::new(InboxKind::Rehearsal, me));
     if !is_voting_member(tx, me)? {
         return Ok(rehearsal.into_iter().collect());
     }
-    let mut items: Vec<Value> = restart_item(tx, me)?.into_iter().collect();
+    let mut items: Vec<_> = restart_item(tx, me)?.into_iter().collect();
     items.extend(rehearsal);
     items.extend(removal_items(tx, me)?);
     items.extend(spare_key_item(tx, me, clock)?);
     items.extend(upkeep::member_items(tx, me, clock)?);
     // One signature confirms a recovery for all of a member's contracts, so omit the per-contract recovery items if the
     // inbox already has a service-wide recovery or rollback item.
-    let is_absent =
-        items.iter().any(|item| item.get("kind").is_some_and(|kind| kind == "recovery" || kind == "rollback"));
+    let is_absent = items.iter().any(|item| item.kind == InboxKind::Recovery || item.kind == InboxKind::Rollback);
     let unconfirmed = terms::awaiting_confirmation(tx, me)?.into_iter().filter(|_| !is_absent);
-    items.extend(unconfirmed.map(|contract| json!({ "kind": "recovery", "id": contract, "contractId": contract })));
-    let has_own_task =
-        items.iter().any(|item| matches!(item.text("kind"), Some("recovery" | "rollback" | "resume" | "date")));
+    items.extend(unconfirmed.map(|contract| InboxEntry::in_contract(InboxKind::Recovery, &contract, &contract)));
+    let own_tasks = [InboxKind::Recovery, InboxKind::Rollback, InboxKind::Resume, InboxKind::Date];
+    let has_own_task = items.iter().any(|item| own_tasks.iter().any(|kind| item.kind == *kind));
     items.extend(user_proposals::rejections::inbox_items(tx, me, clock)?);
     items.extend(secrets::pause::inbox_items(tx, me)?);
     items.extend(blocked::member_items(tx, me, clock, has_own_task));
-    items.extend(terms::low_budgets(tx, me, clock)?.into_iter().map(|(contract, budget)| {
-        json!({ "kind": "budget", "id": budget.name, "contractId": contract, "share": budget.warn_at })
+    items.extend(terms::low_budgets(tx, me, clock)?.into_iter().map(|(contract, budget)| InboxEntry {
+        share: budget.warn_at,
+        ..InboxEntry::in_contract(InboxKind::Budget, budget.name, contract)
     }));
     items.extend(terms::low_limits(tx, me, clock)?.into_iter().map(low_limit_item));
-    items.extend(software::recently_used_versions(tx, me, clock)?.into_iter().map(|(contract, release)| {
-        json!({
-            "kind": "software",
-            "id": release.feed,
-            "contractId": contract,
-            "version": release.svn,
-            "digest": release.digest,
-        })
+    items.extend(software::recently_used_versions(tx, me, clock)?.into_iter().map(|(contract, release)| InboxEntry {
+        version: Some(release.svn),
+        digest: Some(release.digest),
+        ..InboxEntry::in_contract(InboxKind::Software, release.feed, contract)
     }));
     for proposal in proposals::open_for(tx, me)? {
         if proposal.is_opposed && proposal.proposer == me {
-            items.push(proposal_item("proposalRejection", &proposal));
+            items.push(proposal_item(InboxKind::ProposalRejection, &proposal));
         }
         if !proposal.has_voted && needs_vote(tx, me, &proposal.actions)? {
-            items.push(proposal_item("proposal", &proposal));
+            items.push(proposal_item(InboxKind::Proposal, &proposal));
         }
     }
     Ok(items)
 }
 
-fn proposal_item(kind: &str, proposal: &OpenProposal) -> Value {
-    json!({
-        "kind": kind,
-        "id": proposal.id,
-        "contractId": proposal.actions.iter().find_map(|action| ActionView::of_json(action).contract()),
-        "by": proposal.proposer,
-        "actions": proposal.actions.iter().take(MAX_ACTIONS).map(summarise_action).collect::<Value>(),
-        "actionCount": proposal.actions.len(),
-        "opposed": proposal.is_opposed.then_some(true),
-    })
+fn proposal_item(kind: InboxKind, proposal: &OpenProposal) -> InboxEntry {
+    let contract = proposal.actions.iter().find_map(|action| ActionView::of_json(action).contract());
+    InboxEntry {
+        contract_id: contract.map(str::to_owned),
+        by: Some(proposal.proposer.clone()),
+        actions: Some(proposal.actions.iter().take(MAX_ACTIONS).map(summarise_action).collect()),
+        action_count: Some(proposal.actions.len()),
+        opposed: proposal.is_opposed.then_some(true),
+        ..InboxEntry::new(kind, &proposal.id)
+    }
 }
 
-fn low_limit_item(low: LowLimit) -> Value {
+fn low_limit_item(low: LowLimit) -> InboxEntry {
     let released = low.limit.kind.name();
-    json!({
-        "kind": "limit",
-        "id": low.limit.item.as_deref().unwrap_or(released),
-        "contractId": low.contract,
-        "released": released,
-        "most": low.limit.most,
-        "left": low.left,
-        "perSeconds": low.limit.per_seconds,
-    })
+    InboxEntry {
+        released: Some(released.to_owned()),
+        most: Some(low.limit.most),
+        left: Some(low.left),
+        per_seconds: low.limit.per_seconds,
+        ..InboxEntry::in_contract(InboxKind::Limit, low.limit.item.as_deref().unwrap_or(released), low.contract)
+    }
 }
 
 /// Returns an inbox item for the last service restart if the voting member `me` has not signed its confirmation.
-fn restart_item(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
+fn restart_item(tx: &mut Tx, me: &str) -> Result<Option<InboxEntry>> {
     let row = Table::<Value>::new(RESUME_WITNESSES).get(tx, me)?;
     let unconfirmed = row.as_ref().map(WitnessRecord::new).filter(|row| !row.has_confirmed());
     let counter = unconfirmed.and_then(|row| row.counter);
-    Ok(counter.map(|counter| json!({ "kind": "resume", "id": counter.to_string() })))
+    Ok(counter.map(|counter| InboxEntry::new(InboxKind::Resume, counter.to_string())))
 }
 
 /// Returns an inbox item for each member that all the others have voted to remove, while that member can still cancel
 /// the removal.
-fn removal_items(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
+fn removal_items(tx: &mut Tx, me: &str) -> Result<Vec<InboxEntry>> {
     let mut items = Vec::new();
     for (proposal, wait) in tx.entries(records::WAITING_DECISIONS) {
         let wait = Table::<Value>::new(records::WAITING_DECISIONS).parse(&wait)?;
@@ -230,10 +162,14 @@ fn removal_items(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
         }
         let proposal = lossy(&proposal);
         let wait = WaitRecord::new(&wait);
-        let until = wait.until;
+        let until = wait.until.as_i64();
         for member in wait.members.iter().filter_map(Value::as_str) {
-            let kind = if member == me { "ownRemoval" } else { "removal" };
-            items.push(json!({ "kind": kind, "id": proposal, "memberId": member, "until": until }));
+            let kind = if member == me { InboxKind::OwnRemoval } else { InboxKind::Removal };
+            items.push(InboxEntry {
+                member_id: Some(member.to_owned()),
+                until,
+                ..InboxEntry::new(kind, proposal.clone())
+            });
         }
     }
     Ok(items)
@@ -241,7 +177,7 @@ fn removal_items(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
 
 /// Returns an inbox item if the member's spare key has been declared lost, in a request signed with its signing key,
 /// and the waiting period before the replacement takes effect has not ended.
-fn spare_key_item(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<Value>> {
+fn spare_key_item(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<InboxEntry>> {
     let Some(record) = Table::<Value>::new(MEMBER_KEYS).get(tx, me)? else {
         return Ok(None);
     };
@@ -251,7 +187,7 @@ fn spare_key_item(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<Value>> {
     // A vote that resets the member's certificate voids both the current and the pending spare key.
     let is_void = tx.written(MEMBERS_CERTS, me) > tx.written(MEMBER_KEYS, me);
     let is_waiting = terms::moment_from_clock(clock).0 < from && !is_void;
-    Ok(is_waiting.then(|| json!({ "kind": "spareKey", "id": me, "until": from })))
+    Ok(is_waiting.then(|| InboxEntry { until: Some(from), ..InboxEntry::new(InboxKind::SpareKey, me) }))
 }
 
 /// Returns whether these actions need the approval of the voting member `me`.
@@ -266,19 +202,15 @@ fn needs_vote(tx: &mut Tx, me: &str, actions: &[Value]) -> Result<bool> {
     Ok(matter.deciders(&in_force).includes(me))
 }
 
-fn action_name(action: &Value) -> &str {
-    ActionView::of_json(action).name
-}
-
 /// Returns a copy of an action with only the arguments that identify its subject.
-fn summarise_action(action: &Value) -> Value {
+fn summarise_action(action: &Value) -> InboxAction {
     let args = |name: &str| ActionView::of_json(action).text(name);
     let mut named: Map<String, Value> =
         SUBJECT_ARGS.into_iter().filter_map(|name| Some((name.to_owned(), args(name)?.into()))).collect();
     if let Some(identifier) = action.pointer("/args/member_data/identifier").filter(|name| name.is_string()) {
         named.insert("member_data".into(), json!({ "identifier": identifier }));
     }
-    json!({ "name": action_name(action), "args": named })
+    InboxAction { name: ActionView::of_json(action).name.to_owned(), args: named }
 }
 
 #[cfg(test)]

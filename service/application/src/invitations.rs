@@ -6,7 +6,7 @@
 
 use handler::{ApiError, Caller, Input, Output, Result, StoredJson, Token, to_js_text};
 use kv::{Tx, lossy};
-use protocol::{codes, json_record};
+use protocol::{api::InvitationState, codes, json_record};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -41,8 +41,7 @@ pub struct InvitationStatus {
     /// The user who accepted the invitation.
     #[serde(skip_serializing_if = "Option::is_none")]
     user_info: Option<StoredJson<InvitedUser>>,
-    #[schemars(extend("enum" = ["Open", "Accepted", "Finalized"]))]
-    status: String,
+    status: InvitationState,
 }
 
 /// Invitations and their status.
@@ -98,7 +97,7 @@ pub fn accept_invitation(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<
     let id = input.param("invitationId");
     let invitation = Invitation::find(tx, id)?.ok_or_else(|| not_found(id))?;
     let status = invitation.status();
-    if status != "Open" {
+    if status != InvitationState::Open {
         let message = format!("Invitation with ID {id} is not open. Status is: {status}");
         return Err(ApiError::new(409, codes::INVITATION_NOT_OPEN, message));
     }
@@ -129,7 +128,6 @@ fn not_found(id: &str) -> ApiError {
 json_record! {
     /// The record of an invitation that a user has accepted.
     struct AcceptanceRecord<'a> {
-        status: Option<&'a str> = "status",
         user_info: Option<&'a Value> = "userInfo",
     }
 }
@@ -151,9 +149,12 @@ impl Invitation {
         Ok(Some(Self { id: id.to_owned(), account_type, claims, acceptance, finalized }))
     }
 
-    fn status(&self) -> &str {
-        let accepted = || AcceptanceRecord::new(self.acceptance.as_ref()?).status;
-        if self.finalized { "Finalized" } else { accepted().unwrap_or("Open") }
+    fn status(&self) -> InvitationState {
+        match (self.finalized, &self.acceptance) {
+            (true, _) => InvitationState::Finalized,
+            (false, Some(_)) => InvitationState::Accepted,
+            (false, None) => InvitationState::Open,
+        }
     }
 
     fn summary(&self) -> InvitationStatus {
@@ -163,7 +164,7 @@ impl Invitation {
             account_type: StoredJson::from(&self.account_type),
             claims: StoredJson::from(&Value::from(self.claims.clone())),
             user_info: user.map(StoredJson::from),
-            status: self.status().to_owned(),
+            status: self.status(),
         }
     }
 }

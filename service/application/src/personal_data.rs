@@ -16,8 +16,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::hmac_sha256;
 use handler::{ApiError, Caller, Input, List, Output, Result};
 use kv::{State, Tx, lossy};
-use protocol::{action_names, actions_in, codes};
-use schemars::JsonSchema;
+use protocol::{action_names, actions_in, api::DigestOpening, codes};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -42,8 +41,6 @@ const DIGEST_LENGTH: usize = DIGEST_PREFIX.len() + 64;
 
 /// Maximum number of digests in a proposal.
 pub const MAX_VALUES: usize = 1000;
-
-pub const MAX_VALUE_BYTES: usize = 1024;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct SaltedValue {
@@ -96,25 +93,12 @@ pub(crate) fn reveal(tx: &mut Tx, field: &Field<'_>, content: Value) -> Result<O
     Ok(Some(values.into()))
 }
 
-/// A personal data value and the digest that replaces it in a proposal.
-#[derive(Debug, Serialize, JsonSchema)]
-pub struct PersonalValue {
-    /// The HMAC-SHA-256 of `["invitation" or "identity", id, field, value]`, serialised as JSON without whitespace and
-    /// keyed with the salt.
-    #[schemars(extend("pattern" = "^hmac-sha256:[0-9a-f]{64}$"))]
-    digest: String,
-    #[schemars(extend("pattern" = "^[0-9a-f]{64}$"))]
-    salt: String,
-    #[schemars(length(max = MAX_VALUE_BYTES))]
-    value: String,
-}
-
 /// `GET /gov/members/proposals/{proposalId}/personal-data`: returns the personal value and salt behind each digest in a
 /// proposal. Deleted values are omitted.
 ///
 /// # Errors
 /// 404 `ProposalNotFound`.
-pub fn get_proposal_personal_data(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<List<PersonalValue>>> {
+pub fn get_proposal_personal_data(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<List<DigestOpening>>> {
     let id = input.param("proposalId");
     let unknown = || ApiError::not_found(codes::PROPOSAL_NOT_FOUND, format!("Could not find proposal {id}."));
     let proposal = PROPOSAL_BODIES.get(tx, id)?.ok_or_else(unknown)?;
@@ -122,7 +106,7 @@ pub fn get_proposal_personal_data(tx: &mut Tx, _: &Caller, input: &Input) -> Res
     for (_, digest) in personal_fields(&proposal) {
         if let Some(SaltedValue { salt, value }) = SaltedValue::find(tx, digest)? {
             let digest = digest.to_owned();
-            values.insert(digest.clone(), PersonalValue { digest, salt, value });
+            values.insert(digest.clone(), DigestOpening { digest, salt, value });
         }
     }
     Output::from_body(&List { value: values.into_values().collect() })
@@ -293,11 +277,9 @@ impl PersonalData {
             };
             let digest = text("digest")?;
             let opening = SaltedValue { salt: text("salt")?, value: text("value")? };
-            if opening.value.len() > MAX_VALUE_BYTES {
-                let length = opening.value.len();
-                let message = format!(
-                    "personalData[{at}].value is {length} bytes long, but the limit is {MAX_VALUE_BYTES} bytes."
-                );
+            let (length, max) = (opening.value.len(), DigestOpening::MAX_VALUE_BYTES);
+            if length > max {
+                let message = format!("personalData[{at}].value is {length} bytes long, but the limit is {max} bytes.");
                 return Err(invalid(message));
             }
             if values.insert(digest, opening).is_some() {

@@ -30,13 +30,12 @@ mod review;
 mod runner;
 mod store;
 
-use std::collections::BTreeMap;
-
 use handler::{Caller, Input, Output, Request, ResponseSchema, Result};
 use kv::Tx;
-use protocol::{Reason, ResultTerms, api::ResultState};
-use schemars::JsonSchema;
-use serde::Serialize;
+use protocol::{
+    Reason, ResultTerms,
+    api::{ResultState, ResultStatus, ResultStep},
+};
 
 use crate::{
     attested::{AttestedContext, AttestedResult, authorise_or_verify, bodies::WithEvidence},
@@ -136,72 +135,6 @@ pub const HISTORY: HistoryEndpoint = HistoryEndpoint {
     entry: |_, _, _, write| to_page_entry(RESULT_STEPS, write),
     body: HistoryPage::<ResultStep>::schema,
 };
-
-/// A step in a result's history.
-#[derive(JsonSchema)]
-#[schemars(rename_all = "camelCase")]
-pub struct ResultStep {
-    /// The sequence number of the transaction.
-    pub seqno: u64,
-    /// The transaction ID.
-    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
-    pub transaction_id: String,
-    /// The result ID.
-    pub result_id: String,
-    /// The kind of step.
-    #[schemars(extend("enum" = ["announced", "reviewed", "approved", "rejected", "opened"]))]
-    pub step: String,
-    /// The reviewer or recipient who took the step. Absent if a clean room took it.
-    pub by: Option<Principal>,
-    /// The result's state after this step.
-    #[schemars(extend("enum" = ["Pending", "Approved", "Rejected"]))]
-    pub state: String,
-    /// The HMAC-SHA-256 of the result's description.
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    pub commitment: String,
-    /// The time at which the contract terms were evaluated.
-    #[schemars(extend("format" = "date-time"))]
-    pub time: Option<String>,
-}
-
-/// A result submitted by a clean room.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(rename = "Result")]
-pub struct ResultStatus {
-    id: String,
-    state: ResultState,
-    /// The hex-encoded HMAC-SHA-256 of `description`, keyed with `salt`.
-    commitment: String,
-    /// The number of approvals required.
-    needs: usize,
-    /// The IDs of the members who have approved the result.
-    approvals: Vec<String>,
-    /// The ID of the reviewer that reads the result last, because it requested the run or query.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    requester: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    rejected_by: Option<String>,
-    /// Why the result can never be approved or opened again: an owner has removed data from which it was computed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    closed: Option<Reason>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    name: Option<String>,
-    /// A JSON string of the form `{contractId, resultId, name, summary, location?, digest, size}`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    description: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    salt: Option<String>,
-    /// The reasons that reviewers gave, keyed by member ID.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reasons: Option<BTreeMap<String, String>>,
-    /// The rejecting reviewer's message for the requester. Recipients and reviewers also receive it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    message: Option<String>,
-    /// Whether the service stores the encrypted file, which it does for answers to questions.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    has_content: bool,
-}
 
 /// `POST /app/contracts/{contractId}/results/{resultId}`: returns a result's state to members, users and the contract's
 /// clean rooms. Reviewers, and recipients after approval, also receive the description, the commitment key and the

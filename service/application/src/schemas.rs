@@ -4,7 +4,6 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
-use serde::Serialize;
 use serde_json::{Map, Value};
 
 /// The accepted values for each claim. The presented value must match one of them.
@@ -30,16 +29,6 @@ impl JsonSchema for PlainValue {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({ "oneOf": [{ "type": "string" }, { "type": "number" }, { "type": "boolean" }] })
     }
-}
-
-/// An approver's ballot.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct ApproverBallot {
-    /// The member or user ID.
-    pub approver_id: String,
-    /// `accepted` or `rejected`.
-    pub ballot: String,
 }
 
 /// Data about a user who authenticates with tokens.

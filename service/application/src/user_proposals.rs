@@ -15,7 +15,11 @@ use handler::{
     to_js_text,
 };
 use kv::Tx;
-use protocol::{Approver, action_names, codes};
+use protocol::{
+    Approver, action_names,
+    api::{self, UserVote},
+    codes,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -28,7 +32,7 @@ use crate::{
     jobs,
     principal::{approvers, stored_approvers},
     records::{self, BallotRecord, DocumentRecord, UserAction, UserActionArguments, UserProposalRecord, invalid},
-    schemas::{ApproverBallot, Labels},
+    schemas::Labels,
     table_documents::NewDocument,
 };
 pub(crate) use ballots::awaiting;
@@ -112,7 +116,7 @@ pub struct UserProposalStatus {
     proposer_id: StoredJson<String>,
     #[schemars(extend("enum" = ["Open", "Accepted", "Rejected", "Withdrawn"]))]
     state: StoredJson<String>,
-    ballots: Vec<ApproverBallot>,
+    ballots: Vec<UserVote>,
     /// The IDs of the members that signed their ballots. Omitted if no ballot is signed.
     #[serde(skip_serializing_if = "Option::is_none")]
     signed_by: Option<Vec<String>>,
@@ -382,10 +386,10 @@ impl Proposal {
         })
     }
 
-    fn ballots_summary(&self) -> Vec<ApproverBallot> {
-        let shown = |(approver, ballot): (Principal, &str)| ApproverBallot {
+    fn ballots_summary(&self) -> Vec<UserVote> {
+        let shown = |(approver, ballot): (Principal, &str)| UserVote {
             approver_id: approver.id,
-            ballot: ballot.to_owned(),
+            ballot: if ballot == ballots::ACCEPTED { api::UserBallot::Accepted } else { api::UserBallot::Rejected },
         };
         self.ballots().map(shown).collect()
     }

@@ -8,6 +8,7 @@ use handler::{ApiError, Output};
 use kv::{Tx, lossy};
 use ledger::tables;
 use protocol::{
+    api::{Extensible, Node, SnpPolicy},
     codes, json_record,
     nodes::{NodeRecord, NodeStatus, QuoteInfo},
 };
@@ -20,28 +21,6 @@ use crate::{
     join::{self, CLAIMS},
     stored::{self, NODES, Table, json_response},
 };
-
-/// A node.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Node {
-    /// The node's PEM-encoded certificate.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    certificate: Option<String>,
-    /// Data attached by the operator.
-    node_data: Value,
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    node_id: String,
-    /// The node's attestation evidence. For a virtual node, the decoded evidence is also included.
-    #[schemars(with = "Map<String, Value>")]
-    quote_info: Value,
-    /// Whether the node has permanently left the service.
-    retired_committed: bool,
-    /// The node's addresses, keyed by interface name.
-    rpc_interfaces: Map<String, Value>,
-    #[schemars(with = "String")]
-    status: Value,
-}
 
 /// The nodes.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -145,11 +124,11 @@ fn describe(tx: &mut Tx, node_id: &str, info: &Value) -> Node {
     Node {
         certificate: tx.text(tables::NODES_ENDORSED_CERTIFICATES, node_id),
         node_data: node.node_data.cloned().unwrap_or_default(),
-        node_id: node_id.to_owned(),
+        id: node_id.to_owned(),
         quote_info: describe_quote(node.quote_info),
-        retired_committed: node.retired_committed,
+        retired_committed: Some(node.retired_committed),
         rpc_interfaces: node.rpc_interfaces.map(describe_interfaces).unwrap_or_default(),
-        status: node.stored_status.clone(),
+        status: Extensible::from_json(node.stored_status),
     }
 }
 
@@ -210,25 +189,6 @@ pub struct JoinPolicy {
 #[schemars(inline)]
 struct SgxPolicy {
     measurements: Vec<String>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-struct SnpPolicy {
-    /// Container policies, keyed by digest.
-    host_data: Map<String, Value>,
-    /// The join program, which evaluates signed statements about unlisted host data.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    join_program: Option<String>,
-    measurements: Vec<String>,
-    /// The host data of trusted nodes that the current or a previous join program admitted based on a signed statement.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    signed_host_data: Option<BTreeSet<String>>,
-    /// The minimum firmware version for each processor model.
-    tcb_versions: Map<String, Value>,
-    /// The trusted issuers of utility VM endorsements, with their feeds.
-    uvm_endorsements: Map<String, Value>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]

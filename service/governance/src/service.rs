@@ -4,7 +4,10 @@ use crypto::Certificate;
 use handler::{ApiError, Body, Output, Query, paging::invalid_query_value};
 use kv::{Tx, TxId, UNIT_KEY};
 use ledger::tables;
-use protocol::{api::ServiceStatus, codes};
+use protocol::{
+    api::{self, ServiceLimits, ServiceStatus, TransactionStatus},
+    codes,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -147,48 +150,14 @@ pub(crate) fn check(tx: &mut Tx) -> Result {
     Err(SERVICE.invalid(why))
 }
 
-/// The service.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct Service {
-    /// The PEM-encoded service certificate.
-    certificate: String,
-    configuration: Limits,
-    /// The transaction that created the service or began its most recent recovery.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(required, extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
-    creation_transaction_id: Option<String>,
-    /// The creation transaction of the service before its most recent recovery.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
-    previous_service_creation_transaction_id: Option<String>,
-    recovery_count: u64,
-    /// Data attached by the operator.
-    service_data: Value,
-    status: ServiceStatus,
-}
-
-/// The service configuration, including default values.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(inline)]
-struct Limits {
-    maximum_node_certificate_validity_days: u64,
-    maximum_service_certificate_validity_days: u64,
-    /// The number of recent proposals that are remembered to prevent replays.
-    recent_cose_proposals_window_size: u64,
-    /// The number of recovery shares needed to recover the service.
-    recovery_threshold: u64,
-}
-
 /// Handles `GET /gov/service/info`. `view_of` returns the view of the transaction with a given seqno.
-pub fn info(tx: &mut Tx, view_of: &dyn Fn(u64) -> Option<u64>) -> Result<Output<Service>, ApiError> {
+pub fn info(tx: &mut Tx, view_of: &dyn Fn(u64) -> Option<u64>) -> Result<Output<api::ServiceInfo>, ApiError> {
     let info = record(tx)?;
     let previous = info.previous_service_identity_version;
     let previous = previous.map(|seqno| TxId::new(view_of(seqno).unwrap_or_default(), seqno));
-    Ok(json_response(&Service {
+    Ok(json_response(&api::ServiceInfo {
         certificate: info.cert,
-        configuration: Limits::from_configuration(&configuration(tx)?),
+        configuration: with_defaults(&configuration(tx)?),
         creation_transaction_id: info.current_service_create_txid,
         previous_service_creation_transaction_id: previous.map(|id| id.to_string()),
         recovery_count: info.recovery_count,
@@ -197,18 +166,14 @@ pub fn info(tx: &mut Tx, view_of: &dyn Fn(u64) -> Option<u64>) -> Result<Output<
     }))
 }
 
-impl Limits {
-    fn from_configuration(configuration: &ServiceConfiguration) -> Self {
-        let validity = |days: Option<u64>| days.unwrap_or(DEFAULT_MAXIMUM_VALIDITY_DAYS);
-        let recent = configuration.recent_cose_proposals_window_size;
-        Self {
-            maximum_node_certificate_validity_days: validity(configuration.maximum_node_certificate_validity_days),
-            maximum_service_certificate_validity_days: validity(
-                configuration.maximum_service_certificate_validity_days,
-            ),
-            recent_cose_proposals_window_size: recent.unwrap_or(DEFAULT_RECENT_PROPOSALS),
-            recovery_threshold: configuration.recovery_threshold,
-        }
+fn with_defaults(configuration: &ServiceConfiguration) -> ServiceLimits {
+    let validity = |days: Option<u64>| days.or(Some(DEFAULT_MAXIMUM_VALIDITY_DAYS));
+    let recent = configuration.recent_cose_proposals_window_size;
+    ServiceLimits {
+        maximum_node_certificate_validity_days: validity(configuration.maximum_node_certificate_validity_days),
+        maximum_service_certificate_validity_days: validity(configuration.maximum_service_certificate_validity_days),
+        recent_cose_proposals_window_size: recent.or(Some(DEFAULT_RECENT_PROPOSALS)),
+        recovery_threshold: configuration.recovery_threshold,
     }
 }
 
@@ -253,18 +218,19 @@ pub fn javascript_module(name: &str) -> Result<Output, ApiError> {
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GovernedTransaction {
-    #[schemars(extend("enum" = ["Unknown", "Pending", "Committed", "Invalid"]))]
-    status: &'static str,
+    status: TransactionStatus,
     #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
     transaction_id: String,
 }
 
-/// Handles `GET /gov/service/transactions/{transactionId}`. `status` looks up a transaction's status: `Committed`,
-/// `Invalid`, `Pending` or `Unknown`.
+/// Handles `GET /gov/service/transactions/{transactionId}`. `status` looks up a transaction's status.
 ///
 /// # Errors
 /// Returns 400 `InvalidQueryParameterValue` for an invalid transaction ID.
-pub fn transaction(text: &str, status: &dyn Fn(TxId) -> &'static str) -> Result<Output<GovernedTransaction>, ApiError> {
+pub fn transaction(
+    text: &str,
+    status: &dyn Fn(TxId) -> TransactionStatus,
+) -> Result<Output<GovernedTransaction>, ApiError> {
     let Ok(id) = text.parse::<TxId>() else {
         let message = format!(
             "The value '{text}' passed as parameter 'transactionId' could not be converted to a valid Transaction ID."
@@ -277,7 +243,7 @@ pub fn transaction(text: &str, status: &dyn Fn(TxId) -> &'static str) -> Result<
 /// Handles `GET /gov/service/transactions/commit`.
 #[must_use]
 pub fn transaction_commit(committed: TxId) -> Output<GovernedTransaction> {
-    json_response(&GovernedTransaction { status: "Committed", transaction_id: committed.to_string() })
+    json_response(&GovernedTransaction { status: TransactionStatus::Committed, transaction_id: committed.to_string() })
 }
 
 #[cfg(test)]
@@ -320,7 +286,8 @@ mod tests {
 
     #[test]
     fn transaction_status_is_reported() {
-        let known = |id: TxId| if id == TxId::new(2, 5) { "Committed" } else { "Unknown" };
+        let known =
+            |id: TxId| if id == TxId::new(2, 5) { TransactionStatus::Committed } else { TransactionStatus::Unknown };
         assert_eq!(body(&transaction("2.5", &known).unwrap()), json!({"status": "Committed", "transactionId": "2.5"}));
         assert_eq!(body(&transaction("2.999999", &known).unwrap())["status"], "Unknown");
         let error = transaction("abc", &known).unwrap_err();

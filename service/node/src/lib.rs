@@ -91,7 +91,7 @@ pub use api::{dispatcher::Dispatcher, node::file_store::FileStore};
 pub use error::{NodeError, Result};
 pub use execute::{executor::TransactionOutput, service::NodeService};
 pub use keys::keystore::KeystoreError;
-pub use replication::{CommittedState, QueryError, ReplicationError, Status};
+pub use replication::{CommittedState, QueryError, ReplicationError};
 pub use run::{check, run};
 pub use startup::{
     check::{StartEffect, lacks_sealing_device, returns_to_others},

@@ -15,9 +15,10 @@ use ledger::{
     tables,
 };
 use locks::Mutex;
+use protocol::api::TransactionStatus;
 
 use crate::{
-    ReplicationError, Status,
+    ReplicationError,
     history_index::{
         ChunkEntries, ContainingChunk, EntryLocation, HistoryRange, IndexProgress, NotIndexed, TransactionQuery,
     },
@@ -37,7 +38,7 @@ const MAX_UNREADABLE: usize = 16;
 pub enum QueryError {
     /// The transaction is not committed.
     #[error("the transaction is {0:?}")]
-    NotCommitted(Status),
+    NotCommitted(TransactionStatus),
     /// The node started from a snapshot and is still indexing the ledger entries that precede the snapshot. Retry
     /// later.
     #[error("the ledger is being indexed: {} of {} transactions", .0.done, .0.total)]
@@ -218,7 +219,7 @@ impl HistoryReader {
 
     /// Returns the seqno and ledger entry of the signature transaction that covers `id`, which may be `id` itself.
     fn covering_signature(&self, id: TxId, chunk: &mut LastChunk) -> Result<(u64, Bytes), QueryError> {
-        let signed = self.signature_covering(id.seqno)?.ok_or(QueryError::NotCommitted(Status::Pending))?;
+        let signed = self.signature_covering(id.seqno)?.ok_or(QueryError::NotCommitted(TransactionStatus::Pending))?;
         Ok((signed, self.read(signed, chunk)?))
     }
 

@@ -149,6 +149,6 @@ pub use shared::{BATCH_SIZE_BUCKETS, CommitStats};
 pub use snapshots::{SnapshotOptions, SnapshotStatus};
 pub use transaction::{
     CommittedState, ExclusiveSlot, MAX_SLOT_HOLD, PENDING, PENDING_CONTENDED, PENDING_GOVERNANCE, PendingTransaction,
-    PreparedSecret, SlotPurpose, Status,
+    PreparedSecret, SlotPurpose,
 };
 pub use transfer::{FetchProgress, fetch_ledger};

@@ -6,11 +6,12 @@ use kv::{State, TxId};
 use ledger::{continuity::Continuity, receipt::Receipt, secrets::LedgerSecrets};
 use locks::Mutex;
 use openraft::Raft;
+use protocol::api::TransactionStatus;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     CommittedState, ExclusiveSlot, GroupError, GroupStatus, GroupView, MessageError, PendingTransaction, PrivateTables,
-    RejoinStatus, ReplicationError, SnapshotStatus, Status, SubmitError,
+    RejoinStatus, ReplicationError, SnapshotStatus, SubmitError,
     group::Group,
     history_index::{HistoryRange, IndexStatus, TransactionQuery},
     history_queries::{HistoricalTransaction, HistoryPage, HistoryReader, QueryError, TransactionPage},
@@ -273,15 +274,15 @@ impl Replica {
         self.inner.requests.send(request).await.map_err(|_| SubmitError::Stopping)
     }
 
-    pub fn status(&self, id: TxId) -> Status {
+    pub fn status(&self, id: TxId) -> TransactionStatus {
         let committed = self.committed().state.tx_id();
         let local = self.inner.shared.history().view_of(id.seqno);
         match (committed.seqno >= id.seqno, local == Some(id.view)) {
-            (true, true) => Status::Committed,
-            (true, false) => Status::Invalid,
-            (false, true) => Status::Pending,
-            (false, false) if committed.view > id.view => Status::Invalid,
-            (false, false) => Status::Unknown,
+            (true, true) => TransactionStatus::Committed,
+            (true, false) => TransactionStatus::Invalid,
+            (false, true) => TransactionStatus::Pending,
+            (false, false) if committed.view > id.view => TransactionStatus::Invalid,
+            (false, false) => TransactionStatus::Unknown,
         }
     }
 
@@ -317,7 +318,7 @@ impl Replica {
 
     fn require_committed(&self, id: TxId) -> Result<(), QueryError> {
         match self.status(id) {
-            Status::Committed => Ok(()),
+            TransactionStatus::Committed => Ok(()),
             other => Err(QueryError::NotCommitted(other)),
         }
     }

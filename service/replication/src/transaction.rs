@@ -327,19 +327,6 @@ impl ExclusiveSlot {
     }
 }
 
-/// A transaction's status, as defined by CCF.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Status {
-    /// The transaction is signed and durable on a quorum. This status is final.
-    Committed,
-    /// A different transaction has taken this seqno. This status is final.
-    Invalid,
-    /// The transaction has been ordered but not yet committed.
-    Pending,
-    /// This node does not know the transaction.
-    Unknown,
-}
-
 #[cfg(test)]
 mod tests {
     use kv::{State, Tx};

@@ -56,7 +56,7 @@ async fn reply(service: &Service, contract: &str, id: &str) -> EndpointResult {
 
 /// Serialises a result in the JSON format of `cgs result show`, adding the names of the members that it mentions.
 pub(super) fn result_json(result: &CleanRoomResult, names: &Names) -> Value {
-    let members = result.approvals.iter().chain(&result.rejected_by).chain(result.reasons.keys());
+    let members = result.approvals.iter().chain(&result.rejected_by).chain(result.reasons().map(|(id, _)| id));
     let names: serde_json::Map<String, Value> = members.map(|id| (id.clone(), names.of(id).into())).collect();
     with_field(json!(result), "names", names)
 }

@@ -2,7 +2,7 @@
 
 use client::{Action, ChangeKind, UserInvitation};
 use itertools::Itertools;
-use protocol::without_nulls;
+use protocol::{api::InvitationState, without_nulls};
 use serde_json::{Value, json};
 use toolkit::{error::Result, output::Table};
 
@@ -133,14 +133,14 @@ async fn show(id: &str, session: &Session, context: &Context) -> Result {
     context.show(&invitation, || {
         let mut table = Table::pairs();
         table.pair("invitation", &invitation.id);
-        table.pair("status", &invitation.status);
+        table.pair("status", invitation.status.to_string());
         table.pair("required claims", format_required_claims(&invitation));
         if let Some(user) = &invitation.user_info {
             table.pair("accepted by", &user.user_id);
         }
-        let next = match invitation.status.as_str() {
-            "Open" => format!("next, as the invited user: cgs user invitation accept {id}"),
-            "Accepted" => format!("next, as a member: cgs user identity add --invitation {id}"),
+        let next = match invitation.status.known() {
+            Some(InvitationState::Open) => format!("next, as the invited user: cgs user invitation accept {id}"),
+            Some(InvitationState::Accepted) => format!("next, as a member: cgs user identity add --invitation {id}"),
             _ => String::new(),
         };
         format!("{table}{next}")

@@ -223,7 +223,7 @@ async fn show(session: &Session, context: &Context) -> Result {
     files::extend(&mut value, "", json!(settings));
     let seconds = |seconds: u64| format!("{seconds} seconds");
     let next = settings.next_key.map(|next| {
-        let from = next.signs_from.map(format_minute).unwrap_or_default();
+        let from = next.signs_from.map(|from| format_minute(from.cast_signed())).unwrap_or_default();
         format!("{}, active from {from} UTC", next.kid)
     });
     let algorithm = settings.token_algorithm.unwrap_or_else(|| "RS256, or PS256 on request".into());

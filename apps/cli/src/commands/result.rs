@@ -285,7 +285,7 @@ fn add_review(table: &mut Table, result: &CleanRoomResult, people: &MemberDirect
     if let Some(id) = &result.rejected_by {
         table.pair("rejected by", people.name(id));
     }
-    for (id, reason) in &result.reasons {
+    for (id, reason) in result.reasons() {
         table.pair("reason", format!("{}: {reason}", people.name(id)));
     }
     if let Some(message) = &result.message {

@@ -1,6 +1,6 @@
 //! Commands for the keys that the service holds on behalf of clean rooms.
 
-use client::{Action, GeneratedKey, IssuerKey};
+use client::{Action, GeneratedKey};
 use serde_json::json;
 use toolkit::{
     error::{Result, bail},
@@ -110,12 +110,12 @@ pub(crate) fn report(keys: &[KeyGeneration], context: &Context) {
 /// Formats a key's ID and, if the key is not active yet, the step to take before it starts signing.
 fn describe(key: &NewKey) -> String {
     match key {
-        NewKey::Token(IssuerKey { kid, signs_from: Some(from), .. }) => format!(
+        NewKey::Token(GeneratedKey { kid, signs_from: Some(from), .. }) => format!(
             "{kid}, which becomes active at {} UTC\nnext: cgs oidc export DIR, and publish the result before then \
              so that verifiers have the new key",
-            format_minute(*from)
+            format_minute(from.cast_signed())
         ),
-        NewKey::Token(IssuerKey { kid, .. }) | NewKey::Signing(GeneratedKey { kid, .. }) => kid.clone(),
+        NewKey::Token(GeneratedKey { kid, .. }) | NewKey::Signing(GeneratedKey { kid, .. }) => kid.clone(),
         NewKey::Authority { request_id } => request_id.clone(),
     }
 }

@@ -4,6 +4,7 @@ use client::NodeRecord;
 use itertools::Itertools;
 use process::environment;
 use protocol::JsonFields as _;
+use protocol::nodes::NodeStatus;
 use toolkit::{
     error::{CliError, Result, usage},
     members,
@@ -14,14 +15,14 @@ use toolkit::{
 pub const LIST_COMMAND: &str = "cgs node list";
 
 pub fn addresses(node: &NodeRecord) -> Vec<&str> {
-    let interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
+    let interfaces = node.rpc_interfaces.iter();
     interfaces.filter_map(|(_, interface)| interface.text("publishedAddress")).collect()
 }
 
 /// Finds a node by its ID, an ID prefix, or the address or host name at which clients reach it.
 pub fn find<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp) -> Result<&'a str> {
     let found: Vec<&NodeRecord> =
-        nodes.iter().filter(|node| node.status != "Retired" && matches_address(node, who)).collect();
+        nodes.iter().filter(|node| node.status != NodeStatus::Retired && matches_address(node, who)).collect();
     match found[..] {
         [node] => Ok(&node.id),
         [] => members::find_id("node", LIST_COMMAND, nodes.iter().map(|node| node.id.as_str()), who),
@@ -34,7 +35,7 @@ pub fn find<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp) -> Res
 /// Like [`find`], but for a node that is being removed. Also matches the address of a retired node, since the removal
 /// may already have happened.
 pub fn find_leaving<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp) -> Result<&'a NodeRecord> {
-    let is_there = |node: &&NodeRecord| node.status == "Retired" && matches_address(node, who);
+    let is_there = |node: &&NodeRecord| node.status == NodeStatus::Retired && matches_address(node, who);
     let mut retired = nodes.iter().filter(is_there);
     match (find(nodes, who, follow_up), retired.next(), retired.next()) {
         (Err(CliError::Usage(_)), Some(node), None) => Ok(node),
@@ -47,7 +48,7 @@ pub fn find_leaving<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp
 
 /// Returns the ID of the pending node, or an error unless exactly one node is waiting to join.
 pub fn only_pending(nodes: &[NodeRecord]) -> Result<&str> {
-    match nodes.iter().filter(|node| node.status == "Pending").at_most_one() {
+    match nodes.iter().filter(|node| node.status == NodeStatus::Pending).at_most_one() {
         Ok(Some(node)) => Ok(&node.id),
         Ok(None) => Err(usage!("no node is waiting to join. See `{LIST_COMMAND}`")),
         Err(_) => {

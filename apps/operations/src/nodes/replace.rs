@@ -1,19 +1,15 @@
 //! Replaces one node with another, step by step.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use attestation::{Trail, snp::Report};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{
-    API_VERSION, Action, Ballot, ClientError, Connection, Identity, NODES_INTERVAL, NodeRecord, Proposal,
-    ProposalState, Service, Witnesses,
+    Action, Ballot, ClientError, Connection, Identity, NODES_INTERVAL, NodeRecord, Proposal, ProposalState, Service,
+    Witnesses,
 };
 use itertools::Itertools;
-use protocol::{JsonFields as _, handover::WaitingSuccessor, nodes::NodeStatus};
-use serde::Deserialize;
+use protocol::{JsonFields as _, api::SnpPolicy, handover::WaitingSuccessor, nodes::NodeStatus};
 use serde_json::Value;
 use toolkit::{
     error::{CliError, Result, bail, usage},
@@ -82,12 +78,12 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         if new.as_ref() == Some(&old.id) {
             bail!("a node cannot replace itself. Specify a different node with --with");
         }
-        if old.status == "Retired" {
+        if old.status == NodeStatus::Retired {
             return Ok((old.clone(), Newcomer::Joined(new)));
         }
         // Every voting member runs the same command for a handover, so the vote may be over.
         if let Some(measurement) = request.measurement
-            && !SnpJoinPolicy::fetch(self.service).await?.measurements.contains(measurement)
+            && !self.service.snp_join_policy().await?.measurements.contains(measurement)
         {
             self.require_accepted(&[Action::add_snp_measurement(measurement)]).await?;
         }
@@ -126,9 +122,9 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
 
     /// Removes the old node, then deletes its record once it has left the cluster.
     pub async fn remove(&self, old: &NodeRecord) -> Result {
-        if old.status != "Retired" {
+        if old.status != NodeStatus::Retired {
             let mut remaining = self.service.nodes().await?;
-            remaining.retain(|node| node.status == NodeStatus::Trusted.name() && node.id != old.id);
+            remaining.retain(|node| node.status == NodeStatus::Trusted && node.id != old.id);
             self.check_attestation(&remaining).await.inspect_err(|_| {
                 self.profile.reporter.note(format!(
                     "node {} was not removed, because your profile accepts none of the other nodes. Log in with both \
@@ -181,7 +177,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
 
     /// Proposes removing the old node's software from the join policy, if no trusted node still runs it.
     async fn remove_software_from_join_policy(&self, old: &NodeRecord) -> Result {
-        let actions = SnpJoinPolicy::fetch(self.service).await?.removal_actions(old, &self.service.nodes().await?);
+        let actions = removal_actions(&self.service.snp_join_policy().await?, old, &self.service.nodes().await?);
         if actions.is_empty() {
             return Ok(());
         }
@@ -202,7 +198,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
     /// Returns the only pending node, or waits for a new node to appear. A successor counts only if the key is bound,
     /// because any other service gains protections in a handover, which members must ask for with `--with`.
     async fn wait_for_new_node(&self, before: &[NodeRecord]) -> Result<Newcomer> {
-        let mut pending = before.iter().filter(|node| node.status == "Pending");
+        let mut pending = before.iter().filter(|node| node.status == NodeStatus::Pending);
         match (pending.next(), pending.next()) {
             (Some(node), None) => return Ok(Newcomer::Joined(Some(node.id.clone()))),
             (Some(_), Some(_)) => {
@@ -229,14 +225,14 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
     /// service may need it until the new node works (D194).
     async fn trust(&self, new: &str, mut old: NodeRecord) -> Result<NodeRecord> {
         let nodes = self.service.nodes().await?;
-        match nodes.iter().find(|node| node.id == new).and_then(|node| NodeStatus::from_name(&node.status)) {
+        match nodes.iter().find(|node| node.id == new).and_then(|node| node.status.known()) {
             Some(NodeStatus::Trusted) => Ok(old),
             Some(NodeStatus::Pending) => {
                 let mut actions = vec![ValidityArgs::default().trust_node_action(new)?];
                 let group = self.service.consensus().await?;
                 if matches!(health(&old.id, &group), NodeHealth::Silent(_) | NodeHealth::NoResponse) {
                     actions.push(removal(&old));
-                    old.status = NodeStatus::Retired.name().into();
+                    old.status = NodeStatus::Retired.into();
                 }
                 self.require_accepted(&actions).await.map(|()| old)
             }
@@ -327,7 +323,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
 /// Describes the wait for a new node. If the service has several trusted nodes, the new node may be one of them.
 fn waiting_message(nodes: &[NodeRecord]) -> String {
     let start = "waiting for the new node. Start it now, with command.type set to Join in its configuration";
-    if nodes.iter().filter(|node| node.status == NodeStatus::Trusted.name()).count() > 1 {
+    if nodes.iter().filter(|node| node.status == NodeStatus::Trusted).count() > 1 {
         format!("{start}. If the new node is already trusted, press Ctrl-C and select it with --with")
     } else {
         start.to_owned()
@@ -363,52 +359,30 @@ impl NodeSoftware {
     }
 }
 
-/// The software that the join policy admits for new SEV-SNP nodes.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct SnpJoinPolicy {
-    host_data: BTreeMap<String, Value>,
-    measurements: BTreeSet<String>,
-}
-
-#[derive(Deserialize)]
-struct JoinPolicy {
-    #[serde(default)]
-    snp: SnpJoinPolicy,
-}
-
-impl SnpJoinPolicy {
-    /// Fetches the SEV-SNP part of the service's join policy.
-    async fn fetch(service: &Service) -> client::Result<Self> {
-        let answer = service.connection().get(&format!("/gov/service/join-policy?{API_VERSION}")).await?;
-        answer.json::<JoinPolicy>("the join policy").map(|policy| policy.snp)
+/// Returns the actions that stop new nodes from joining with `old`'s software. Digests that a trusted node still
+/// uses are left in the policy.
+fn removal_actions(policy: &SnpPolicy, old: &NodeRecord, nodes: &[NodeRecord]) -> Vec<Action> {
+    let others = nodes
+        .iter()
+        .filter(|node| node.id != old.id && node.status == NodeStatus::Trusted)
+        .map(NodeSoftware::from_node);
+    // Remove nothing from the join policy if any node's software is unknown, because a remaining node may run the
+    // same software as the old node.
+    let (Some(old), Some(others)) = (NodeSoftware::from_node(old), others.collect::<Option<Vec<_>>>()) else {
+        return Vec::new();
+    };
+    let mut actions = Vec::new();
+    if policy.measurements.contains(&old.measurement)
+        && others.iter().all(|software| software.measurement != old.measurement)
+    {
+        actions.push(Action::remove_snp_measurement(&old.measurement));
     }
-
-    /// Returns the actions that stop new nodes from joining with `old`'s software. Digests that a trusted node still
-    /// uses are left in the policy.
-    fn removal_actions(&self, old: &NodeRecord, nodes: &[NodeRecord]) -> Vec<Action> {
-        let others = nodes
-            .iter()
-            .filter(|node| node.id != old.id && node.status == NodeStatus::Trusted.name())
-            .map(NodeSoftware::from_node);
-        // Remove nothing from the join policy if any node's software is unknown, because a remaining node may run the
-        // same software as the old node.
-        let (Some(old), Some(others)) = (NodeSoftware::from_node(old), others.collect::<Option<Vec<_>>>()) else {
-            return Vec::new();
-        };
-        let mut actions = Vec::new();
-        if self.measurements.contains(&old.measurement)
-            && others.iter().all(|software| software.measurement != old.measurement)
-        {
-            actions.push(Action::remove_snp_measurement(&old.measurement));
-        }
-        if self.host_data.contains_key(&old.host_data)
-            && others.iter().all(|software| software.host_data != old.host_data)
-        {
-            actions.push(Action::remove_snp_host_data(&old.host_data));
-        }
-        actions
+    if policy.host_data.contains_key(&old.host_data)
+        && others.iter().all(|software| software.host_data != old.host_data)
+    {
+        actions.push(Action::remove_snp_host_data(&old.host_data));
     }
+    actions
 }
 
 #[cfg(test)]
@@ -426,31 +400,35 @@ mod tests {
         serde_json::from_value(json!({ "nodeId": id, "status": "Trusted", "quoteInfo": quote })).unwrap()
     }
 
-    fn admitted(measurements: &[u8], host_data: &[u8]) -> SnpJoinPolicy {
-        SnpJoinPolicy {
+    fn admitted(measurements: &[u8], host_data: &[u8]) -> SnpPolicy {
+        SnpPolicy {
             measurements: measurements.iter().map(|byte| hex::encode([*byte; 48])).collect(),
             host_data: host_data.iter().map(|byte| (hex::encode([*byte; 32]), Value::Null)).collect(),
+            ..SnpPolicy::default()
         }
     }
 
     #[test]
     fn software_leaves_join_policy_once_no_trusted_node_runs_it() {
         let names = |actions: Vec<Action>| actions.into_iter().map(|action| action.name).collect::<Vec<_>>();
-        let old = NodeRecord { status: "Retired".into(), ..node("old", 1, 1) };
+        let old = NodeRecord { status: NodeStatus::Retired.into(), ..node("old", 1, 1) };
         let policy = admitted(&[1, 2], &[1, 2]);
         let upgraded = node("new", 2, 1);
         let other_policy = node("third", 1, 2);
-        let actions = policy.removal_actions(&old, &[old.clone(), upgraded.clone()]);
+        let actions = removal_actions(&policy, &old, &[old.clone(), upgraded.clone()]);
         assert_eq!(actions[0].args, Some(json!({ "measurement": hex::encode([1; 48]) })));
         assert_eq!(names(actions), ["remove_snp_measurement"]);
-        assert_eq!(names(policy.removal_actions(&old, std::slice::from_ref(&other_policy))), ["remove_snp_host_data"]);
-        assert!(policy.removal_actions(&old, &[upgraded, other_policy]).is_empty());
-        let retired = NodeRecord { status: "Retired".into(), ..node("left", 1, 1) };
+        assert_eq!(
+            names(removal_actions(&policy, &old, std::slice::from_ref(&other_policy))),
+            ["remove_snp_host_data"]
+        );
+        assert!(removal_actions(&policy, &old, &[upgraded, other_policy]).is_empty());
+        let retired = NodeRecord { status: NodeStatus::Retired.into(), ..node("left", 1, 1) };
         let both = ["remove_snp_measurement", "remove_snp_host_data"];
-        assert_eq!(names(policy.removal_actions(&old, &[node("new", 2, 2), retired])), both);
+        assert_eq!(names(removal_actions(&policy, &old, &[node("new", 2, 2), retired])), both);
         // If the join policy does not list the old node's digests, there is nothing to remove. Either the members
         // already removed them, or they were never listed because Microsoft's UVM endorsement admits the node's system.
-        assert!(admitted(&[2], &[2]).removal_actions(&old, &[node("new", 2, 2)]).is_empty());
+        assert!(removal_actions(&admitted(&[2], &[2]), &old, &[node("new", 2, 2)]).is_empty());
     }
 
     #[test]
@@ -458,7 +436,7 @@ mod tests {
         let quote = json!({ "format": "Insecure_Virtual", "details": { "hostData": "aa" } });
         let unproven = |id: &str| NodeRecord { quote_info: quote.clone(), ..node(id, 1, 1) };
         let policy = admitted(&[1], &[1]);
-        assert!(policy.removal_actions(&unproven("old"), &[unproven("new")]).is_empty());
-        assert!(policy.removal_actions(&node("old", 1, 1), &[unproven("new")]).is_empty());
+        assert!(removal_actions(&policy, &unproven("old"), &[unproven("new")]).is_empty());
+        assert!(removal_actions(&policy, &node("old", 1, 1), &[unproven("new")]).is_empty());
     }
 }

@@ -7,7 +7,7 @@ use crypto::{Certificate, cose::Sign1};
 use futures_util::future::join_all;
 use kv::UNIT_KEY;
 use ledger::{signature::NodeSignature, tables};
-use serde::Deserialize;
+use protocol::api::CommitResponse;
 use tokio::time::timeout;
 
 use super::{remains::RecoverableState, renewed_keys};
@@ -88,12 +88,6 @@ struct LiveNode {
     views: Vec<TxId>,
 }
 
-#[derive(Deserialize)]
-struct CommitResponse {
-    transaction_id: String,
-    view_history: Vec<String>,
-}
-
 impl LiveNode {
     async fn probe(url: &str, certificate: &Certificate) -> Option<Self> {
         let connection = Connection::new(url, certificate.clone(), None).ok()?;
@@ -109,7 +103,7 @@ impl LiveNode {
             service,
             is_confirmed,
             last: commit.transaction_id.parse().ok()?,
-            views: commit.view_history.iter().filter_map(|id| id.parse().ok()).collect(),
+            views: commit.view_history.iter().flatten().filter_map(|id| id.parse().ok()).collect(),
         })
     }
 

@@ -2,6 +2,7 @@
 
 use client::{Change, ChangeKind, Service, User, UserIdentity, UserInvitation};
 use crypto::Certificate;
+use protocol::api::InvitationState;
 use serde::Deserialize;
 use strict_input::json::unquoted;
 
@@ -71,7 +72,7 @@ impl UserList {
         people.sort_by_key(|person| std::cmp::Reverse(person.changed));
         let open = empty_if_refused(invitations)?
             .into_iter()
-            .filter(|invitation| invitation.status != "Finalized")
+            .filter(|invitation| invitation.status != InvitationState::Finalized)
             .map(InvitationRow::from);
         Ok(Self::page(people, open.collect(), search))
     }
@@ -144,7 +145,11 @@ impl From<UserIdentity> for UserRow {
 impl From<UserInvitation> for InvitationRow {
     fn from(invitation: UserInvitation) -> Self {
         let values = invitation.claims.values().flatten().map(unquoted).collect::<Vec<_>>();
-        Self { claims: values.join(", "), is_accepted: invitation.status == "Accepted", id: invitation.id }
+        Self {
+            claims: values.join(", "),
+            is_accepted: invitation.status == InvitationState::Accepted,
+            id: invitation.id,
+        }
     }
 }
 

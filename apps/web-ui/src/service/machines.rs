@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use client::{
-    API_VERSION, Issuer, IssuerSettings, NodeRecord, Quote, Service, TokenIssuers,
+    Issuer, IssuerSettings, NodeRecord, Quote, Service, TokenIssuers,
     assessment::expiry,
     protection::{NodeProtection, Protection, TrustedPrograms},
 };
 use crypto::Certificate;
 use protocol::{JsonFields as _, nodes::NodeStatus};
 use serde::Deserialize;
-use serde_json::Value;
 use toolkit::output::pluralise;
 
 use super::if_allowed;
@@ -31,37 +30,6 @@ pub(super) struct Machine {
     pub(super) ends: Option<i64>,
     /// Warning text, set if the node certificate expires soon.
     pub(super) ending: Option<String>,
-}
-
-/// The digests that the members have approved in the join policy. They determine which software a new node may run.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct AdmittedSoftware {
-    /// Hex-encoded digests of container policies.
-    pub(super) host_data: BTreeMap<String, Value>,
-    /// Hex-encoded launch measurements.
-    pub(super) measurements: Vec<String>,
-}
-
-/// Response body of `GET /gov/service/join-policy`.
-#[derive(Default, Deserialize)]
-struct JoinPolicy {
-    #[serde(default)]
-    snp: AdmittedSoftware,
-}
-
-impl AdmittedSoftware {
-    /// Fetches the SEV-SNP part of the join policy.
-    pub(super) async fn fetch(service: &Service) -> client::Result<Self> {
-        let answer = service.connection().get(&format!("/gov/service/join-policy?{API_VERSION}")).await;
-        let policy = answer.and_then(|answer| answer.json::<JoinPolicy>("the join policy"));
-        Ok(if_allowed(policy)?.unwrap_or_default().snp)
-    }
-
-    /// Returns `true` if the join policy admits no attested software.
-    pub(super) fn is_empty(&self) -> bool {
-        self.host_data.is_empty() && self.measurements.is_empty()
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,12 +83,12 @@ impl Machine {
     }
 
     fn new(node: NodeRecord, trusted: &TrustedPrograms) -> Self {
-        let mut interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
+        let mut interfaces = node.rpc_interfaces.iter();
         let address = interfaces.find_map(|(_, interface)| interface.text("publishedAddress"));
         let certificate = node.certificate.as_deref().and_then(|pem| Certificate::from_pem(pem).ok());
         Self {
             name: address.unwrap_or_else(|| crate::text::short(&node.id)).to_owned(),
-            state: match NodeStatus::from_name(&node.status) {
+            state: match node.status.known() {
                 Some(NodeStatus::Pending) => MachineState::Pending,
                 Some(NodeStatus::Trusted) => MachineState::Trusted,
                 _ => MachineState::Retired,
@@ -213,7 +181,7 @@ impl ServiceIssuer {
             url: issuer.tenant_data.map(|tenant| tenant.issuer_url).or(issuer.issuer_url),
             algorithm: settings.token_algorithm,
             lifetime: settings.token_lifetime_seconds.map(format_duration),
-            next_key: settings.next_key.and_then(|key| key.signs_from),
+            next_key: settings.next_key.and_then(|key| key.signs_from).map(u64::cast_signed),
         }
     }
 }
@@ -242,7 +210,7 @@ mod tests {
 
     #[test]
     fn node_name_is_its_published_address() {
-        let node = |interfaces: Value, format: &str| {
+        let node = |interfaces: serde_json::Value, format: &str| {
             let node = json!({
                 "nodeId": "ab".repeat(32), "status": "Pending", "quoteInfo": {"format": format}, "rpcInterfaces": interfaces,
             });

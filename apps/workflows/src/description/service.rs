@@ -22,7 +22,7 @@ impl ProposalDescription {
             "transition_node_to_trusted" => self.describe_node(string_argument(arguments, "node_id"), records),
             "remove_node" => {
                 self.describe_node(string_argument(arguments, "node_id"), records);
-                if records.nodes.iter().filter(|node| node.status == NodeStatus::Trusted.name()).count() < 2 {
+                if records.nodes.iter().filter(|node| node.status == NodeStatus::Trusted).count() < 2 {
                     self.warn("This is the only node. The service cannot run without it.");
                 }
             }
@@ -106,11 +106,12 @@ impl ProposalDescription {
         let Some(node) = records.nodes.iter().find(|node| node.id == id) else {
             return;
         };
-        let interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
+        let interfaces = node.rpc_interfaces.iter();
         for address in interfaces.filter_map(|(_, interface)| interface.text("publishedAddress")) {
             self.text("Address", address);
         }
-        if node.status == "Pending" && node.quote_info.get("format").is_some_and(|format| format == "Insecure_Virtual")
+        if node.status == NodeStatus::Pending
+            && node.quote_info.get("format").is_some_and(|format| format == "Insecure_Virtual")
         {
             self.warn("This node's software cannot be verified. Its host can read everything that the node receives.");
         }

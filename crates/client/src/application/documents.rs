@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use kv::TxId;
-use protocol::add_some;
+use protocol::{add_some, api::UserVote};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -131,26 +131,6 @@ pub struct UserDocument {
     /// The approvers' votes, once the document is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub final_votes: Option<Vec<UserVote>>,
-}
-
-/// An approver's decision on a user document proposal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum UserBallot {
-    /// Accept the proposal.
-    Accepted,
-    /// Reject the proposal. A single rejection is final.
-    Rejected,
-}
-
-/// One approver's vote on a user document proposal.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct UserVote {
-    /// The approver's ID.
-    pub approver_id: String,
-    /// The approver's decision.
-    pub ballot: UserBallot,
 }
 
 /// The status of a user document proposal.

@@ -23,22 +23,6 @@ pub struct Issuer {
     pub tenant_data: Option<TenantIssuer>,
 }
 
-/// A token signing key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct IssuerKey {
-    /// Number of the accepted key generation request that produced this key.
-    #[serde(rename = "reqId")]
-    pub request_id: String,
-    /// Key ID.
-    pub kid: String,
-    /// Unix time, in seconds, at which the key starts signing tokens. Until then the key is only published. `None` if
-    /// the key is already in use.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub signs_from: Option<i64>,
-}
-
 /// Token and key settings approved by the members. The service uses its default for any setting that is `None`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -55,21 +39,13 @@ pub struct IssuerSettings {
     pub key_waiting_seconds: Option<u64>,
     /// The upcoming signing key, which is published but not yet in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next_key: Option<IssuerKey>,
+    pub next_key: Option<GeneratedKey>,
 }
 
 impl Service {
     /// Returns the approved token and key settings, along with the upcoming signing key.
     pub async fn issuer_settings(&self) -> Result<IssuerSettings> {
         self.read("/app/oidc/issuerInfo", "the issuer settings").await
-    }
-
-    /// Like [`Self::generate_issuer_key`], but also returns the time at which the key starts signing tokens.
-    ///
-    /// # Errors
-    /// See [`Self::generate_issuer_key`].
-    pub async fn make_issuer_key(&self) -> Result<IssuerKey> {
-        self.connection().post_change("/app/oidc/generateSigningKey", Body::Empty).await?.json("the new key")
     }
 
     /// Returns the token issuer's configuration.

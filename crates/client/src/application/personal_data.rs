@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{hmac_sha256, random_bytes};
-use protocol::JsonFields;
+use protocol::{JsonFields, api::DigestOpening};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -25,15 +25,6 @@ const TENANT_FIELD: &str = "tenantId";
 pub struct PrivateActions {
     actions: Vec<Action>,
     values: Vec<DigestOpening>,
-}
-
-/// The plaintext value and salt from which a personal data digest was computed.
-#[derive(Clone, Serialize, Deserialize)]
-struct DigestOpening {
-    digest: String,
-    /// Hex-encoded HMAC key.
-    salt: String,
-    value: String,
 }
 
 /// A personal value that a proposal contains only as a digest.

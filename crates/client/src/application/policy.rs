@@ -5,10 +5,13 @@ use protocol::api::Delegate;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{FailedCheck, path};
+use super::path;
 use crate::{Body, Result, Service};
 
 // Clean room policies.
+
+/// The result of evaluating attestation evidence against a contract's policies.
+pub type Judgement = protocol::api::Judgement<Explanation>;
 
 /// A contract's accepted attestation policy.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -53,26 +56,6 @@ pub struct NextPolicy {
     /// ID of the accepted proposal that scheduled the policy.
     #[serde(default)]
     pub proposal_id: String,
-}
-
-/// The result of evaluating attestation evidence against a contract's policies.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Judgement {
-    /// Whether the evidence passed verification.
-    pub verified: bool,
-    /// The attested platform, such as `snp-caci`. Set only if the evidence passed verification.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub platform: Option<String>,
-    /// Hex-encoded digest of the evidence, as in [`Release::evidence_digest`](crate::Release::evidence_digest).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub evidence_digest: Option<String>,
-    /// How the claims compare with the contract's policy (`contract`) and each delegate's policy (`type/id`).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub policy: Option<Explanation>,
-    /// The check that failed, if the evidence did not pass verification.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failed: Option<FailedCheck>,
 }
 
 #[derive(Deserialize)]

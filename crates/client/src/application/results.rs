@@ -1,10 +1,12 @@
 //! Reviewing and approving clean room results, and obtaining the keys that decrypt them.
 
-use std::collections::BTreeMap;
-
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{CryptoError, Zeroizing, hmac_sha256, wrap};
-use protocol::{JsonFields, add_some, api::ResultState};
+pub use protocol::api::ResultStep;
+use protocol::{
+    JsonFields, add_some,
+    api::{ResultState, ResultStatus},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -12,7 +14,7 @@ use super::{
     paging::{FULL_PAGE, ListPage, Pages},
     path::{self, Range},
 };
-use crate::{Body, ClientError, Reason, Result, Service};
+use crate::{Body, ClientError, Result, Service};
 
 /// Message type of a signed review decision.
 const MESSAGE_TYPE: &str = "result_decision";
@@ -20,48 +22,8 @@ const MESSAGE_TYPE: &str = "result_decision";
 const KEY_SHARE_LEN: usize = 44;
 const LIST: &str = "the list of results";
 
-/// A result announced by a clean room, limited to the fields that the caller may read.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct CleanRoomResult {
-    /// Result ID, unique within the contract.
-    pub id: String,
-    /// Review state of the result.
-    pub state: ResultState,
-    /// Hex-encoded HMAC-SHA-256 of the result's description. Review decisions sign this value.
-    pub commitment: String,
-    /// Number of approvals required.
-    pub needs: usize,
-    /// Member IDs of the reviewers that have approved the result.
-    pub approvals: Vec<String>,
-    /// Member ID of the reviewer that reads the result last, because it requested the run or query.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub requester: Option<String>,
-    /// Member ID of the reviewer that rejected the result.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rejected_by: Option<String>,
-    /// Why the result can never be approved or opened again: an owner has removed data from which it was computed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub closed: Option<Reason>,
-    /// File name, or `None` if the caller is not (yet) allowed to read it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub name: Option<String>,
-    /// The clean room's description of the result. `None` in listings, or if the caller is not (yet) allowed to read
-    /// it.
-    #[serde(default, skip_deserializing, skip_serializing_if = "Option::is_none")]
-    pub description: Option<ResultDescription>,
-    /// The reasons that reviewers gave for their decisions, keyed by member ID.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub reasons: BTreeMap<String, String>,
-    /// The rejecting reviewer's message for the requester. `None` in listings.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub message: Option<String>,
-    /// Whether the service stores the encrypted file, as it does for the answer to a question. See
-    /// [`Service::result_content`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_content: bool,
-}
+/// A result, limited to the fields that the caller may read. Only [`Service::result`] returns the description.
+pub type CleanRoomResult = ResultStatus<ResultDescription>;
 
 /// What a reviewer writes with a decision. Neither text is public in the ledger.
 #[derive(Debug, Clone, Copy, Default)]
@@ -94,37 +56,6 @@ pub struct ResultDescription {
     /// field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<String>,
-}
-
-/// An entry in a result's history.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct ResultStep {
-    /// Ledger sequence number of the step.
-    pub seqno: u64,
-    /// ID of the recording transaction, which can be used to fetch a receipt.
-    pub transaction_id: String,
-    /// ID of the result that the step applies to.
-    pub result_id: String,
-    /// Kind of step: `announced`, `reviewed`, `approved`, `rejected` or `opened`.
-    pub step: String,
-    /// The member or user that performed the step, or `None` if a clean room did.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub by: Option<ResultReader>,
-    /// State of the result after this step.
-    pub state: ResultState,
-}
-
-/// The member or user that performed a step in a result's history.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct ResultReader {
-    /// Member or user ID.
-    pub id: String,
-    /// Kind of ID: `member` or `user`.
-    pub id_type: String,
 }
 
 /// Local record that a result was reviewed. The commitment ties an approval to the exact announcement and content that

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::api::{Extensible, InvitationState};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -50,8 +51,8 @@ pub struct UserInvitation {
     /// Required claims, each with its accepted values.
     #[serde(default)]
     pub claims: BTreeMap<String, Vec<Value>>,
-    /// `Open`, `Accepted`, or `Finalized` once the members have added the user.
-    pub status: String,
+    /// The invitation's state.
+    pub status: Extensible<InvitationState>,
     /// The user that accepted the invitation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user_info: Option<UserInfo>,

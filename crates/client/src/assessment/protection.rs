@@ -48,7 +48,7 @@ pub(super) async fn evaluate(
         None => NodeProtection::unprotected(&facts.quote.node_id, "it presented no TLS certificate"),
     };
     let mut others = cluster.nodes;
-    others.retain(|node| node.status != NodeStatus::Pending.name() && node.id != connected.node_id);
+    others.retain(|node| node.status != NodeStatus::Pending && node.id != connected.node_id);
     let others = others.iter().map(|node| NodeProtection::from_record(node, trusted));
     let nodes = [connected].into_iter().chain(others).collect();
 

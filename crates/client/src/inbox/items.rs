@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crypto::{Certificate, certificates_from_pem};
-use serde::Deserialize;
-use serde_json::Value;
+use protocol::api::{InboxEntry, InvitationState};
 
 use super::{
     Inbox, InboxItem, InboxKind, MEMBERSHIP_SUMMARY, RESUME_SUMMARY, join_all, spare_key, summarize_first_actions,
@@ -13,49 +12,6 @@ use crate::{
     Action, ChangeKind, ClientError, Member, Names, Range, Result, ResultStep, Service, TokenIssuers,
     assessment::expiry, now, profile::abbreviate_id,
 };
-
-/// An inbox item as returned by the service (`GET /app/inbox`).
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct InboxEntry {
-    /// The item's [`InboxKind`], held as raw JSON so that items of kinds introduced by newer versions can be skipped.
-    kind: Value,
-    id: String,
-    contract_id: Option<String>,
-    by: Option<String>,
-    /// The result's name for a result item, or the deleted secret's ID for a blocked contract.
-    name: Option<String>,
-    /// For a result item, a sequence number before which the caller cannot have opened the result.
-    openable_from: Option<u64>,
-    /// For a removal item, the ID of the member being removed.
-    member_id: Option<String>,
-    /// For a member removal or a spare key replacement, the end of the waiting period, as Unix time in seconds.
-    until: Option<i64>,
-    /// Time at which the reported condition began, as Unix time in seconds.
-    since: Option<i64>,
-    /// For a budget item, the percentage of the budget that has been spent.
-    share: Option<u64>,
-    /// The kind of item that a key release limit counts.
-    released: Option<String>,
-    /// For a key release limit item, the maximum number of key releases that the limit allows.
-    most: Option<u64>,
-    /// For a key release limit item, the number of key releases remaining.
-    left: Option<u64>,
-    /// Length of the limit's time window, in seconds.
-    per_seconds: Option<u64>,
-    /// Software version number.
-    version: Option<u64>,
-    /// Software digest.
-    digest: Option<String>,
-    /// The first few actions of a proposal.
-    #[serde(default)]
-    actions: Vec<Action>,
-    #[serde(default)]
-    action_count: usize,
-    /// Whether another member has voted against the proposal.
-    #[serde(default)]
-    opposed: bool,
-}
 
 impl Service {
     /// Returns the items that await the caller: membership activation, a restart to [confirm](crate::resume), proposals
@@ -131,7 +87,8 @@ impl Service {
     }
 
     async fn open_invitations(&self) -> Result<Vec<InboxItem>> {
-        let open = self.user_invitations().await?.into_iter().filter(|invitation| invitation.status == "Open");
+        let open =
+            self.user_invitations().await?.into_iter().filter(|invitation| invitation.status == InvitationState::Open);
         let item = |id: String| InboxItem::new(InboxKind::Invitation, id, "invitation to become a user".into());
         Ok(open.map(|invitation| item(invitation.id)).collect())
     }
@@ -143,8 +100,8 @@ impl Service {
         // For each contract with results, the sequence number from which their steps must be read.
         let mut starts: BTreeMap<String, Option<u64>> = BTreeMap::new();
         for entry in entries {
-            let (from, is_opposed) = (entry.openable_from, entry.opposed);
-            let Some(item) = entry.into_item(&names) else { continue };
+            let (from, is_opposed) = (entry.openable_from, entry.opposed == Some(true));
+            let Some(item) = describe_entry(entry, &names) else { continue };
             if is_opposed {
                 opposed.push(Box::pin(self.settle_opposed(item, members, &names)));
                 continue;
@@ -268,143 +225,142 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
     }
 }
 
-impl InboxEntry {
-    fn into_item(self, names: &Names) -> Option<InboxItem> {
-        let kind: InboxKind = serde_json::from_value(self.kind.clone()).ok()?;
-        let summary = match kind {
-            InboxKind::Membership => MEMBERSHIP_SUMMARY.to_owned(),
-            InboxKind::Resume => RESUME_SUMMARY.to_owned(),
-            InboxKind::Proposal | InboxKind::ProposalRejection => {
-                summarize_first_actions(&self.actions, self.action_count)
+/// Returns `None` for an entry that this version cannot describe.
+fn describe_entry(entry: InboxEntry, names: &Names) -> Option<InboxItem> {
+    let kind = entry.kind.known()?;
+    let summary = match kind {
+        InboxKind::Membership => MEMBERSHIP_SUMMARY.to_owned(),
+        InboxKind::Resume => RESUME_SUMMARY.to_owned(),
+        InboxKind::Proposal | InboxKind::ProposalRejection => {
+            let actions = entry.actions.iter().flatten();
+            let actions: Vec<_> = actions.map(|action| Action::new(&action.name, action.args.clone().into())).collect();
+            summarize_first_actions(&actions, entry.action_count.unwrap_or_default())
+        }
+        InboxKind::UserDocument | InboxKind::JobRejection => {
+            let contract = entry.contract_id.as_deref().unwrap_or_default();
+            match protocol::jobs::parse_document_id(contract, &entry.id) {
+                Some((name, version)) => format!("version {version} of the job {name}"),
+                None => format!("user document {}", entry.id),
             }
-            InboxKind::UserDocument | InboxKind::JobRejection => {
-                let contract = self.contract_id.as_deref().unwrap_or_default();
-                match protocol::jobs::parse_document_id(contract, &self.id) {
-                    Some((name, version)) => format!("version {version} of the job {name}"),
-                    None => format!("user document {}", self.id),
-                }
-            }
-            InboxKind::Review | InboxKind::Result | InboxKind::ResultRejection => {
-                format!("result {}", self.name.as_ref().unwrap_or(&self.id))
-            }
-            InboxKind::MissingKey => match (self.id.as_str(), &self.contract_id) {
-                ("oidc", None) => "the approved token signing key".to_owned(),
-                ("signing", None) => "the approved payload signing key".to_owned(),
-                ("ca", Some(contract)) => format!("the approved CA key of {contract}"),
-                _ => return None,
-            },
-            InboxKind::Removal | InboxKind::OwnRemoval => {
-                let member = self.member_id.as_deref().map(|id| names.of(id)).unwrap_or_default();
-                let until = self.until.unwrap_or_default();
-                // Never describe the caller's own removal as due, because the next request that the caller signs
-                // cancels the removal.
-                describe_removal(member, until, kind == InboxKind::Removal && until <= now())
-            }
-            InboxKind::SpareKey => {
-                format!("replacement of your spare key on {}", format_date(self.until.unwrap_or_default()))
-            }
-            InboxKind::Budget => format!("budget {} is at least {}% spent", self.id, self.share.unwrap_or_default()),
-            InboxKind::Limit => self.describe_limit(names),
-            InboxKind::Software => {
-                // Include the digest, because a publisher can sign two builds with the same version number.
-                let digest = self.digest.as_deref().map(|digest| format!(" ({})", abbreviate_id(digest)));
-                let version = self.version.unwrap_or_default();
-                format!("version {version} of {}{}", self.id, digest.unwrap_or_default())
-            }
-            InboxKind::Recovery if self.contract_id.is_none() => {
-                "the service was recovered without you, so nothing you own is being released".to_owned()
-            }
-            InboxKind::Recovery => {
-                format!("contract {}, which has been on hold since the service was recovered", self.id)
-            }
-            InboxKind::Withdrawal => {
-                let version = self.version.map(|version| format!("version {version} of "));
-                format!("withdrawal of {}{}", version.unwrap_or_default(), self.id)
-            }
-            InboxKind::Blocked => self.describe_block(),
-            InboxKind::Pause => format!("your paused data {}", self.id),
-            InboxKind::TokenIssuer => {
-                let since = format_date(self.since.unwrap_or_default());
-                format!("token issuer {}, whose keys have been unavailable since {since}", self.id)
-            }
-            InboxKind::Date => {
-                let date = format_date(self.until.unwrap_or_default());
-                format!("date of your last signature ({date}), which makes your contracts expire too early")
-            }
-            InboxKind::Rules => {
-                "rules from this cgs version (under the current rules, every member must vote to reopen a recovered \
-                 service)"
-                    .to_owned()
-            }
-            InboxKind::Rehearsal => "annual check that you can decrypt your recovery share".to_owned(),
-            InboxKind::Rollback => {
-                "your consents after the rollback that you accepted (none of your data is released until you confirm \
-                 them)"
-                    .to_owned()
-            }
-            // Ignore these kinds in the service's response. Only the client generates them.
-            InboxKind::Invitation
-            | InboxKind::Certificate
-            | InboxKind::ServiceCertificate
-            | InboxKind::CaBundle
-            | InboxKind::ExposedDeposit
-            | InboxKind::WithheldDeposit
-            | InboxKind::StaleKey
-            | InboxKind::TokenKeys
-            | InboxKind::RecoveryKey
-            | InboxKind::Upgrade
-            | InboxKind::SpareKeyInProfile
-            | InboxKind::Custody => {
-                return None;
-            }
-        };
-        let by_name = self.by.as_ref().map(|by| names.of(by).to_owned());
-        Some(InboxItem {
-            // The service withholds a result's name until it is the caller's turn.
-            awaits_others: kind == InboxKind::Review && self.name.is_none(),
-            name: if kind == InboxKind::Blocked { self.secret_name().map(str::to_owned) } else { self.name },
-            until: self.until,
-            contract: self.contract_id,
-            by: self.by,
-            by_name,
-            since: self.since.filter(|_| matches!(kind, InboxKind::JobRejection | InboxKind::ResultRejection)),
-            ..InboxItem::new(kind, self.id, summary)
-        })
+        }
+        InboxKind::Review | InboxKind::Result | InboxKind::ResultRejection => {
+            format!("result {}", entry.name.as_ref().unwrap_or(&entry.id))
+        }
+        InboxKind::MissingKey => match (entry.id.as_str(), &entry.contract_id) {
+            ("oidc", None) => "the approved token signing key".to_owned(),
+            ("signing", None) => "the approved payload signing key".to_owned(),
+            ("ca", Some(contract)) => format!("the approved CA key of {contract}"),
+            _ => return None,
+        },
+        InboxKind::Removal | InboxKind::OwnRemoval => {
+            let member = entry.member_id.as_deref().map(|id| names.of(id)).unwrap_or_default();
+            let until = entry.until.unwrap_or_default();
+            // Never describe the caller's own removal as due, because the next request that the caller signs
+            // cancels the removal.
+            describe_removal(member, until, kind == InboxKind::Removal && until <= now())
+        }
+        InboxKind::SpareKey => {
+            format!("replacement of your spare key on {}", format_date(entry.until.unwrap_or_default()))
+        }
+        InboxKind::Budget => format!("budget {} is at least {}% spent", entry.id, entry.share.unwrap_or_default()),
+        InboxKind::Limit => describe_limit(&entry, names),
+        InboxKind::Software => {
+            // Include the digest, because a publisher can sign two builds with the same version number.
+            let digest = entry.digest.as_deref().map(|digest| format!(" ({})", abbreviate_id(digest)));
+            let version = entry.version.unwrap_or_default();
+            format!("version {version} of {}{}", entry.id, digest.unwrap_or_default())
+        }
+        InboxKind::Recovery if entry.contract_id.is_none() => {
+            "the service was recovered without you, so nothing you own is being released".to_owned()
+        }
+        InboxKind::Recovery => {
+            format!("contract {}, which has been on hold since the service was recovered", entry.id)
+        }
+        InboxKind::Withdrawal => {
+            let version = entry.version.map(|version| format!("version {version} of "));
+            format!("withdrawal of {}{}", version.unwrap_or_default(), entry.id)
+        }
+        InboxKind::Blocked => describe_block(&entry),
+        InboxKind::Pause => format!("your paused data {}", entry.id),
+        InboxKind::TokenIssuer => {
+            let since = format_date(entry.since.unwrap_or_default());
+            format!("token issuer {}, whose keys have been unavailable since {since}", entry.id)
+        }
+        InboxKind::Date => {
+            let date = format_date(entry.until.unwrap_or_default());
+            format!("date of your last signature ({date}), which makes your contracts expire too early")
+        }
+        InboxKind::Rules => {
+            "rules from this cgs version (under the current rules, every member must vote to reopen a recovered \
+             service)"
+                .to_owned()
+        }
+        InboxKind::Rehearsal => "annual check that you can decrypt your recovery share".to_owned(),
+        InboxKind::Rollback => {
+            "your consents after the rollback that you accepted (none of your data is released until you confirm \
+             them)"
+                .to_owned()
+        }
+        // Ignore these kinds in the service's response. Only the client generates them.
+        InboxKind::Invitation
+        | InboxKind::Certificate
+        | InboxKind::ServiceCertificate
+        | InboxKind::CaBundle
+        | InboxKind::ExposedDeposit
+        | InboxKind::WithheldDeposit
+        | InboxKind::StaleKey
+        | InboxKind::TokenKeys
+        | InboxKind::RecoveryKey
+        | InboxKind::Upgrade
+        | InboxKind::SpareKeyInProfile
+        | InboxKind::Custody => {
+            return None;
+        }
+    };
+    let by_name = entry.by.as_ref().map(|by| names.of(by).to_owned());
+    Some(InboxItem {
+        // The service withholds a result's name until it is the caller's turn.
+        awaits_others: kind == InboxKind::Review && entry.name.is_none(),
+        name: if kind == InboxKind::Blocked { secret_name(&entry).map(str::to_owned) } else { entry.name },
+        until: entry.until,
+        contract: entry.contract_id,
+        by: entry.by,
+        by_name,
+        since: entry.since.filter(|_| matches!(kind, InboxKind::JobRejection | InboxKind::ResultRejection)),
+        ..InboxItem::new(kind, entry.id, summary)
+    })
+}
+
+/// Returns the deleted secret's ID without its owner.
+fn secret_name(entry: &InboxEntry) -> Option<&str> {
+    entry.name.as_deref().map(|id| id.split_once('_').map_or(id, |(_, name)| name))
+}
+
+/// Describes why a contract's clean rooms are blocked, from the error code that they receive.
+fn describe_block(entry: &InboxEntry) -> String {
+    match entry.id.as_str() {
+        "ContractDisabled" => "withdrawal of consent".to_owned(),
+        "SecretNotFound" => format!("deletion of secret {}", secret_name(entry).unwrap_or_default()),
+        "PartyMissing" => "loss of a party's voting membership".to_owned(),
+        "ContractEnded" => "signature that a party dated after the contract's expiry".to_owned(),
+        "RecoveryNotConfirmed" => "recovery that another party has not confirmed".to_owned(),
+        "ServiceResuming" => "restart that another party has not confirmed".to_owned(),
+        code => format!("error {code}"),
     }
 }
 
-impl InboxEntry {
-    /// Returns the deleted secret's ID without its owner.
-    fn secret_name(&self) -> Option<&str> {
-        self.name.as_deref().map(|id| id.split_once('_').map_or(id, |(_, name)| name))
-    }
-
-    /// Describes why a contract's clean rooms are blocked, from the error code that they receive.
-    fn describe_block(&self) -> String {
-        match self.id.as_str() {
-            "ContractDisabled" => "withdrawal of consent".to_owned(),
-            "SecretNotFound" => format!("deletion of secret {}", self.secret_name().unwrap_or_default()),
-            "PartyMissing" => "loss of a party's voting membership".to_owned(),
-            "ContractEnded" => "signature that a party dated after the contract's expiry".to_owned(),
-            "RecoveryNotConfirmed" => "recovery that another party has not confirmed".to_owned(),
-            "ServiceResuming" => "restart that another party has not confirmed".to_owned(),
-            code => format!("error {code}"),
-        }
-    }
-
-    /// Describes a key release limit, such as `limit of secret key of ada, 2 of 10 releases left`.
-    fn describe_limit(&self, names: &Names) -> String {
-        let released = self.released.as_deref().unwrap_or("release");
-        let counted = match self.id.split_once('_') {
-            // A secret ID consists of the owner's ID, an underscore and the secret's name.
-            Some((owner, name)) if self.id != released => format!("{released} {name} of {}", names.of(owner)),
-            _ => format!("{released}s"),
-        };
-        let window = if self.per_seconds.is_some() { " in the current period" } else { "" };
-        let left = self.left.unwrap_or_default();
-        let most = self.most.unwrap_or_default();
-        format!("release limit for {counted}: {left} of {most} remaining{window}")
-    }
+/// Describes a key release limit, such as `limit of secret key of ada, 2 of 10 releases left`.
+fn describe_limit(entry: &InboxEntry, names: &Names) -> String {
+    let released = entry.released.as_deref().unwrap_or("release");
+    let counted = match entry.id.split_once('_') {
+        // A secret ID consists of the owner's ID, an underscore and the secret's name.
+        Some((owner, name)) if entry.id != released => format!("{released} {name} of {}", names.of(owner)),
+        _ => format!("{released}s"),
+    };
+    let window = if entry.per_seconds.is_some() { " in the current period" } else { "" };
+    let left = entry.left.unwrap_or_default();
+    let most = entry.most.unwrap_or_default();
+    format!("release limit for {counted}: {left} of {most} remaining{window}")
 }
 
 /// Describes the removal of a member without its vote. The waiting period is measured against the latest date that a
@@ -465,7 +421,7 @@ mod tests {
     fn review_awaits_others_only_while_the_name_is_withheld() {
         for (name, awaits_others) in [(Some("totals"), false), (Some("february"), false), (None, true)] {
             let entry = json!({"kind": "review", "id": "february", "contractId": "study", "name": name});
-            let item = serde_json::from_value::<InboxEntry>(entry).unwrap().into_item(&Names::default()).unwrap();
+            let item = describe_entry(serde_json::from_value(entry).unwrap(), &Names::default()).unwrap();
             assert_eq!(item.awaits_others(), awaits_others, "{name:?}");
             assert_eq!(json!(item).get("awaitsOthers").is_some(), awaits_others);
         }
@@ -487,7 +443,7 @@ mod tests {
         ]);
         let names = Names::new(&[types::member("m", "Active", json!({"identifier": "ada"}))]);
         let entries: Vec<InboxEntry> = serde_json::from_value(entries).unwrap();
-        let items: Vec<InboxItem> = entries.into_iter().filter_map(|entry| entry.into_item(&names)).collect();
+        let items: Vec<InboxItem> = entries.into_iter().filter_map(|entry| describe_entry(entry, &names)).collect();
         let shown: Vec<_> = items.iter().map(|item| (item.summary.as_str(), item.by_name.as_deref())).collect();
         assert_eq!(
             shown,

@@ -5,7 +5,7 @@ use serde_json::Value;
 use strict_input::amount::Amount;
 
 use crate::{
-    Reason,
+    FailedCheck, Reason,
     consent::Deposit,
     terms::{Budget, BudgetUnit, as_rho},
 };
@@ -129,4 +129,25 @@ pub struct DryRunResult {
     /// The caller's deposits that the steps would newly withhold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub withheld: Vec<Deposit>,
+}
+
+/// Whether the evidence is valid and satisfies the policy.
+// `P` is the attestation crate's `Explanation`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "schema", schemars(rename = "Explanation"))]
+pub struct Judgement<P> {
+    pub verified: bool,
+    /// The check that failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failed: Option<FailedCheck>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub platform: Option<String>,
+    /// The hex-encoded digest that identifies the evidence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub evidence_digest: Option<String>,
+    /// The result for each claim in each policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub policy: Option<P>,
 }

@@ -162,3 +162,36 @@ impl User {
         self.user_data.get("user_data").unwrap_or(&Value::Null)
     }
 }
+
+/// The state of an invitation to become a user.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+pub enum InvitationState {
+    /// Nobody has accepted the invitation.
+    Open,
+    /// A token holder has accepted the invitation.
+    Accepted,
+    /// The members have added the user.
+    Finalized,
+}
+
+/// A personal data value and the digest that replaces it in a proposal.
+#[derive(Clone, derive_more::Debug, Serialize, Deserialize)]
+#[debug("{digest}")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(rename = "PersonalValue"))]
+pub struct DigestOpening {
+    /// The HMAC-SHA-256 of `["invitation" or "identity", id, field, value]`, serialised as JSON without whitespace and
+    /// keyed with the salt.
+    #[cfg_attr(feature = "schema", schemars(extend("pattern" = "^hmac-sha256:[0-9a-f]{64}$")))]
+    pub digest: String,
+    #[cfg_attr(feature = "schema", schemars(extend("pattern" = "^[0-9a-f]{64}$")))]
+    pub salt: String,
+    #[cfg_attr(feature = "schema", schemars(length(max = DigestOpening::MAX_VALUE_BYTES)))]
+    pub value: String,
+}
+
+impl DigestOpening {
+    /// Maximum size of a value, in bytes.
+    pub const MAX_VALUE_BYTES: usize = 1024;
+}

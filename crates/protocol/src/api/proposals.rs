@@ -81,3 +81,35 @@ impl Proposal {
         self.state == ProposalState::Open
     }
 }
+
+/// A member's vote on an accepted proposal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "schema", schemars(rename = "FinalVote"))]
+pub struct Vote {
+    pub member_id: String,
+    pub vote: bool,
+}
+
+/// An approver's ballot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+#[cfg_attr(feature = "schema", schemars(rename = "ApproverBallot"))]
+pub struct UserVote {
+    /// The member or user ID.
+    pub approver_id: String,
+    pub ballot: UserBallot,
+}
+
+/// An approver's decision on a user document proposal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(rename_all = "lowercase")]
+pub enum UserBallot {
+    /// Accept the proposal.
+    Accepted,
+    /// Reject the proposal. A single rejection is final.
+    Rejected,
+}

@@ -1,6 +1,10 @@
 //! Results and their proofs.
 
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::{Principal, Reason};
 
 /// The state of a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
@@ -47,4 +51,90 @@ pub struct RunProof {
     pub description: String,
     /// The commitment's hex-encoded key.
     pub salt: String,
+}
+
+/// A result submitted by a clean room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", bound(deserialize = ""))]
+#[cfg_attr(feature = "schema", schemars(rename = "Result"))]
+pub struct ResultStatus<D = String> {
+    pub id: String,
+    pub state: ResultState,
+    /// The hex-encoded HMAC-SHA-256 of `description`, keyed with `salt`.
+    pub commitment: String,
+    /// The number of approvals required.
+    pub needs: usize,
+    /// The IDs of the members who have approved the result.
+    pub approvals: Vec<String>,
+    /// The ID of the reviewer that reads the result last, because it requested the run or query.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requester: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rejected_by: Option<String>,
+    /// Why the result can never be approved or opened again: an owner has removed data from which it was computed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub closed: Option<Reason>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// A JSON string of the form `{contractId, resultId, name, summary, location?, digest, size}`.
+    // Clients fill in this field only after they have checked the text against the commitment.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(!skip_deserializing))]
+    pub description: Option<D>,
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(!skip_deserializing))]
+    pub salt: Option<String>,
+    /// The reasons that reviewers gave, keyed by member ID.
+    #[serde(default, deserialize_with = "unless_empty", skip_serializing_if = "Option::is_none")]
+    pub reasons: Option<BTreeMap<String, String>>,
+    /// The rejecting reviewer's message for the requester. Recipients and reviewers also receive it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// Whether the service stores the encrypted file, which it does for answers to questions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_content: bool,
+}
+
+impl<D> ResultStatus<D> {
+    /// Returns the reviewers' member IDs, each with its reason.
+    pub fn reasons(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.reasons.iter().flatten()
+    }
+}
+
+fn unless_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<BTreeMap<String, String>>, D::Error> {
+    Ok(Some(BTreeMap::deserialize(deserializer)?).filter(|reasons| !reasons.is_empty()))
+}
+
+/// A step in a result's history.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct ResultStep {
+    /// The sequence number of the transaction.
+    pub seqno: u64,
+    /// The transaction ID.
+    #[cfg_attr(feature = "schema", schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$")))]
+    pub transaction_id: String,
+    /// The result ID.
+    pub result_id: String,
+    /// The kind of step.
+    #[cfg_attr(feature = "schema", schemars(extend("enum" = ["announced", "reviewed", "approved", "rejected", "opened"])))]
+    pub step: String,
+    /// The reviewer or recipient who took the step. Absent if a clean room took it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub by: Option<Principal>,
+    /// The result's state after this step.
+    pub state: ResultState,
+    /// The HMAC-SHA-256 of the result's description.
+    #[cfg_attr(feature = "schema", schemars(extend("pattern" = "^[0-9a-f]*$")))]
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(!skip_deserializing, required))]
+    pub commitment: Option<String>,
+    /// The time at which the contract terms were evaluated.
+    #[cfg_attr(feature = "schema", schemars(extend("format" = "date-time")))]
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(!skip_deserializing))]
+    pub time: Option<String>,
 }

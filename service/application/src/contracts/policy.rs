@@ -8,7 +8,7 @@ use attestation::{
 };
 use handler::{ApiError, Caller, Input, Output, Request, Result, StoredJson};
 use kv::Tx;
-use protocol::{FailedCheck, action_names, actions_in, codes, consent::policy_digest};
+use protocol::{FailedCheck, action_names, actions_in, api::Judgement, codes, consent::policy_digest};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -85,25 +85,6 @@ pub fn check_proposal(tx: &mut Tx, proposal: &Value, clock: u64) -> Result {
     Ok(())
 }
 
-/// Whether the evidence is valid and satisfies the policy.
-#[derive(Debug, Default, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(rename = "Explanation")]
-pub struct ExplainedEvidence {
-    verified: bool,
-    /// The check that failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failed: Option<FailedCheck>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    platform: Option<String>,
-    /// The hex-encoded digest that identifies the evidence.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    evidence_digest: Option<String>,
-    /// The result for each claim in each policy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    policy: Option<StoredJson>,
-}
-
 /// `POST /app/contracts/{contractId}/cleanroompolicy/explain`: verifies the evidence in the body and compares it, claim
 /// by claim, with the contract's policy and its delegate policies. If the evidence is invalid or a party has blocked
 /// the software, the response identifies the check that failed. Available to members and users.
@@ -116,7 +97,7 @@ pub fn explain_policy(
     caller: &Caller,
     input: Request<'_, WithEvidence>,
     context: &mut AttestedContext,
-) -> AttestedResult<ExplainedEvidence> {
+) -> AttestedResult<Judgement<StoredJson>> {
     authorise(tx, caller)?;
     let request = AttestedRequest::read(caller, &input)?;
     let evidence = request.evidence(context)?;
@@ -147,7 +128,7 @@ pub fn explain_policy(
         }
         _ => {}
     }
-    Ok(Output::from_body(&ExplainedEvidence {
+    Ok(Output::from_body(&Judgement {
         verified: true,
         failed: None,
         platform: Some(kind.name.to_owned()),
@@ -157,12 +138,13 @@ pub fn explain_policy(
     .into())
 }
 
-fn invalid_evidence(why: Rejection) -> AttestedResult<ExplainedEvidence> {
+fn invalid_evidence(why: Rejection) -> AttestedResult<Judgement<StoredJson>> {
     refused_evidence(FailedCheck { check: why.check.to_string(), expected: why.expected, found: why.found })
 }
 
-fn refused_evidence(failed: FailedCheck) -> AttestedResult<ExplainedEvidence> {
-    let answer = ExplainedEvidence { failed: Some(failed), ..ExplainedEvidence::default() };
+fn refused_evidence(failed: FailedCheck) -> AttestedResult<Judgement<StoredJson>> {
+    let answer =
+        Judgement { verified: false, failed: Some(failed), platform: None, evidence_digest: None, policy: None };
     Ok(Output::from_body(&answer)?.into())
 }
 

@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use handler::{Result, Table};
 use kv::{Tx, TxId, lossy};
-use protocol::{JsonFields, codes, json_record};
-use serde_json::{Value, json};
+use protocol::{
+    api::{InboxEntry, InboxKind},
+    codes, json_record,
+};
+use serde_json::Value;
 use strict_input::visible::shorten;
 
 use super::stops::{self, Stop};
@@ -31,20 +34,22 @@ struct Activity {
 
 /// Returns the items for the contracts of the voting member `me`. `has_own_task` indicates that the member must
 /// itself confirm the service state or correct a date, which its inbox already asks for.
-pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64, has_own_task: bool) -> Vec<Value> {
+pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64, has_own_task: bool) -> Vec<InboxEntry> {
     let mut items = Vec::new();
     for (contract, activity) in active_contracts(tx, clock) {
         // Skip a contract that cannot be read. It releases nothing, and must not hide the other contracts.
         items.extend(contract_items(tx, &contract, &activity, (me, has_own_task), clock).unwrap_or_default());
     }
-    let mut listed: BTreeSet<String> = items.iter().map(Value::to_string).collect();
-    let mut deletions: BTreeMap<[Option<String>; 2], usize> = BTreeMap::new();
+    let key = |item: &InboxEntry| (item.contract_id.clone(), item.id.clone(), item.by.clone(), item.name.clone());
+    let blocks = items.iter().filter(|item| item.kind == InboxKind::Blocked);
+    let mut listed: BTreeSet<_> = blocks.map(key).collect();
+    let mut deletions: BTreeMap<_, usize> = BTreeMap::new();
     for stop in stops::recent(tx, clock) {
         let Some(item) = stop_item(tx, &stop, me, clock).unwrap_or_default() else { continue };
         // Only deletions that are still in force count, because others could otherwise displace them.
-        let count = deletions.entry(["contractId", "by"].map(|name| item.text(name).map(str::to_owned))).or_default();
+        let count = deletions.entry((item.contract_id.clone(), item.by.clone())).or_default();
         *count += usize::from(stop.secret.is_some());
-        if (stop.secret.is_none() || *count <= MAX_DELETIONS) && listed.insert(item.to_string()) {
+        if (stop.secret.is_none() || *count <= MAX_DELETIONS) && listed.insert(key(&item)) {
             items.push(item);
         }
     }
@@ -52,7 +57,7 @@ pub(super) fn member_items(tx: &mut Tx, me: &str, clock: u64, has_own_task: bool
 }
 
 /// Returns the item for a stop that is still in force.
-fn stop_item(tx: &mut Tx, stop: &Stop, me: &str, clock: u64) -> Result<Option<Value>> {
+fn stop_item(tx: &mut Tx, stop: &Stop, me: &str, clock: u64) -> Result<Option<InboxEntry>> {
     let contract = terms::latest(tx, &stop.contract)?;
     if !expects_runs(tx, &contract, me, clock)? {
         return Ok(None);
@@ -73,9 +78,10 @@ fn expects_runs(tx: &mut Tx, contract: &str, me: &str, clock: u64) -> Result<boo
     Ok(!has_expired && option_status::member_consents(tx, contract, me)?)
 }
 
-fn suspension_item(contract: &str, status: &OptionStatus) -> Option<Value> {
+fn suspension_item(contract: &str, status: &OptionStatus) -> Option<InboxEntry> {
     let code = status.reason_code().filter(|code| *code == codes::CONTRACT_DISABLED)?;
-    Some(json!({ "kind": "blocked", "id": code, "contractId": contract, "by": status.first_disabler() }))
+    let by = status.first_disabler().map(str::to_owned);
+    Some(InboxEntry { by, ..InboxEntry::in_contract(InboxKind::Blocked, code, contract) })
 }
 
 /// Returns the contracts whose clean rooms have recently received a key, charged a budget or run a new software
@@ -115,7 +121,7 @@ fn contract_items(
     activity: &Activity,
     (me, has_own_task): (&str, bool),
     clock: u64,
-) -> Result<Vec<Value>> {
+) -> Result<Vec<InboxEntry>> {
     if !expects_runs(tx, contract, me, clock)? {
         return Ok(Vec::new());
     }
@@ -124,20 +130,18 @@ fn contract_items(
     match status.reason_code() {
         Some(codes::CONTRACT_DISABLED) => items.extend(suspension_item(contract, &status)),
         Some(code) if code == codes::PARTY_MISSING || !has_own_task => {
-            items.push(json!({ "kind": "blocked", "id": code, "contractId": contract }));
+            items.push(InboxEntry::in_contract(InboxKind::Blocked, code, contract));
         }
         _ => {}
     }
     items.extend(deleted_secret_items(tx, contract, activity, me)?);
     let withdrawals = software::blocking_withdrawals(tx, contract, activity.transaction, activity.software.as_ref())?;
     for withdrawal in withdrawals.into_iter().filter(|withdrawal| withdrawal.by.as_deref() != Some(me)) {
-        items.push(json!({
-            "kind": "withdrawal",
-            "id": withdrawal.subject,
-            "version": withdrawal.version,
-            "contractId": contract,
-            "by": withdrawal.by,
-        }));
+        items.push(InboxEntry {
+            version: withdrawal.version,
+            by: withdrawal.by,
+            ..InboxEntry::in_contract(InboxKind::Withdrawal, withdrawal.subject, contract)
+        });
     }
     Ok(items)
 }
@@ -152,7 +156,7 @@ json_record! {
 
 /// Returns an item for each secret that someone else has deleted since the clean rooms last received something. A
 /// contract inherits the secrets of the contracts that it replaced, and the state holds the last deletion under each.
-fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &str) -> Result<Vec<Value>> {
+fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &str) -> Result<Vec<InboxEntry>> {
     let lineage = terms::lineage(tx, contract)?;
     let mut items = Vec::new();
     for key in lineage.iter().map(String::as_bytes) {
@@ -170,17 +174,21 @@ fn deleted_secret_items(tx: &mut Tx, contract: &str, activity: &Activity, me: &s
 }
 
 /// Returns the item for a secret that `by` has deleted, unless it has been stored again.
-fn deleted_secret_item(tx: &mut Tx, contract: &str, secret: &str, by: &str, me: &str) -> Result<Option<Value>> {
+fn deleted_secret_item(tx: &mut Tx, contract: &str, secret: &str, by: &str, me: &str) -> Result<Option<InboxEntry>> {
     let is_stored = terms::lineage(tx, contract)?.iter().any(|holder| secrets::table(holder).has(tx, secret));
-    let (code, name) = (codes::SECRET_NOT_FOUND, shorten(secret, MAX_NAME_CHARS));
-    let item = || json!({ "kind": "blocked", "id": code, "contractId": contract, "by": by, "name": name });
+    let item = || InboxEntry {
+        by: Some(by.to_owned()),
+        name: Some(shorten(secret, MAX_NAME_CHARS)),
+        ..InboxEntry::in_contract(InboxKind::Blocked, codes::SECRET_NOT_FOUND, contract)
+    };
     Ok((by != me && !is_stored).then(item))
 }
 
 #[cfg(test)]
 mod tests {
     use handler::Input;
-    use protocol::{LEVEL_9, tables::FORMAT};
+    use protocol::{JsonFields, LEVEL_9, tables::FORMAT};
+    use serde_json::json;
 
     use super::*;
     use crate::{
@@ -202,7 +210,7 @@ mod tests {
     fn shown(tx: &Tx, me: &str) -> Vec<String> {
         let items = member_items(&mut commit(tx.clone()), me, NOW, false);
         let describe = |item: &Value| ["kind", "id", "by"].map(|name| item.text(name).unwrap_or("-")).join(" ");
-        items.iter().map(describe).collect()
+        items.iter().map(|item| describe(&json!(item))).collect()
     }
 
     fn withdraw(tx: &mut Tx, withdrawals: &[(&str, &str)]) {
@@ -307,7 +315,7 @@ mod tests {
             stops::record(&mut tx, "c", Some(&format!("other_{name}")), NOW);
         }
         let items = member_items(&mut commit(tx.clone()), "active", NOW, false);
-        let lengths: Vec<usize> = items.iter().map(|item| item.text("name").unwrap().chars().count()).collect();
+        let lengths: Vec<usize> = items.iter().map(|item| item.name.as_ref().unwrap().chars().count()).collect();
         assert_eq!(lengths, [MAX_NAME_CHARS + 1; 10]);
         tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["active"]}}"#);
         assert_eq!(shown(&tx, "active"), [""; 0], "the owner is no party");
@@ -323,7 +331,7 @@ mod tests {
             tx.put("secrets-c", format!("other_{at}"), r#"{"value":"v"}"#);
         }
         let items = member_items(&mut commit(tx), "active", NOW, false);
-        assert_eq!(items.iter().map(|item| item.text("name")).collect::<Vec<_>>(), [Some("other_patients")]);
+        assert_eq!(items.iter().map(|item| item.name.as_deref()).collect::<Vec<_>>(), [Some("other_patients")]);
     }
 
     #[test]
@@ -342,7 +350,7 @@ mod tests {
         let mut tx = running(RELEASES, &json!({}));
         tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["active","gone"]}}"#);
         let items = member_items(&mut commit(tx), "active", NOW, true);
-        assert_eq!(items, [json!({"kind": "blocked", "id": "PartyMissing", "contractId": "c"})]);
+        assert_eq!(json!(items), json!([{"kind": "blocked", "id": "PartyMissing", "contractId": "c"}]));
     }
 
     #[test]

@@ -170,11 +170,7 @@ fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Op
         },
         DELETED_SECRETS => LogEntry {
             by: text("id"),
-            by_type: Some(if text("idType").as_deref() == Some("user") {
-                PrincipalKind::User
-            } else {
-                PrincipalKind::Member
-            }),
+            by_type: Some(record.get("idType").and_then(PrincipalKind::of_json).unwrap_or(PrincipalKind::Member)),
             subject: text("secretId"),
             text: Some("deleted".to_owned()),
             ..of_contract("secret")
@@ -214,7 +210,7 @@ fn describe_statement(id: String, record: &Value) -> LogEntry {
     LogEntry {
         kind: "statement".into(),
         by: text("by"),
-        by_type: text("byType").map(|kind| if kind == "user" { PrincipalKind::User } else { PrincipalKind::Member }),
+        by_type: record.get("byType").and_then(PrincipalKind::of_json),
         contract: contract.map(str::to_owned),
         proposal: Some(id).filter(|_| is_decision),
         text: record.get("svn").map(|svn| format!("version {svn}")),
@@ -333,7 +329,7 @@ fn add_consent(
     };
     let part = |at: usize| changed.get(at).and_then(Value::as_str);
     entry.by = part(0).map(str::to_owned);
-    entry.by_type = Some(if part(2) == Some("user") { PrincipalKind::User } else { PrincipalKind::Member });
+    entry.by_type = Some(changed.get(2).and_then(PrincipalKind::of_json).unwrap_or(PrincipalKind::Member));
     entry.text = Some(if part(1) == Some("disabled") { "withdrawn" } else { "given" }.to_owned());
     Ok(())
 }

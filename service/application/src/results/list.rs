@@ -7,10 +7,12 @@ use handler::{
     paging::{ListOrder, PageFields, Paging, Selection},
 };
 use kv::Tx;
-use protocol::{ResultTerms, api::ResultState};
+use protocol::{
+    ResultTerms,
+    api::{InboxEntry, InboxKind, ResultState},
+};
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Map, Value};
 
 use super::{
     ResultStatus,
@@ -25,7 +27,7 @@ use crate::{
     history::{encode_url_component, invalid_query_value},
     question_consent::Removals,
     question_record::{QuestionRecord, index::QuestionIndex, is_asked},
-    records::{TERMS, TermsRecord, add_some},
+    records::{TERMS, TermsRecord},
     result_record::{ResultRecord, index::ResultIndex, table},
     terms,
 };
@@ -102,7 +104,7 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 /// those for which it has waited. Under a replaced contract, nothing is reviewed, and only the results that it has kept
 /// can be opened. With the query parameter `recent=true`, only each contract's most recently approved results are
 /// included.
-pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result<Vec<Value>> {
+pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result<Vec<InboxEntry>> {
     let only_recent = input.query.get("recent") == Some("true");
     let mut items = Vec::new();
     for (contract, record) in TERMS.iter(tx) {
@@ -136,25 +138,20 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result
                 continue;
             }
             let kind = match record.state {
-                ResultState::Pending if !record.approvals().any(|by| by == reader.id) => "review",
-                ResultState::Approved => "result",
+                ResultState::Pending if !record.approvals().any(|by| by == reader.id) => InboxKind::Review,
+                ResultState::Approved => InboxKind::Result,
                 _ => continue,
             };
-            let mut item = Map::from_iter([
-                ("kind".to_owned(), Value::from(kind)),
-                ("id".to_owned(), id.as_str().into()),
-                ("contractId".to_owned(), contract.as_str().into()),
-            ]);
+            let mut item = InboxEntry::in_contract(kind, &id, &contract);
             if record.is_readable_by(tx, &contract, &terms, reader)?
                 && is_name_shown(tx, (&contract, &id), &record, input.now)?
             {
-                let name = Description::name(&PrivateRecord::read(tx, &contract, &id)?.description);
-                add_some(&mut item, "name", name);
+                item.name = Description::name(&PrivateRecord::read(tx, &contract, &id)?.description);
             }
             if only_recent && record.state == ResultState::Approved {
-                add_some(&mut item, "openableFrom", openable_from(tx, (&contract, &id), &terms, reader));
+                item.openable_from = openable_from(tx, (&contract, &id), &terms, reader);
             }
-            items.push(item.into());
+            items.push(item);
         }
     }
     Ok(items)

@@ -3,9 +3,11 @@
 
 use handler::Result;
 use kv::Tx;
-use protocol::{LEVEL_9, ResultTerms};
+use protocol::{
+    LEVEL_9, ResultTerms,
+    api::{InboxEntry, InboxKind},
+};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::announcement::PrivateRecord;
 use crate::{
@@ -67,7 +69,7 @@ pub(super) fn inbox_items(
     terms: &ResultTerms,
     reader: &Principal,
     clock: u64,
-) -> Result<Vec<Value>> {
+) -> Result<Vec<InboxEntry>> {
     let from = (clock / 1000).saturating_sub(INBOX_SECONDS);
     let mut items = Vec::new();
     for id in index.newest_rejected(MAX_EXAMINED) {
@@ -79,7 +81,8 @@ pub(super) fn inbox_items(
         if let Some(by) = record.rejected_by().filter(|by| !reader.is_member(by))
             && has_waited(tx, (contract, &id), terms, reader)?
         {
-            items.push(json!({ "kind": "resultRejection", "id": id, "contractId": contract, "by": by, "since": time }));
+            let item = InboxEntry::in_contract(InboxKind::ResultRejection, id, contract);
+            items.push(InboxEntry { by: Some(by.to_owned()), since: Some(time.cast_signed()), ..item });
         }
     }
     Ok(items)

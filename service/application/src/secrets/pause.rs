@@ -7,7 +7,7 @@ use handler::{ApiError, Caller, Input, List, Output, Result, Table};
 use kv::{Tx, TxId};
 use protocol::{
     LEVEL_9, SecretId,
-    api::ResultState,
+    api::{InboxEntry, InboxKind, ResultState},
     codes,
     results::{Dependent, DependentKind},
     tables::ACCEPTED_USER_DOCUMENTS,
@@ -81,11 +81,11 @@ pub(super) fn paused(tx: &mut Tx, contract: &str) -> Result<BTreeSet<String>> {
 }
 
 /// Returns an inbox item for each pause of `owner`, who may have left the question unanswered.
-pub(crate) fn inbox_items(tx: &mut Tx, owner: &str) -> Result<Vec<Value>> {
+pub(crate) fn inbox_items(tx: &mut Tx, owner: &str) -> Result<Vec<InboxEntry>> {
     let mut items = Vec::new();
     for key in tx.text_keys(&index(owner)) {
         let (first, name): (String, String) = serde_json::from_str(&key).map_err(ApiError::internal)?;
-        items.push(json!({ "kind": "pause", "id": name, "contractId": terms::latest(tx, &first)? }));
+        items.push(InboxEntry::in_contract(InboxKind::Pause, name, terms::latest(tx, &first)?));
     }
     Ok(items)
 }

@@ -3,7 +3,12 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use handler::{ApiError, Caller, Output, Request, Result, UncheckedField};
 use kv::{Tx, lossy};
-use protocol::{DocumentBallot, codes, jobs::SPARK_LANGUAGE};
+use protocol::{
+    DocumentBallot,
+    api::{InboxEntry, InboxKind},
+    codes,
+    jobs::SPARK_LANGUAGE,
+};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -20,7 +25,7 @@ use crate::{
     signed_ballot, signed_message, user_proposals,
 };
 
-const ACCEPTED: &str = "accepted";
+pub(super) const ACCEPTED: &str = "accepted";
 const REJECTED: &str = "rejected";
 
 /// Maximum size of a signed ballot without a reason, in bytes. Most of a ballot is its three IDs.
@@ -210,19 +215,18 @@ pub fn reconsider(tx: &mut Tx) -> Result<Output> {
 }
 
 /// Returns inbox items for the Open proposals on which an approver has not voted.
-pub(crate) fn awaiting(tx: &mut Tx, approver: &Principal) -> Result<Vec<Value>> {
+pub(crate) fn awaiting(tx: &mut Tx, approver: &Principal) -> Result<Vec<InboxEntry>> {
     let mut items = Vec::new();
     for (_, id) in tx.entries(OPEN_PROPOSALS) {
         let proposal = user_proposals::find_proposal(tx, &lossy(&id))?.filter(|proposal| proposal.state() == OPEN);
         let Some(proposal) = proposal else { continue };
         let is_approver = stored_approvers(&proposal.action)?.contains(approver);
         if is_approver && !proposal.ballots().any(|(other, _)| other == *approver) {
-            items.push(json!({
-                "kind": "userDocument",
-                "id": proposal.document_id(),
-                "contractId": proposal.document().get("contractId"),
-                "by": proposal.record().proposer_id,
-            }));
+            items.push(InboxEntry {
+                contract_id: proposal.document().get("contractId").and_then(Value::as_str).map(str::to_owned),
+                by: proposal.record().proposer_id.and_then(Value::as_str).map(str::to_owned),
+                ..InboxEntry::new(InboxKind::UserDocument, proposal.document_id())
+            });
         }
     }
     Ok(items)

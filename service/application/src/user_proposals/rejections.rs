@@ -7,11 +7,11 @@ use handler::{
 };
 use kv::{Index, Tx, Versioned};
 use protocol::{
-    api::JobRejection,
+    api::{InboxEntry, InboxKind, JobRejection},
     jobs::{document_id, parse_document_id},
 };
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{Proposal, find_proposal};
 use crate::{
@@ -59,7 +59,7 @@ pub(crate) fn find(tx: &mut Tx, document: &str) -> Result<Option<JobRejection>> 
 
 /// Returns inbox items for the member's recently rejected queries, and jobs without a next version. `clock` is the node's clock,
 /// in milliseconds since the Unix epoch.
-pub(crate) fn inbox_items(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<Value>> {
+pub(crate) fn inbox_items(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<InboxEntry>> {
     let now = clock / 1000;
     let index = tx.index(REJECTED_JOBS.name, &INDEX);
     let mut items = Vec::new();
@@ -71,7 +71,8 @@ pub(crate) fn inbox_items(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<V
             continue;
         }
         if let Some(JobRejection { by, time, .. }) = find(tx, &id)?.filter(|rejection| rejection.by != member) {
-            items.push(json!({ "kind": "jobRejection", "id": id, "contractId": contract, "by": by, "since": time }));
+            let item = InboxEntry::in_contract(InboxKind::JobRejection, id, contract);
+            items.push(InboxEntry { by: Some(by), since: Some(time.cast_signed()), ..item });
         }
     }
     Ok(items)

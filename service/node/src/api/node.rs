@@ -15,15 +15,15 @@ mod witnesses;
 
 use std::future::ready;
 
-use ::ledger::tables;
 use application::{Application, dry_run::DryRun};
 use base64::prelude::*;
-use governance::service::{GovernedTransaction, Service};
+use governance::service::GovernedTransaction;
 use handler::{ApiError, Body, Input, Output, Request, Result, paging::invalid_query_value};
 use http::Method;
 use kv::{Tx, TxId};
 use protocol::{
     JsonFields,
+    api::{CommitResponse, Quote, ServiceInfo, Transaction},
     nodes::{NodeRecord, QuoteInfo},
 };
 use schemars::JsonSchema;
@@ -46,9 +46,9 @@ use crate::{
     cluster::{directory, primary},
     info::APPLICATION_NAME,
 };
+use ledger::tables;
 pub(crate) use network::{JoinEndpoint, join};
 pub(crate) use process::public_recoveries;
-
 pub(crate) use restart::resume_status;
 pub(crate) use witnesses::{public_witnesses, renewal, witnesses};
 
@@ -107,7 +107,7 @@ fn openapi_document(context: &NodeContext, actor: Actor) -> HandlerResult<OpenAp
 }
 
 /// `GET /gov/service/info`
-pub(crate) fn service_info(context: &NodeContext, _: &Input) -> HandlerResult<Service> {
+pub(crate) fn service_info(context: &NodeContext, _: &Input) -> HandlerResult<ServiceInfo> {
     let mut tx = context.committed_tx();
     let history = context.service.view_history();
     let view_of = |seqno| history.iter().rev().find(|first| first.seqno <= seqno).map(|first| first.view);
@@ -225,25 +225,6 @@ fn readiness(is_ready: bool) -> HandlerResult {
 
 // Attestation evidence endpoints.
 
-/// A node's attestation evidence.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Quote {
-    #[schemars(with = "String")]
-    endorsements: Value,
-    #[schemars(with = "String")]
-    format: Value,
-    /// The hex-encoded launch measurement.
-    measurement: String,
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    node_id: String,
-    /// The nonce in padded base64.
-    #[schemars(with = "String", extend("format" = "byte"))]
-    raw: Value,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "Option<String>")]
-    uvm_endorsements: Option<Value>,
-}
-
 /// The evidence of all trusted nodes.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Quotes {
@@ -287,13 +268,14 @@ fn all_evidence(tx: &Tx) -> Vec<Quote> {
 fn describe_evidence(id: &str, record: &Value) -> Quote {
     let stored = NodeRecord::new(record).quote_info;
     let info = QuoteInfo::new(stored);
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     Quote {
-        endorsements: info.endorsements.clone(),
-        format: info.format.clone(),
-        measurement: measurement(stored).unwrap_or_default(),
+        endorsements: text(info.endorsements),
+        format: text(info.format),
+        measurement: Some(measurement(stored).unwrap_or_default()),
         node_id: id.to_owned(),
-        raw: info.quote.clone(),
-        uvm_endorsements: info.uvm_endorsements.cloned(),
+        raw: text(info.quote),
+        uvm_endorsements: info.uvm_endorsements.map(text),
     }
 }
 
@@ -357,15 +339,6 @@ pub(crate) fn remove_node(tx: &mut Tx, _: &handler::Caller, input: &Input) -> Re
 
 // Transaction status endpoints.
 
-/// The status of a transaction.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Transaction {
-    #[schemars(extend("enum" = ["Unknown", "Pending", "Committed", "Invalid"]))]
-    status: &'static str,
-    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
-    transaction_id: String,
-}
-
 /// `GET /{actor}/tx?transaction_id=`
 pub(crate) fn transaction_status(context: &NodeContext, input: &Input) -> HandlerResult<Transaction> {
     let Some(text) = input.query.get("transaction_id") else {
@@ -378,21 +351,7 @@ pub(crate) fn transaction_status(context: &NodeContext, input: &Input) -> Handle
         );
         invalid_query_value(message)
     })?;
-    without_tx_id(json(&Transaction {
-        status: ledger::status_name(context.service.tx_status(id)),
-        transaction_id: id.to_string(),
-    }))
-}
-
-/// The last committed transaction.
-#[derive(Debug, Serialize, JsonSchema)]
-#[schemars(rename = "Committed")]
-pub(crate) struct CommitResponse {
-    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
-    transaction_id: String,
-    /// The first transaction of each view.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    view_history: Option<Vec<String>>,
+    without_tx_id(json(&Transaction { status: context.service.tx_status(id), transaction_id: id.to_string() }))
 }
 
 /// `GET /{actor}/commit?view_history=&view_history_since=`
@@ -420,7 +379,7 @@ fn requested_history(input: &Input, current: u64) -> Result<Option<u64>> {
 
 /// `GET /gov/service/transactions/{transactionId}`
 pub(crate) fn transaction(context: &NodeContext, input: &Input) -> HandlerResult<GovernedTransaction> {
-    let status = |id| ledger::status_name(context.service.tx_status(id));
+    let status = |id| context.service.tx_status(id);
     without_tx_id(governance::service::transaction(input.param("transactionId"), &status)?)
 }
 

@@ -8,8 +8,8 @@ use attestation::{Caci, Proven};
 use crypto::{AesKey, Digest};
 use handler::{ApiError, Caller, Output, Result};
 use kv::{State, Tx, TxId};
-use protocol::codes;
-use replication::{CommittedState, PendingTransaction, Replica, Status};
+use protocol::{api::TransactionStatus, codes};
+use replication::{CommittedState, PendingTransaction, Replica};
 use tokio::sync::Mutex;
 
 use super::{counters, endorsements::LedgerQueries};
@@ -315,7 +315,7 @@ impl NodeService {
         Err(retry_later(codes::TOO_MANY_REQUESTS, text, 1))
     }
 
-    pub fn tx_status(&self, id: TxId) -> Status {
+    pub fn tx_status(&self, id: TxId) -> TransactionStatus {
         self.replica().status(id)
     }
 

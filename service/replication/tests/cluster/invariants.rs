@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 use disk::Disk;
 use kv::Tx;
 use ledger::tables;
-use replication::{HistoryRange, PendingTransaction, Replica, ScanOrder, Status, SubmitError};
+use protocol::api::TransactionStatus;
+use replication::{HistoryRange, PendingTransaction, Replica, ScanOrder, SubmitError};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -87,7 +88,7 @@ impl Invariants<'_> {
     /// Checks that every acknowledged write is committed under its transaction ID.
     fn check_acknowledged_writes(&self, replica: &Replica) -> Result<(), String> {
         for (key, value, tx_id) in &self.observed.written {
-            if replica.status(*tx_id) != Status::Committed {
+            if replica.status(*tx_id) != TransactionStatus::Committed {
                 return Err(format!(
                     "{value} was written to key {key} in {tx_id}, which is {:?}",
                     replica.status(*tx_id)

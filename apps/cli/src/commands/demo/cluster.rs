@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use client::{Action, ClientError, NodeRole};
 use itertools::Itertools;
 use operations::nodes::{lookup::addresses, validity::ValidityArgs};
+use protocol::nodes::NodeStatus;
 use toolkit::{
     error::{CliError, Result},
     output::short,
@@ -25,7 +26,7 @@ pub(super) async fn grow(scenario: &mut Scenario<'_>) -> Result {
     }
     let helio = &scenario.helio;
     let ids = poll_until(JOIN_TIMEOUT, "two more nodes to request to join", async || {
-        let nodes = helio.nodes().await?.into_iter().filter(|node| node.status == "Pending");
+        let nodes = helio.nodes().await?.into_iter().filter(|node| node.status == NodeStatus::Pending);
         let ids: Vec<String> = nodes.map(|node| node.id).collect();
         Ok((ids.len() == EXTRA_NODES).then_some(ids))
     })

@@ -77,7 +77,7 @@ fn table(group: &ClusterStatus) -> Table {
         };
         table.row([
             short(&node.id).into(),
-            node.status.clone(),
+            node.status.to_string(),
             role.into(),
             group.health(&node.id).to_string(),
             evidence.into(),

@@ -91,7 +91,7 @@ impl Outage {
         let manual = manual::location();
         // Nodes that run an older version omit removed nodes from the voters, so no silent voter explains the outage.
         let suspects = if silent.is_empty() && count <= 1 { nodes.iter().collect() } else { silent.clone() };
-        let removed: Vec<_> = suspects.into_iter().filter(|node| node.status == "Retired").collect();
+        let removed: Vec<_> = suspects.into_iter().filter(|node| node.status == NodeStatus::Retired).collect();
         if !removed.is_empty() {
             return format!(
                 "a removed node stopped before it had handed over: {}. Start it again, together with any other node \
@@ -148,8 +148,7 @@ struct RespondingNode {
 /// Probes each node that is trusted or has not left the cluster yet, and returns those that respond to this client.
 async fn probe_nodes(service: &Service, nodes: &[NodeRecord], group: &Consensus) -> Result<Vec<RespondingNode>> {
     let mut asked = JoinSet::new();
-    for node in nodes.iter().filter(|node| node.status == NodeStatus::Trusted.name() || group.role(&node.id).is_some())
-    {
+    for node in nodes.iter().filter(|node| node.status == NodeStatus::Trusted || group.role(&node.id).is_some()) {
         let addresses = addresses(node);
         let Some((first, others)) = addresses.split_first() else {
             continue;
@@ -215,7 +214,7 @@ mod tests {
     #[test]
     fn outage_reports_removed_node_that_has_not_handed_over() {
         let mut nodes = nodes();
-        nodes[0].status = "Retired".into();
+        nodes[0].status = NodeStatus::Retired.into();
         let outage = Outage::from_responding(["b".to_owned()]);
         for voters in [json!({ "a": {}, "b": {} }), json!({ "a": {} }), json!({ "b": {} }), json!({})] {
             let group = serde_json::from_value(json!({ "configs": [{ "nodes": voters }] })).unwrap();

@@ -124,7 +124,7 @@ fn requester_is_told_of_a_rejection_for_a_week_and_reads_only_the_message() {
         results::awaiting(&mut world.tx, &member(reader).principal(), &request).unwrap()
     };
     let item = json!({"kind": "resultRejection", "id": "q", "contractId": "c", "by": ada, "since": now / 1000});
-    assert_eq!(inbox(&birch, 6), [item]);
+    assert_eq!(json!(inbox(&birch, 6)), json!([item]));
     assert!(inbox(&birch, 8).is_empty() && inbox(&ada, 0).is_empty());
 }
 

@@ -32,7 +32,7 @@ impl World {
 
     pub(super) fn results_in_inbox(&mut self, reader: &str) -> Vec<Value> {
         let items = results::awaiting(&mut self.tx, &Principal::member(reader), &Input::default());
-        items.unwrap().iter().map(|item| item["id"].clone()).collect()
+        items.unwrap().into_iter().map(|item| item.id.into()).collect()
     }
 
     /// Returns a world with the approved answer `approved` and the pending answer `pending`, whose contract `next` has

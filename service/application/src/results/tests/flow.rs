@@ -117,7 +117,7 @@ fn message_for_the_requester_is_private_and_needs_level_9() {
     for (caller, is_reader, is_told) in [(user("u1"), true, true), (hospital, true, false), (bank, false, false)] {
         assert_eq!(world.show(&caller).get("message").is_some(), is_reader);
         let items = awaiting(&mut world.tx, &caller.principal(), &Input::default()).unwrap();
-        assert_eq!(items.iter().any(|item| item["kind"] == "resultRejection"), is_told);
+        assert_eq!(items.iter().any(|item| item.kind == protocol::api::InboxKind::ResultRejection), is_told);
     }
 }
 

@@ -12,8 +12,8 @@ use ledger::{
     receipt::{SERVICE_ENDORSEMENTS, attach_to_cose},
     signature::NodeSignature,
 };
-use protocol::codes;
-use replication::{IndexProgress, QueryError, Status};
+use protocol::{api::TransactionStatus, codes};
+use replication::{IndexProgress, QueryError};
 
 use crate::{
     NodeService,
@@ -61,15 +61,6 @@ pub(crate) async fn receipt(context: &NodeContext, input: &Input, format: Receip
     Ok(ApiReply { output: receipt_response(context, id, format).await?, tx_id: Some(input.committed) })
 }
 
-pub(super) fn status_name(status: Status) -> &'static str {
-    match status {
-        Status::Committed => "Committed",
-        Status::Invalid => "Invalid",
-        Status::Pending => "Pending",
-        Status::Unknown => "Unknown",
-    }
-}
-
 pub(super) fn parse_transaction_id(text: Option<&str>) -> Result<TxId> {
     let id = text.and_then(|text| text.parse().ok());
     id.ok_or_else(|| ApiError::not_found(codes::TRANSACTION_INVALID, "Could not extract Transaction Id"))
@@ -97,7 +88,7 @@ pub(super) async fn receipt_response(context: &NodeContext, id: TxId, format: Re
 /// recovered.
 fn check_recovered(context: &NodeContext, id: TxId) -> Result {
     let state = context.service.state();
-    if context.is_open(&state) || context.service.tx_status(id) != Status::Committed {
+    if context.is_open(&state) || context.service.tx_status(id) != TransactionStatus::Committed {
         return Ok(());
     }
     let first = service::record(&mut Tx::new(state))?.current_service_create_txid;
@@ -187,10 +178,9 @@ fn unavailable(id: TxId, why: &QueryError) -> ApiError {
         tracing::error!(%id, error = %why, "failed to create a receipt");
         return ApiError::internal(format!("Failed to create a receipt for transaction {id}: {why}."));
     };
-    let name = status_name(*status);
-    let text = format!("Only committed transactions can be queried. Transaction {id} is {name}");
+    let text = format!("Only committed transactions can be queried. Transaction {id} is {status}");
     match status {
-        Status::Invalid => ApiError::not_found(codes::TRANSACTION_INVALID, text),
+        TransactionStatus::Invalid => ApiError::not_found(codes::TRANSACTION_INVALID, text),
         _ => ApiError::not_found(codes::TRANSACTION_PENDING_OR_UNKNOWN, text).with_header("cache-control", "no-cache"),
     }
 }
@@ -274,11 +264,11 @@ mod tests {
 
     #[test]
     fn uncommitted_transaction_errors_match_ccf() {
-        let error = unavailable(TxId::new(2, 9), &QueryError::NotCommitted(Status::Unknown));
+        let error = unavailable(TxId::new(2, 9), &QueryError::NotCommitted(TransactionStatus::Unknown));
         assert_eq!((error.status, error.code), (404, "TransactionPendingOrUnknown"));
         assert_eq!(error.message, "Only committed transactions can be queried. Transaction 2.9 is Unknown");
         assert_eq!(error.headers, [("cache-control", "no-cache".to_owned())]);
-        let error = unavailable(TxId::new(1, 9), &QueryError::NotCommitted(Status::Invalid));
+        let error = unavailable(TxId::new(1, 9), &QueryError::NotCommitted(TransactionStatus::Invalid));
         assert_eq!((error.code, error.headers.len()), ("TransactionInvalid", 0));
     }
 

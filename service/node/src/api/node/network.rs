@@ -3,10 +3,10 @@
 use ::ledger::tables;
 use crypto::{Certificate, PublicKey};
 use governance::service;
-use handler::{ApiError, Input, Nullable, Result, paging::invalid_query_value};
+use handler::{ApiError, Input, Result, paging::invalid_query_value};
 use kv::{State, Tx};
 use protocol::{
-    api::ServiceStatus,
+    api::Network,
     codes,
     nodes::{NodeInterface, NodeRecord, NodeStatus},
 };
@@ -26,32 +26,15 @@ use crate::{
     startup::join::protocol::JoinRequest,
 };
 
-/// The service's status and identity.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Network {
-    /// The transaction that created the service or began its most recent recovery.
-    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
-    current_service_create_txid: Nullable<String>,
-    current_view: u64,
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    primary_id: Nullable<String>,
-    recovery_count: u64,
-    /// The PEM-encoded service certificate.
-    service_certificate: String,
-    /// Data attached by the operator.
-    service_data: Value,
-    service_status: ServiceStatus,
-}
-
 /// `GET /node/network`
 pub(crate) fn network(context: &NodeContext, _: &Input) -> HandlerResult<Network> {
     let mut tx = context.committed_tx();
     let record = service::record(&mut tx).map_err(|_| not_found("Service state not available."))?;
     let network = Network {
-        current_service_create_txid: Nullable(record.current_service_create_txid),
-        current_view: context.service.replica().group().view,
-        primary_id: Nullable(primary::id(&context.service)),
-        recovery_count: record.recovery_count,
+        current_service_create_txid: record.current_service_create_txid,
+        current_view: Some(context.service.replica().group().view),
+        primary_id: primary::id(&context.service),
+        recovery_count: Some(record.recovery_count),
         service_certificate: record.cert,
         service_data: record.service_data,
         service_status: record.status,

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use governance::{genesis::ResumeMode, recovery, resume, service};
 use handler::{Input, Output};
-use protocol::api::ServiceStatus;
+use protocol::api::{NodeStage, ServiceStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -40,7 +40,7 @@ pub(crate) struct NodeState {
     pub(super) node_id: String,
     resume: RestartMode,
     startup_seqno: u64,
-    state: &'static str,
+    state: NodeStage,
     stop_notice: bool,
     /// The last transaction whose private tables have been recovered.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -63,9 +63,9 @@ pub(crate) fn state(context: &NodeContext, _: &Input) -> HandlerResult<NodeState
         resume: describe_resume(mode, &node.quote, resume::awaited(&mut tx)?),
         startup_seqno: node.startup_seqno,
         state: match (is_recovering, &progress) {
-            (true, Some(_)) => "ReadingPrivateLedger",
-            (true, None) => "PartOfPublicNetwork",
-            (false, _) => "PartOfNetwork",
+            (true, Some(_)) => NodeStage::ReadingPrivateLedger,
+            (true, None) => NodeStage::PartOfPublicNetwork,
+            (false, _) => NodeStage::PartOfNetwork,
         },
         stop_notice: node.stop_notice.load(Relaxed),
         last_recovered_seqno: progress.as_ref().map(|progress| progress.done),

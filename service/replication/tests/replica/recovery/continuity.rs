@@ -4,7 +4,8 @@ use ledger::{
     continuity::{Continuity, ContinuityError},
     receipt::Receipt,
 };
-use replication::{QueryError, Replica, Status};
+use protocol::api::TransactionStatus;
+use replication::{QueryError, Replica};
 
 use crate::{
     common::{Keys, write},
@@ -77,6 +78,6 @@ async fn recovered_fork_is_detected_by_pinned_receipt() {
     assert!(matches!(forked, Err(ContinuityError::Forked { .. })), "{forked:?}");
     // A different transaction has taken the pinned transaction's seqno.
     let lost = replica.continuity(later_pin).unwrap_err();
-    assert!(matches!(lost, QueryError::NotCommitted(Status::Invalid)), "{lost}");
+    assert!(matches!(lost, QueryError::NotCommitted(TransactionStatus::Invalid)), "{lost}");
     replica.stop().await.unwrap();
 }

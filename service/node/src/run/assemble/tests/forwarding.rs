@@ -193,7 +193,7 @@ async fn backup_forwards_writes_and_responds_after_applying_them() {
     let written: TxId = parts.headers["x-ms-ccf-transaction-id"].to_str().unwrap().parse().unwrap();
     assert_eq!(parts.status, 200);
     assert!(backup.ready.service.committed().state.tx_id() >= written, "it has what it has answered");
-    assert_eq!(nodes.primary.ready.service.tx_status(written), replication::Status::Committed);
+    assert_eq!(nodes.primary.ready.service.tx_status(written), protocol::api::TransactionStatus::Committed);
     let (status, nonce) = backup.get("/app/nonce").await;
     assert!(status == 200 && nonce["nonce"].is_string(), "{nonce}");
     nodes.stop.send_replace(true);
