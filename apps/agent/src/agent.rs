@@ -277,15 +277,15 @@ impl Agent {
     }
 
     /// Returns a session with the configured service, connecting first if necessary. The service's ledger must contain
-    /// every transaction that this agent has seen.
+    /// every transaction that this agent has seen. `guard` applies to everything that the session sends.
     ///
     /// # Errors
     /// Returns `Exception` if the agent has no identity or service. Also returns `ServiceRolledBack`,
     /// `ServiceNotProven` and other connection errors.
-    pub async fn session(&self) -> Result<Session, Failure> {
-        let upstream = self.0.workspace().upstream();
+    pub async fn session(&self, guard: Option<Arc<dyn SigningGuard>>) -> Result<Session, Failure> {
+        let upstream = self.0.workspace().upstream().with_guard(guard);
         let service = upstream.service().await?;
-        Ok(Session { upstream, service, guard: None })
+        Ok(Session { upstream, service })
     }
 
     /// Sends withdrawals if `guard` allows it. This needs no session, so that they are kept while the service is down.
@@ -295,10 +295,10 @@ impl Agent {
     pub async fn withdraw(
         &self,
         withdrawals: &[AccessWithdrawal],
-        guard: Option<&dyn SigningGuard>,
+        guard: Option<Arc<dyn SigningGuard>>,
     ) -> Result<(), Failure> {
-        let upstream = self.0.workspace().upstream();
-        upstream.withdraw_access(withdrawals, guard).await
+        let upstream = self.0.workspace().upstream().with_guard(guard);
+        upstream.withdraw_access(withdrawals).await
     }
 
     /// Returns the problem that the agent found in its last periodic check of the service, if any.
@@ -321,7 +321,7 @@ impl Agent {
     pub async fn news(&self) -> Vec<News> {
         let agent = self.clone();
         let reading = tokio::spawn(async move {
-            let session = agent.session().await?;
+            let session = agent.session(None).await?;
             let news = agent.0.news.read(&session.service).await?;
             agent.0.latest_news.lock().clone_from(&news);
             Ok::<_, Failure>(news)

@@ -1,9 +1,10 @@
 //! The target service of a request, and the identity used to call it.
 
-use std::{fmt::Debug, sync::Arc};
+use std::sync::Arc;
 
 use client::{
-    API_VERSION, AccessWithdrawal, Answer, Body, MemberRequest, Precondition, Service, Switch, TxId, with_precondition,
+    API_VERSION, AccessWithdrawal, Answer, Body, MemberRequest, Precondition, RequestFilter, Service, Switch, TxId,
+    WriteLog,
 };
 use crypto::Zeroizing;
 use futures_util::future::BoxFuture;
@@ -27,6 +28,8 @@ pub(crate) struct Upstream {
     /// Whether the request is read-only. The upstream method cannot show this, because the service uses `POST` for many
     /// reads.
     is_read: bool,
+    /// Authorises the signatures, and filters the requests of the typed client.
+    guard: Option<Arc<dyn SigningGuard>>,
 }
 
 impl Upstream {
@@ -35,7 +38,11 @@ impl Upstream {
         caller: Option<Arc<Caller>>,
         forwarded: Option<Zeroizing<String>>,
     ) -> Self {
-        Self { link, caller, forwarded, is_read: false }
+        Self { link, caller, forwarded, is_read: false, guard: None }
+    }
+
+    pub(crate) fn with_guard(self, guard: Option<Arc<dyn SigningGuard>>) -> Self {
+        Self { guard, ..self }
     }
 
     /// Marks the request as read-only if the client's method is `GET`.
@@ -115,7 +122,8 @@ impl Upstream {
         // Continue even if the service refused to return the consent status, because the write that follows will report
         // its own error.
         let precondition = Precondition::from(read.tx_id.unwrap_or_default());
-        let sending = with_precondition(Some(precondition), self.link()?.send_with(token, request));
+        let request = |service: Arc<Service>| request(Arc::new(service.unchanged_since(precondition)));
+        let sending = self.link()?.send_with(token, request);
         let remedy = format!("To review and accept the risks, open the agent's page /ui/contracts/{contract}/risks.");
         error_for_status(sending.await.map_err(|why| why.with_remedy(&remedy))?)
     }
@@ -152,25 +160,39 @@ impl Upstream {
         }
     }
 
-    /// Keeps and sends withdrawals, if `guard` allows it.
+    /// Keeps and sends withdrawals, if the guard allows it.
     ///
     /// # Errors
     /// Returns 503 `WithdrawalPending` for any failure after which the profile will send a withdrawal again.
-    pub(crate) async fn withdraw_access(
-        &self,
-        withdrawals: &[AccessWithdrawal],
-        guard: Option<&dyn SigningGuard>,
-    ) -> Result<(), Failure> {
+    pub(crate) async fn withdraw_access(&self, withdrawals: &[AccessWithdrawal]) -> Result<(), Failure> {
+        let writes = &WriteLog::default();
         let request = async {
             withdrawals.iter().for_each(|withdrawal| self.keep_withdrawal(withdrawal));
-            match self.signed(|service| async move { service.withdraw_access(withdrawals).await }).await {
+            match self
+                .signed(|service| async move { service.logging_writes(writes).withdraw_access(withdrawals).await })
+                .await
+            {
                 Err(why) if self.link()?.is_any_pending(withdrawals) => {
                     Err(Failure::new(503, "WithdrawalPending", why.message()))
                 }
                 outcome => outcome,
             }
         };
-        guarded(guard, request).await
+        self.guarded(writes, request).await
+    }
+
+    /// Runs `request` if the guard allows it, and reports to the guard its outcome and what it has logged in `writes`.
+    async fn guarded<T>(
+        &self,
+        writes: &WriteLog,
+        request: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let Some(guard) = &self.guard else { return request.await };
+        guard.before().await?;
+        let answer = request.await;
+        let failure = answer.as_ref().err().cloned();
+        guard.after(&writes.transactions(), failure.as_ref()).await;
+        answer
     }
 
     /// Reads from the public governance API. `path` is relative to `/gov/` and may include a query. The API version is
@@ -279,10 +301,14 @@ impl Upstream {
     /// # Errors
     /// Fails if the connection cannot be opened, no token is available, or the pinned receipt check fails.
     pub(crate) async fn service(&self) -> Result<Arc<Service>, Failure> {
-        match self.token().await? {
-            Some(token) => self.link()?.service_as(&token).await,
-            None => self.link()?.service().await,
-        }
+        let service = match self.token().await? {
+            Some(token) => self.link()?.service_as(&token).await?,
+            None => self.link()?.service().await?,
+        };
+        Ok(match &self.guard {
+            Some(guard) => Arc::new(service.filtered(guard.clone())),
+            None => service,
+        })
     }
 }
 
@@ -316,8 +342,8 @@ pub(crate) fn segment(id: &str) -> Result<&str, Failure> {
 // Access to the agent's service and identity for a web UI in the same process.
 
 /// Authorises requests that commit the member to something, and observes their outcome. A multi-user web UI creates one
-/// guard per browser request.
-pub trait SigningGuard: Debug + Send + Sync {
+/// guard per browser request, and the guard also filters every request that is sent to the service for it.
+pub trait SigningGuard: RequestFilter {
     /// Called before [`Self::before`] by a form whose choices only its handler can read, such as a file upload. `action`
     /// is a phrase such as `store the key claims`.
     fn describe(&self, _action: &str) {}
@@ -333,25 +359,11 @@ pub trait SigningGuard: Debug + Send + Sync {
     fn after<'a>(&'a self, written: &'a [TxId], failure: Option<&'a Failure>) -> BoxFuture<'a, ()>;
 }
 
-/// Runs `request` if `guard` allows it, and reports the outcome to the guard.
-async fn guarded<T>(
-    guard: Option<&dyn SigningGuard>,
-    request: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
-    let Some(guard) = guard else { return request.await };
-    guard.before().await?;
-    let (answer, written) = client::with_writes(request).await;
-    let failure = answer.as_ref().err().cloned();
-    guard.after(&written, failure.as_ref()).await;
-    answer
-}
-
 /// A connection to the configured service, using the agent's identity.
 #[derive(Debug)]
 pub struct Session {
     pub(crate) upstream: Upstream,
     pub(crate) service: Arc<Service>,
-    pub(crate) guard: Option<Arc<dyn SigningGuard>>,
 }
 
 impl Session {
@@ -365,10 +377,9 @@ impl Session {
         self.upstream.member_id()
     }
 
-    /// Sets a guard that must authorise each request sent through [`Self::signed`].
-    #[must_use]
-    pub fn with_guard(self, guard: Arc<dyn SigningGuard>) -> Self {
-        Self { guard: Some(guard), ..self }
+    /// Makes [`Self::service`] send identical reads only once. See [`Service::sharing_reads`].
+    pub fn share_reads(&mut self) {
+        self.service = Arc::new(self.service.sharing_reads());
     }
 
     /// Sends a request that commits the caller to something, such as a vote or a proposal. The service's ledger must
@@ -380,7 +391,9 @@ impl Session {
     where
         F: Future<Output = client::Result<T>>,
     {
-        guarded(self.guard.as_deref(), Box::pin(self.upstream.signed(request))).await
+        let writes = &WriteLog::default();
+        let request = |service: Arc<Service>| request(Arc::new(service.logging_writes(writes)));
+        self.upstream.guarded(writes, Box::pin(self.upstream.signed(request))).await
     }
 
     /// Returns the last successful check of the service's history against the pinned receipt.

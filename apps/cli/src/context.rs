@@ -580,6 +580,16 @@ impl Deref for Session {
 }
 
 impl Session {
+    /// Returns the session for another handle of its service.
+    pub(crate) fn with_service(&self, service: Service) -> Self {
+        Self { service: Arc::new(service), profile: self.profile.clone() }
+    }
+
+    /// See [`Service::sharing_reads`].
+    pub(crate) fn sharing_reads(&self) -> Self {
+        self.with_service(self.service.sharing_reads())
+    }
+
     /// Returns the caller's member ID, or `None` if the caller has no member key.
     pub(crate) fn me(&self) -> Option<&str> {
         self.service.connection().identity().ok().map(client::Identity::id)

@@ -87,9 +87,8 @@ impl<'a> UserContext<'a> {
                 if path == "/ui" {
                     self.close_changed_approvals().await;
                 }
-                let reading = self.read_only_guard();
-                let person = self.user_for_page(&path, reading.clone());
-                dispatch_to_web_ui(self.portal, request, person, reading).await
+                let person = self.user_for_page(&path, self.read_only_guard());
+                dispatch_to_web_ui(self.portal, request, person).await
             }
             _ => self.submit_form(&path, request).await,
         }
@@ -220,13 +219,8 @@ impl<'a> UserContext<'a> {
         let authorization =
             FormAuthorization::for_form(self.portal, &self.session, act, path, &fields).with_description(&about.wants);
         let authorization = Arc::new(authorization);
-        let response = dispatch_to_web_ui(
-            self.portal,
-            Request::from_parts(head, body),
-            self.user(authorization.clone()),
-            authorization.clone(),
-        )
-        .await;
+        let response =
+            dispatch_to_web_ui(self.portal, Request::from_parts(head, body), self.user(authorization.clone())).await;
         match authorization.progress() {
             SigningProgress::Held => match self.hold_for_approval(&authorization, act, path, about, fields).await {
                 Ok(id) => Redirect::to(&format!("{APPROVALS_PATH}/{id}")).into_response(),
@@ -273,9 +267,8 @@ impl<'a> UserContext<'a> {
         };
         // Render the page as a user with all roles, so that it includes every signing form and the digest of what that
         // form signs. The forms themselves are removed before display.
-        let reading = self.read_only_guard();
-        let person = PortalUser { is_approval: true, ..self.user_with_roles(Roles::all(), reading.clone()) };
-        let mut response = dispatch_to_web_ui(self.portal, request, Arc::new(person), reading).await;
+        let person = PortalUser { is_approval: true, ..self.user_with_roles(Roles::all(), self.read_only_guard()) };
+        let mut response = dispatch_to_web_ui(self.portal, request, Arc::new(person)).await;
         (response.status(), response.extensions_mut().remove().unwrap_or_default())
     }
 
@@ -362,17 +355,12 @@ fn has_changed(seen: Option<&str>, status: StatusCode, view: &ApprovalView) -> b
     status == StatusCode::NOT_FOUND || status == StatusCode::OK && seen.is_some_and(|seen| !view.has_digest(seen))
 }
 
-/// Dispatches a request to the member's web UI. `authorization` checks every request that the UI sends to the service.
+/// Dispatches a request to the member's web UI. The person's guard checks every request that the UI sends to the service.
 /// A panic fails only this request.
-async fn dispatch_to_web_ui(
-    portal: &Portal,
-    mut request: Request<Body>,
-    person: Arc<PortalUser>,
-    authorization: Arc<FormAuthorization>,
-) -> Response {
+async fn dispatch_to_web_ui(portal: &Portal, mut request: Request<Body>, person: Arc<PortalUser>) -> Response {
     request.extensions_mut().insert(person);
     let pages = portal.pages.pages.clone();
-    let answering = tokio::spawn(client::with_request_filter(authorization, pages.oneshot(request)));
+    let answering = tokio::spawn(pages.oneshot(request));
     match answering.await {
         Ok(Ok(response)) => response,
         Err(why) => {

@@ -126,6 +126,12 @@ impl Deref for PageContext {
 }
 
 impl PageContext {
+    /// Lets the sections of a page share their reads. The page must not poll for a change.
+    pub(crate) fn sharing_reads(mut self) -> Self {
+        self.context.session.share_reads();
+        self
+    }
+
     pub(crate) fn viewer(&self) -> Viewer<'_> {
         self.viewer_under(self.has_shipped_rules)
     }

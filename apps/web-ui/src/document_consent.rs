@@ -1,6 +1,6 @@
 //! The form with which an owner withdraws or restores its consent to an analysis or to a version of a job.
 
-use client::{AccessWithdrawal, Precondition, Switch, with_precondition};
+use client::{AccessWithdrawal, Precondition, Switch};
 use serde::Deserialize;
 
 use crate::{error_page::Result, state::Site};
@@ -19,8 +19,8 @@ impl ConsentFields {
         }
         let session = site.session().await?;
         let signing = session.signed(|service| async move {
-            let switching = service.set_document_option(contract, document, "execution", Switch::Enabled);
-            with_precondition(self.read_at, switching).await
+            let service = service.unchanged_since(self.read_at);
+            service.set_document_option(contract, document, "execution", Switch::Enabled).await
         });
         signing.await?;
         Ok(())

@@ -13,11 +13,7 @@ use axum::{
     extract::{Path, Query},
     response::{IntoResponse, Response},
 };
-use client::{
-    Action, ChangeKind, Names, Proposal, ProposalState, Service,
-    custody::{Acceptance, with_gate},
-    with_shared_reads,
-};
+use client::{Action, ChangeKind, Names, Proposal, ProposalState, Service, custody::Acceptance};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use workflows::decisions::{
@@ -126,9 +122,10 @@ pub(crate) fn raw_actions_response(actions: &[Action]) -> Response {
 
 /// Loads the details of listed proposals, and fetches each contract's parties only once.
 pub(crate) async fn load_details(proposals: Vec<Proposal>, viewer: Viewer<'_>) -> client::Result<Vec<ProposalDetails>> {
+    let viewer = Viewer { service: &viewer.service.sharing_reads(), ..viewer };
     let loading: Vec<_> =
         proposals.into_iter().map(|proposal| ProposalDetails::from_listed(proposal, viewer)).collect();
-    with_shared_reads(join_all(loading)).await.into_iter().collect()
+    join_all(loading).await.into_iter().collect()
 }
 
 /// Loads a proposal's description, and compares its file with the copy that the viewer has last supplied for it.
@@ -147,7 +144,7 @@ pub(crate) async fn sign(
     ballot: &ProposalBallot,
     acceptance: Acceptance,
 ) -> std::result::Result<VoteOutcome, agent::Failure> {
-    context.session.signed(|service| async move { with_gate(acceptance, ballot.sign(&service)).await.0 }).await
+    context.session.signed(|service| async move { ballot.sign(&service.accepting(acceptance)).await }).await
 }
 
 /// Returns HTML that explains what a proposal still needs or how it ended, and why members have rejected it.

@@ -91,9 +91,10 @@ async fn keep(
     let owner = AgentOwner::new(&site.agent);
     describe_signature(&format!("keep {name} in {contract}, and lift its pause"));
     let keeping = |service: Arc<Service>| async move {
+        let service = service.unchanged_since(fields.read_at);
         let owner = owner.on(&service);
         let kept = async { Removal::plan(contract, name, &owner).await?.keep().await };
-        client::with_precondition(Some(fields.read_at), kept).await.map_err(failed)
+        kept.await.map_err(failed)
     };
     site.session().await?.signed(keeping).await?;
     Ok(redirect_to(&Tab::Data.url(contract)))

@@ -133,7 +133,7 @@ impl Simulation {
 
 /// Returns a party's inbox, or nothing if it cannot be read, so that the page still loads.
 async fn inbox(party: &SimulatedParty) -> Vec<InboxItem> {
-    let Ok(session) = party.agent.session().await else {
+    let Ok(session) = party.agent.session(None).await else {
         return Vec::new();
     };
     session.service().recent_inbox().await.unwrap_or_default().items

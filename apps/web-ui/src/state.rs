@@ -116,16 +116,12 @@ impl Site {
 
     /// Opens a session with the service for the current request, restricted by the current user's signing guard.
     pub(crate) async fn session(&self) -> Result<Session, Failure> {
-        let session = self.agent.session().await?;
-        Ok(match self.signing_guard() {
-            Some(guard) => session.with_guard(guard),
-            None => session,
-        })
+        self.agent.session(self.signing_guard()).await
     }
 
     /// Sends withdrawals for the current user. They are kept even if the service is unreachable.
     pub(crate) async fn withdraw(&self, withdrawals: &[AccessWithdrawal]) -> Result<(), Failure> {
-        self.agent.withdraw(withdrawals, self.signing_guard().as_deref()).await
+        self.agent.withdraw(withdrawals, self.signing_guard()).await
     }
 
     fn signing_guard(&self) -> Option<Arc<dyn SigningGuard>> {

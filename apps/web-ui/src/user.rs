@@ -10,8 +10,9 @@ use std::{borrow::Borrow, sync::Arc};
 use agent::{Failure, SigningGuard};
 use askama::filters::Safe;
 use axum::{extract::Request, middleware::Next, response::Response};
-use client::TxId;
+use client::{ClientError, RequestFilter, TxId};
 use futures_util::future::BoxFuture;
+use http::Method;
 use serde::{Deserialize, Serialize};
 
 #[cfg(test)]
@@ -123,13 +124,27 @@ pub(crate) fn with_current_user<T>(person: &Arc<PortalUser>, make: impl FnOnce()
     CURRENT_USER.sync_scope(person.clone(), make)
 }
 
+/// The guard of a team portal's request that has no user.
 #[derive(Debug)]
 pub(crate) struct DenyAllGuard;
 
+impl DenyAllGuard {
+    const CODE: &str = "NobodyPresent";
+    const MESSAGE: &str = "This signature was not requested by a signed-in user.";
+}
+
+impl RequestFilter for DenyAllGuard {
+    fn check(&self, method: &Method, _: &str) -> client::Result<()> {
+        if method.is_safe() {
+            return Ok(());
+        }
+        Err(ClientError::Refused { status: 403, code: Self::CODE.into(), message: Self::MESSAGE.into() })
+    }
+}
+
 impl SigningGuard for DenyAllGuard {
     fn before(&self) -> BoxFuture<'_, Result<(), Failure>> {
-        let why = "This signature was not requested by a signed-in user.";
-        Box::pin(async move { Err(Failure::new(403, "NobodyPresent", why)) })
+        Box::pin(async { Err(Failure::new(403, Self::CODE, Self::MESSAGE)) })
     }
 
     fn after<'a>(&'a self, _: &'a [TxId], _: Option<&'a Failure>) -> BoxFuture<'a, ()> {

@@ -12,7 +12,7 @@ mod task;
 mod votes;
 mod workload;
 
-use client::{Member, Names, Service, with_shared_reads};
+use client::{Member, Names, Service};
 use serde::Serialize;
 
 use crate::jobs::Run;
@@ -49,7 +49,7 @@ impl Checklist {
     /// # Errors
     /// Fails if a request to the service fails, with status 404 for an unknown contract.
     pub async fn read(service: &Service, contract: &str, members: &[Member], names: &Names) -> client::Result<Self> {
-        let progress = with_shared_reads(Box::pin(Progress::read(service, contract, members))).await?;
+        let progress = Box::pin(Progress::read(&service.sharing_reads(), contract, members)).await?;
         let steps = steps::evaluate(&progress, names);
         let obstacle = steps::obstacle(&progress, names);
         let mut tasks = match &obstacle {

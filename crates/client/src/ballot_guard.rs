@@ -9,13 +9,12 @@ use protocol::custody::CustodyChain;
 use serde::Deserialize;
 
 use crate::{
-    Action, Ballot, ClientError, Result, Service,
+    Action, Ballot, ClientError, CopyWatch, Result, Service,
     custody::{
         Condition, EVERY_CONTRACT, RiskFinding, changes_membership, proposed_policies, replaced_in, replay_risk,
-        require_acceptance, rule_risks, unchecked,
+        rule_risks, unchecked,
     },
     pin::Fork,
-    same_copy,
 };
 
 /// How often the members are read if the custody chain grows in the meantime.
@@ -83,9 +82,9 @@ impl Service {
             attempts += 1;
             let custody = self.custody().await?;
             let known = custody.chain.head();
-            let (read, other) = same_copy::watch(known, Box::pin(self.membership_risks(me, &custody, actions))).await;
-            let findings = read?;
-            let Some(reported) = other else {
+            let watch = CopyWatch::new(known);
+            let findings = Box::pin(self.watched(&watch).membership_risks(me, &custody, actions)).await?;
+            let Some(reported) = watch.other_copy() else {
                 return Ok(findings);
             };
             if attempts == MAX_ATTEMPTS {
@@ -99,10 +98,10 @@ impl Service {
     /// signed, so call it only to fail before the proposal is created.
     ///
     /// # Errors
-    /// [`ClientError::Blocked`] unless the call runs [with](crate::custody::with_gate) an acceptance of every
+    /// [`ClientError::Blocked`] unless this handle [accepts](Self::accepting) every
     /// [risk](Self::ballot_risks), or any error that prevents the check.
     pub async fn check_vote_for(&self, actions: &[Action]) -> Result<()> {
-        require_acceptance(self.ballot_risks(actions).await?)
+        self.require_acceptance(self.ballot_risks(actions).await?)
     }
 
     /// Checks the JSON `payload` of a ballot that is about to be signed. Any ballot script may be a vote in favour.
@@ -120,7 +119,7 @@ impl Service {
             }
             let (actions, risks) = self.proposal_risks(proposal).await?;
             let broken = Condition::broken_by(&risks);
-            require_acceptance(risks)?;
+            self.require_acceptance(risks)?;
             for condition in broken {
                 if condition == Condition::CleanRoom {
                     for (id, _) in proposed_policies(&actions) {

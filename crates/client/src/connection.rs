@@ -2,6 +2,8 @@ mod delivery;
 mod download;
 mod failover;
 mod nodes;
+mod scope;
+mod shared_reads;
 
 use std::{
     sync::{
@@ -23,11 +25,13 @@ use crate::{
     endpoint::{self, Endpoint, NodeRequest},
     error,
     pin::RollbackDetector,
-    request_filter, shared_reads, tls, writes,
+    tls,
 };
 
 pub(crate) use failover::{LagBackoff, MAX_LAG};
 use nodes::{LearnedEndpoints, PublishedUrls};
+use scope::Scope;
+pub use scope::{CopyWatch, RequestFilter, WriteLog};
 
 /// Maximum number of node URLs for one service.
 pub(crate) const MAX_ADDRESSES: usize = 16;
@@ -54,27 +58,37 @@ impl ResponseStream {
 /// Requests go to one node at a time. If that node does not respond, the connection fails over to the next URL,
 /// provided that the request was never sent or is idempotent. [`Service::addresses`](crate::Service::addresses) adds
 /// the URLs of new nodes.
-#[derive(Debug)]
+///
+/// A clone is another handle to the same sockets and history. Each handle has its own rules, such as a
+/// [filter](Self::filtered), and passes them on to the handles that are derived from it.
+#[derive(Debug, Clone)]
 pub struct Connection {
-    /// Distinguishes this connection's [shared reads](crate::with_shared_reads) from those of other callers.
-    number: u64,
     first: Arc<Endpoint>,
     others: Vec<Arc<Endpoint>>,
     learned: LearnedEndpoints,
     published: Arc<PublishedUrls>,
+    service: Arc<Certificate>,
+    identity: Option<Arc<Identity>>,
+    /// Whether the identity only authenticates TLS connections, and does not represent a member or user.
+    is_identity_for_tls_only: bool,
+    policy: Option<Arc<NodePolicy>>,
+    token: Option<Token>,
+    rollback_detector: Arc<RollbackDetector>,
+    /// Counts the events after which an earlier response must not be [shared](Self::sharing_reads).
+    changes: Arc<AtomicU64>,
+    state: Arc<ConnectionState>,
+    scope: Scope,
+}
+
+/// What a connection has learned from its requests.
+#[derive(Debug, Default)]
+struct ConnectionState {
     /// Index of the node that receives requests. 0 is `first`, followed by the entries in `others` and `learned`.
     current: AtomicUsize,
     /// Index of the node that responded most recently.
     answered: AtomicUsize,
     /// The most recent redirect target that is not among the known node URLs.
     redirected: Mutex<Option<Arc<Endpoint>>>,
-    service: Certificate,
-    identity: Option<Identity>,
-    /// Whether the identity only authenticates TLS connections, and does not represent a member or user.
-    is_identity_for_tls_only: bool,
-    policy: Option<NodePolicy>,
-    token: Option<Token>,
-    rollback_detector: Arc<RollbackDetector>,
     /// A transaction that the caller saw on a previous connection. Responses must be at least this recent.
     known: Mutex<Option<TxId>>,
     peer: Mutex<Option<Vec<u8>>>,
@@ -102,33 +116,27 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Url`], or [`ClientError::Crypto`] for a certificate or key that TLS does not support.
     pub fn new(url: &str, service: Certificate, identity: Option<Identity>) -> Result<Self> {
-        static CREATED: AtomicU64 = AtomicU64::new(0);
         Ok(Self {
-            number: CREATED.fetch_add(1, Relaxed),
             first: Arc::new(Endpoint::new(url, &service, identity.as_ref(), None)?),
             others: Vec::new(),
             learned: LearnedEndpoints::default(),
             published: Arc::default(),
-            current: AtomicUsize::new(0),
-            answered: AtomicUsize::new(0),
-            redirected: Mutex::default(),
-            service,
-            identity,
+            service: Arc::new(service),
+            identity: identity.map(Arc::new),
             is_identity_for_tls_only: false,
             policy: None,
             token: None,
             rollback_detector: Arc::default(),
-            known: Mutex::new(None),
-            peer: Mutex::new(None),
-            has_written: AtomicBool::new(false),
+            changes: Arc::default(),
+            state: Arc::default(),
+            scope: Scope::default(),
         })
     }
 
     /// Authenticates requests with a user token.
     #[must_use]
-    pub fn with_token(mut self, token: Token) -> Self {
-        self.token = Some(token);
-        self
+    pub fn with_token(self, token: Token) -> Self {
+        Self { token: Some(token), scope: self.scope.for_other_caller(), ..self }
     }
 
     /// Requires remote attestation. Each node must present evidence that satisfies `policy` before any request is sent
@@ -137,12 +145,12 @@ impl Connection {
     /// # Errors
     /// See [`Self::new`].
     pub fn requiring(mut self, policy: NodePolicy) -> Result<Self> {
-        self.policy = Some(policy);
-        self.redirected = Mutex::default();
+        self.policy = Some(Arc::new(policy));
+        *self.state.redirected.lock() = None;
         self.learned = LearnedEndpoints::default();
         self.first = match self.others.is_empty() {
             true => {
-                Endpoint::new(self.first.url(), &self.service, self.identity.as_ref(), self.policy.as_ref())?.into()
+                Endpoint::new(self.first.url(), &self.service, self.identity.as_deref(), self.policy.as_deref())?.into()
             }
             false => self.failover_endpoint(self.first.url())?,
         };
@@ -180,7 +188,7 @@ impl Connection {
     }
 
     fn failover_endpoint(&self, url: &str) -> Result<Arc<Endpoint>> {
-        Endpoint::for_failover(url, &self.service, self.identity.as_ref(), self.policy.as_ref()).map(Arc::new)
+        Endpoint::for_failover(url, &self.service, self.identity.as_deref(), self.policy.as_deref()).map(Arc::new)
     }
 
     /// Inherits the transactions seen by a previous connection, so that
@@ -188,11 +196,16 @@ impl Connection {
     /// that either of them discovers.
     #[must_use]
     pub fn continuing(self, earlier: &Self) -> Self {
-        Self { rollback_detector: earlier.rollback_detector.clone(), published: earlier.published.clone(), ..self }
+        Self {
+            rollback_detector: earlier.rollback_detector.clone(),
+            published: earlier.published.clone(),
+            changes: earlier.changes.clone(),
+            ..self
+        }
     }
 
     /// Creates an anonymous connection to the same nodes, without this connection's member key or token. The new
-    /// connection inherits the transactions seen so far.
+    /// connection inherits the transactions seen so far, and this handle's rules.
     ///
     /// # Errors
     /// See [`Self::new`].
@@ -201,8 +214,8 @@ impl Connection {
     }
 
     fn with_other_identity(&self, identity: Option<Identity>) -> Result<Self> {
-        let other = Self::new(self.url(), self.service.clone(), identity)?.requiring_if_given(self.required())?;
-        Ok(other.also_at(self.urls())?.continuing(self))
+        let other = Self::new(self.url(), self.service().clone(), identity)?.requiring_if_given(self.required())?;
+        Ok(Self { scope: self.scope.for_other_caller(), ..other.also_at(self.urls())?.continuing(self) })
     }
 
     /// Keeps presenting the identity in TLS handshakes, but otherwise behaves like a connection without one.
@@ -213,12 +226,12 @@ impl Connection {
 
     /// Returns the attestation policy that the nodes must satisfy, if any.
     pub fn required(&self) -> Option<&NodePolicy> {
-        self.policy.as_ref()
+        self.policy.as_deref()
     }
 
     /// Records the TLS certificate of the node that sent `response`.
     fn record_peer(&self, response: &Response) {
-        *self.peer.lock() = endpoint::peer_certificate_der(response);
+        *self.state.peer.lock() = endpoint::peer_certificate_der(response);
     }
 
     /// Returns the pinned service certificate.
@@ -237,7 +250,7 @@ impl Connection {
     /// # Errors
     /// [`ClientError::NoIdentity`] if the connection has no member key.
     pub fn identity(&self) -> Result<&Identity> {
-        let identity = self.identity.as_ref().filter(|_| !self.is_identity_for_tls_only);
+        let identity = self.identity.as_deref().filter(|_| !self.is_identity_for_tls_only);
         identity.ok_or(ClientError::NoIdentity)
     }
 
@@ -255,13 +268,13 @@ impl Connection {
     /// Requires subsequent responses to be at least as recent as `tx_id`. A node that lacks the transaction delays its
     /// response or defers to another node.
     pub(crate) fn require_at_least(&self, tx_id: TxId) {
-        let mut known = self.known.lock();
+        let mut known = self.state.known.lock();
         *known = (*known).max(Some(tx_id));
     }
 
     /// Returns the latest transaction known to the client. Responses must be at least this recent.
     fn min_response_tx(&self) -> Option<TxId> {
-        self.highest_seen().max(*self.known.lock())
+        self.highest_seen().max(*self.state.known.lock())
     }
 
     pub(crate) fn rollback_detector(&self) -> &RollbackDetector {
@@ -276,12 +289,12 @@ impl Connection {
     /// Returns whether the service has accepted a request on this connection that can modify state, such as a signed
     /// request.
     pub fn has_written(&self) -> bool {
-        self.has_written.load(Relaxed)
+        self.state.has_written.load(Relaxed)
     }
 
     /// Returns the TLS certificate of the node that responded most recently.
     pub fn peer(&self) -> Option<Certificate> {
-        let peer = self.peer.lock();
+        let peer = self.state.peer.lock();
         Certificate::from_der(peer.as_deref()?).ok()
     }
 
@@ -345,7 +358,7 @@ impl Connection {
         request.timeout = Some(STREAM_TIMEOUT);
         let (response, endpoint) = self.dispatch_request(&mut request, RetryPolicy::Always).await?;
         if response.status().is_client_error() || response.status().is_server_error() {
-            let answer = endpoint.read_response(response, path).await?;
+            let answer = self.read_answer(&endpoint, response, path).await?;
             if answer.is_behind() {
                 self.use_next_node();
             }
@@ -359,6 +372,7 @@ impl Connection {
         let is_write = matches!(body, Body::Cose(_)) || matches!(method, Method::PUT | Method::DELETE);
         NodeRequest {
             is_write,
+            custody: self.scope.expected_head(&method),
             method,
             path,
             body,
@@ -373,10 +387,10 @@ impl Connection {
 
     /// Sends a request to a node that has all the transactions seen in previous responses, and returns the response.
     async fn exchange(&self, request: NodeRequest<'_>, repeat: RetryPolicy) -> Result<Answer> {
-        request_filter::check(&request.method, request.path)?;
+        self.scope.check(&request.method, request.path)?;
         if request.is_write || repeat != RetryPolicy::Always {
             let outcome = self.exchange_unshared(request, repeat).await;
-            shared_reads::discard();
+            self.discard_shared_reads();
             return outcome;
         }
         // A receipt or a transaction's status proves that the service is still the same, so it is always fetched.
@@ -384,13 +398,21 @@ impl Connection {
             && request.token == self.token.as_ref().map(Token::text)
             && request.timeout.is_none()
             && !request.path.contains("transaction_id=");
-        if !is_shared {
+        let Some(reads) = self.scope.shared_reads().filter(|_| is_shared) else {
             return self.exchange_unshared(request, repeat).await;
-        }
-        let method = request.method.clone();
-        let path = request.path;
-        let key = || (self.number, format!("{method} {path}"));
-        shared_reads::read(key, self.exchange_unshared(request, repeat)).await
+        };
+        let key = (self.changes.load(Relaxed), format!("{} {}", request.method, request.path));
+        reads.read(key, self.exchange_unshared(request, repeat)).await
+    }
+
+    /// Makes every handle read the service again, because it has changed or the caller is waiting for it to change.
+    pub(crate) fn discard_shared_reads(&self) {
+        self.changes.fetch_add(1, Relaxed);
+    }
+
+    /// Reads the whole of a response, and reports it to this handle's watches.
+    async fn read_answer(&self, endpoint: &Endpoint, response: Response, path: &str) -> Result<Answer> {
+        endpoint.read_response(response, path).await.inspect(|answer| self.scope.record_response(answer))
     }
 
     /// The future is boxed, because it would otherwise be part of each branch of [`Self::exchange`].
@@ -432,12 +454,12 @@ impl Connection {
         let is_write = request.is_write || repeat != RetryPolicy::Always;
         let answer = self.read_response(request, repeat).await?;
         if is_write && answer.status < 300 {
-            self.has_written.store(true, Relaxed);
+            self.state.has_written.store(true, Relaxed);
         }
         if let Some(tx_id) = answer.tx_id.filter(|_| answer.status < 300) {
             self.rollback_detector.record(tx_id, before);
             if is_write {
-                writes::record(tx_id);
+                self.scope.record_write(tx_id);
             }
         }
         Ok(answer)
@@ -449,7 +471,7 @@ impl Connection {
         let mut nodes = self.urls().count();
         loop {
             let (response, endpoint) = self.dispatch_request(request, repeat).await?;
-            let error = match endpoint.read_response(response, request.path).await {
+            let error = match self.read_answer(&endpoint, response, request.path).await {
                 Err(error @ ClientError::Unreachable { .. }) => error,
                 answer => return answer,
             };

@@ -1,7 +1,7 @@
 //! Countersigns the disclosures under a contract, so that the owner's limits and withdrawals hold in every copy of the
 //! service (D153).
 //!
-//! A deposit within [`with_countersigning`] names this profile's countersigning key. From then on, the service discloses
+//! A deposit with [`Service::countersigning`] names this profile's countersigning key. From then on, the service discloses
 //! nothing under that contract or its replacements until [`Service::countersign`] has signed for it.
 
 mod last_link;
@@ -43,20 +43,6 @@ const WITHDRAWAL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maximum number of such withdrawals that a client remembers.
 const MAX_CONFIRMED: usize = 256;
-
-tokio::task_local! {
-    static IS_REQUIRED: bool;
-}
-
-/// Runs `requests`. If `is_required`, each secret that they store makes this profile a countersigner of its contract. The
-/// profile's later deposits under the contract require the same without being asked.
-pub async fn with_countersigning<T>(is_required: bool, requests: impl Future<Output = T>) -> T {
-    IS_REQUIRED.scope(is_required, requests).await
-}
-
-fn is_required() -> bool {
-    IS_REQUIRED.try_with(|is_required| *is_required).unwrap_or(false)
-}
 
 /// The outcome of [`Service::countersign`].
 #[derive(Debug, Clone, Default)]
@@ -169,7 +155,7 @@ impl Service {
     /// [`ClientError::File`] or [`ClientError::Content`].
     pub fn countersigns(&self, contract: &str) -> Result<bool> {
         let state = self.countersigning_state()?;
-        Ok(is_required() || state.first_contract(contract).is_some())
+        Ok(self.safeguards().countersigns || state.first_contract(contract).is_some())
     }
 
     /// Countersigns whatever waits for this profile, and sends no request if it countersigns no contract. With `after`,
@@ -346,7 +332,7 @@ impl Service {
     /// Returns the nomination that a secret for `contract` must carry, if any. The profile records it first, so that it
     /// countersigns even if the deposit's response is lost.
     pub(crate) async fn prepare_nomination(&self, contract: &str, is_term: bool) -> Result<Option<PreparedNomination>> {
-        let is_chosen = is_required();
+        let is_chosen = self.safeguards().countersigns;
         let is_required = is_chosen || is_term;
         // A profile that has handed over still nominates its key, which the service then refuses.
         let state = self.countersigning_state()?;

@@ -16,13 +16,16 @@ use http::{HeaderMap, Method};
 use kv::TxId;
 use locks::Mutex;
 use net::proxy::Route;
-use protocol::{custody, handover::SUCCESSOR_HEADER};
+use protocol::{
+    custody::{self, CustodyHead},
+    handover::SUCCESSOR_HEADER,
+};
 use reqwest::{RequestBuilder, Response};
 use serde::de::DeserializeOwned;
 use tower::util::MapResponseLayer;
 
 use crate::{
-    Answer, Body, ClientError, Identity, NodePolicy, Quote, Result, custody_head, identity::IdentityKey,
+    Answer, Body, ClientError, Identity, NodePolicy, Quote, Result, identity::IdentityKey,
     node_attestation::AttestedKeys, tls,
 };
 
@@ -86,6 +89,8 @@ pub(crate) struct NodeRequest<'a> {
     pub(crate) timeout: Option<Duration>,
     /// The highest transaction that the client has seen. The node must not respond from an older state.
     pub(crate) seen: Option<TxId>,
+    /// The custody head that the node must have, or else refuse the request.
+    pub(crate) custody: Option<CustodyHead>,
     /// Additional request headers.
     pub(crate) headers: &'a [(&'static str, String)],
     /// The error from the first node that may have received the request but did not respond.
@@ -104,6 +109,7 @@ impl<'a> NodeRequest<'a> {
             token: None,
             timeout: None,
             seen: None,
+            custody: None,
             headers: &[],
             lost: None,
         }
@@ -385,7 +391,8 @@ impl Endpoint {
         let builder = request.timeout.into_iter().fold(builder, RequestBuilder::timeout);
         let builder =
             request.seen.into_iter().fold(builder, |builder, seen| builder.header(SEEN_HEADER, seen.to_string()));
-        let builder = custody_head::expected(&request.method)
+        let builder = request
+            .custody
             .into_iter()
             .fold(builder, |builder, head| builder.header(custody::HEADER, head.to_string()));
         match &request.body {
@@ -403,10 +410,9 @@ impl Endpoint {
         let status = response.status().as_u16();
         let tx_id = header(response.headers(), TRANSACTION_ID_HEADER).and_then(|text| text.parse().ok());
         let retry_after = header(response.headers(), "retry-after").and_then(|text| text.parse().ok());
-        custody_head::record(response.headers());
-        crate::same_copy::record(status, response.headers());
+        let custody = header(response.headers(), custody::HEADER).and_then(|head| head.parse().ok());
         let body = self.read_body(response, path).await?;
-        Ok(Answer { status, tx_id, retry_after, body })
+        Ok(Answer { status, tx_id, retry_after, custody: custody.unwrap_or_default(), body })
     }
 
     async fn read_body(&self, mut response: Response, path: &str) -> Result<Bytes> {

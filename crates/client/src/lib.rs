@@ -43,7 +43,7 @@
 //! - Every request that gives consent or stores a secret carries a `Precondition`. A retry keeps the same precondition,
 //!   and a request that fails its precondition is never resent.
 //! - No byte of a secret, grant or sealed text is sent before the deposit gate has run, and the owner has
-//!   accepted each risk that it found (`custody::with_gate`).
+//!   accepted each risk that it found ([`Service::accepting`]).
 //! - A profile records a rollback before it discards its pinned receipt, and reports the rollback to the service before
 //!   it signs any confirmation (`recovery::rollback`). The record is kept until the member confirms its consents.
 //! - A profile keeps a withdrawal from before it is sent until a pinned receipt covers it, and sends it again before it
@@ -71,7 +71,6 @@ mod connection;
 mod consensus;
 pub mod countersigning;
 pub mod custody;
-mod custody_head;
 mod endpoint;
 mod error;
 mod file_identity;
@@ -96,18 +95,14 @@ pub mod protection;
 pub mod receipts;
 pub mod recovery;
 mod registry;
-mod request_filter;
 pub mod resume;
 mod rollback_file;
-mod same_copy;
 mod service;
-mod shared_reads;
 mod tls;
 mod token_keys;
 mod types;
 mod withdrawals;
 mod witnesses;
-mod writes;
 
 pub use application::Charge;
 pub use application::DryRunStep;
@@ -126,9 +121,8 @@ pub use application::{PersonalValue, PersonalValueState, PrivateActions};
 pub use application::{RecordWithReceipt, RunRecords};
 pub use ballot::Ballot;
 pub use changes::ChangeKind;
-pub use connection::Connection;
+pub use connection::{Connection, CopyWatch, RequestFilter, WriteLog};
 pub use consensus::{Acknowledgement, Consensus, NodeRole};
-pub use custody_head::with_custody_head;
 pub use error::{Advise, ClientError, RefusalCause, Result, advise_with, plain_reason, script_trace};
 pub use governance::{API_VERSION, MAX_REASON_CHARS, MemberRequest};
 pub use governance::{Effect, Write};
@@ -146,7 +140,7 @@ pub use member_keys::{EarlierKey, SpareKey};
 pub use message::{Answer, Body};
 pub use news::{News, NewsKind, NewsReader, is_comment};
 pub use node_attestation::NodePolicy;
-pub use precondition::{Precondition, with_precondition};
+pub use precondition::Precondition;
 pub use profile::Names;
 pub use profile::{EarlierService, Profile, ProfileChange, ProfileWatch, Profiles};
 pub use protocol::{
@@ -160,18 +154,15 @@ pub use protocol::{
     },
 };
 pub use registry::{NodeRecord, TokenIssuer, TokenIssuers, TokenKey};
-pub use request_filter::{RequestFilter, with_request_filter};
 pub use service::{PinPolicy, Service};
-pub use shared_reads::with_shared_reads;
 pub use signer::{ExternalKey, KeyReference, SignerError};
-pub use token_keys::{OutdatedTokenKeys, TokenKeys, check_token_key_source};
+pub use token_keys::{OutdatedTokenKeys, TokenKeys};
 pub use types::{
     AppVersion, Contract, Deployment, HistoricalState, Network, NodeState, Quote, Resume, ServiceConfiguration,
     ServiceInfo, Vote,
 };
 pub use withdrawals::AccessWithdrawal;
 pub use witnesses::{SignedWitnesses, Witness, Witnesses};
-pub use writes::with_writes;
 
 /// Returns the current Unix time in seconds.
 pub fn now() -> i64 {

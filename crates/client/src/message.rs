@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kv::TxId;
+use protocol::custody::CustodyHead;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -37,11 +38,19 @@ pub struct Answer {
     pub tx_id: Option<TxId>,
     /// Value of the `Retry-After` header, in seconds.
     pub retry_after: Option<u64>,
+    /// The custody head of the copy that responded, or that of the empty chain if the response has no valid one. The
+    /// service certificate does not identify a copy, because an old disk has the same certificate.
+    pub custody: CustodyHead,
     /// The response body.
     pub body: Bytes,
 }
 
 impl Answer {
+    /// Creates a response without headers.
+    pub fn new(status: u16, body: impl Into<Bytes>) -> Self {
+        Self { status, tx_id: None, retry_after: None, custody: CustodyHead::default(), body: body.into() }
+    }
+
     /// Parses the body as JSON.
     ///
     /// # Errors
@@ -113,7 +122,7 @@ mod tests {
 
     #[test]
     fn list_is_parsed_from_value_field() {
-        let answer = |body: &'static str| Answer { status: 200, tx_id: None, retry_after: None, body: body.into() };
+        let answer = |body: &'static str| Answer::new(200, body);
         let listed: Vec<String> = answer(r#"{"value":["a"],"nextLink":null}"#).list("the names").unwrap();
         assert_eq!(listed, ["a"]);
         let other = answer("[]").list::<String>("the names").unwrap_err().to_string();
@@ -122,7 +131,7 @@ mod tests {
 
     #[test]
     fn error_response_preserves_code_and_message() {
-        let answer = |body: &'static str| Answer { status: 404, tx_id: None, retry_after: None, body: body.into() };
+        let answer = |body: &'static str| Answer::new(404, body);
         let error = answer(r#"{"error":{"code":"FrontendNotOpen","message":"Frontend is not open."}}"#).success();
         let error = error.unwrap_err();
         assert_eq!(error.code(), Some("FrontendNotOpen"));

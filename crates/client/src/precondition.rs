@@ -12,19 +12,9 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 
 use crate::{Body, Result, Service, application::path};
 
-tokio::task_local! {
-    static PRECONDITION: Option<Precondition>;
-}
-
 /// The transaction at which a caller read the service before deciding to widen access. Formats as a transaction ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display, derive_more::From)]
 pub struct Precondition(TxId);
-
-/// Runs `requests` with a precondition that was read previously, for example when a form was rendered. With `None`,
-/// each request fetches its own precondition.
-pub async fn with_precondition<T>(precondition: Option<Precondition>, requests: impl Future<Output = T>) -> T {
-    PRECONDITION.scope(precondition, requests).await
-}
 
 impl Precondition {
     /// Appends the precondition to a path that has no query string.
@@ -39,13 +29,13 @@ impl Precondition {
 }
 
 impl Service {
-    /// Returns the precondition for giving consent or storing a secret under a contract. This is the value set by an
-    /// enclosing [`with_precondition`] or, failing that, the service's latest transaction.
+    /// Returns the precondition for giving consent or storing a secret under a contract. This is the value given to
+    /// [`Self::unchanged_since`] or, failing that, the service's latest transaction.
     ///
     /// # Errors
     /// Error responses from the service are ignored.
     pub async fn precondition(&self, contract: &str) -> Result<Precondition> {
-        if let Ok(Some(precondition)) = PRECONDITION.try_with(|precondition| *precondition) {
+        if let Some(precondition) = self.safeguards().read_at {
             return Ok(precondition);
         }
         // Read the contract's consent status for the transaction ID in the response. The primary serves this request,

@@ -1,9 +1,13 @@
+mod handles;
 mod profile;
 mod version;
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -25,6 +29,7 @@ use crate::{
     rollback_file::RollbackFile,
     types::Recovered,
 };
+use handles::Safeguards;
 
 /// Maximum number of attempts at a GET request while the service responds that the result is still pending (status
 /// 202).
@@ -48,10 +53,12 @@ pub enum PinPolicy {
 /// A client for one service, with a typed method for each endpoint.
 ///
 /// Any request can fail with a [`ClientError`]. A method documents only the errors that are specific to it.
-#[derive(Debug)]
+///
+/// A clone is another handle to the same connection and profile, with the same safeguards.
+#[derive(Debug, Clone)]
 pub struct Service {
     connection: Connection,
-    stored: Option<StoredProfile>,
+    stored: Option<Arc<StoredProfile>>,
     recovered: Vec<Recovered>,
     /// The original service that this service is a recovered copy of. Set only while the members are still carrying out
     /// the recovery.
@@ -60,13 +67,14 @@ pub struct Service {
     rollback_file: Option<RollbackFile>,
     /// Whether the service is known to be open rather than recovering. This never has to be reset, because the next
     /// recovery changes the service certificate.
-    is_open: AtomicBool,
+    is_open: Arc<AtomicBool>,
     max_lag: Duration,
     /// The `remove_…` actions of the accepted proposals that have been examined, by proposal ID. They never change.
-    examined_proposals: Mutex<BTreeMap<String, Vec<Action>>>,
+    examined_proposals: Arc<Mutex<BTreeMap<String, Vec<Action>>>>,
     /// The withdrawals that another profile of the caller has countersigned, newest first.
-    countersigned_withdrawals: Mutex<Vec<crate::AccessWithdrawal>>,
+    countersigned_withdrawals: Arc<Mutex<Vec<crate::AccessWithdrawal>>>,
     gate: GateContext,
+    safeguards: Safeguards,
 }
 
 /// The on-disk state of the profile from which a service was opened.
@@ -87,11 +95,12 @@ impl Service {
             recovered: Vec::new(),
             predecessor: None,
             rollback_file: None,
-            is_open: AtomicBool::new(false),
+            is_open: Arc::default(),
             max_lag: MAX_LAG,
-            examined_proposals: Mutex::default(),
-            countersigned_withdrawals: Mutex::default(),
+            examined_proposals: Arc::default(),
+            countersigned_withdrawals: Arc::default(),
             gate: GateContext::default(),
+            safeguards: Safeguards::default(),
         }
     }
 

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crypto::KeyParts;
-use protocol::{JsonFields, custody::CustodyHead};
+use protocol::JsonFields;
 use serde_json::Value;
 
 use crate::{
-    ClientError, Result, Service,
+    ClientError, CopyWatch, Result, Service,
     custody::{Concern, RiskFinding},
     pin::Fork,
-    with_custody_head,
 };
 
 /// The profile's record of the key IDs that the owner last pinned, by contract.
@@ -59,21 +58,21 @@ impl TokenKeys {
     }
 }
 
-/// Checks that the owner accepts that its services fetch token signing keys from `source`, which it does not control.
-///
-/// # Errors
-/// [`ClientError::Blocked`] unless the call runs [with](crate::custody::with_gate) an acceptance of `sole-decryptor`.
-pub fn check_token_key_source(source: &str) -> Result<()> {
-    let text = format!(
-        "your services would fetch the token signing keys from {source}. Whoever controls the responses, for example \
-         with an old disk of the service, can sign in to your services as a clean room. Vault can store the keys \
-         instead, and `cgs data setup --host-keys DIR` writes a key set for an issuer URL that you control"
-    );
-    let finding = RiskFinding::caused_by(Concern::SoleDecryptor, text, [format!("token-keys:{source}")]);
-    crate::custody::require_acceptance(vec![finding])
-}
-
 impl Service {
+    /// Checks that the owner accepts that its services fetch token signing keys from `source`, which it does not control.
+    ///
+    /// # Errors
+    /// [`ClientError::Blocked`] unless this handle [accepts](Self::accepting) `sole-decryptor`.
+    pub fn check_token_key_source(&self, source: &str) -> Result<()> {
+        let text = format!(
+            "your services would fetch the token signing keys from {source}. Whoever controls the responses, for example \
+             with an old disk of the service, can sign in to your services as a clean room. Vault can store the keys \
+             instead, and `cgs data setup --host-keys DIR` writes a key set for an issuer URL that you control"
+        );
+        let finding = RiskFinding::caused_by(Concern::SoleDecryptor, text, [format!("token-keys:{source}")]);
+        self.require_acceptance(vec![finding])
+    }
+
     /// Runs the [deposit gate](Self::check_deposit) for a contract, and returns the token signing keys of the same copy
     /// of the service. Whoever holds one of these keys can sign in to the services that trust it.
     ///
@@ -81,11 +80,11 @@ impl Service {
     /// Any error from the gate or [`Self::issuer_keys`], or [`ClientError::Forked`] if the keys come from another copy.
     pub async fn verified_token_keys(&self, contract: &str) -> Result<TokenKeys> {
         let clearance = self.check_deposit(contract).await?;
-        let (key_set, reported) = with_custody_head(CustodyHead::default(), self.issuer_keys()).await;
-        let key_set = key_set?;
-        match clearance.head() {
-            Some(known) if known != reported => Err(ClientError::Forked { fork: Fork::OtherCopy { known, reported } }),
-            _ => TokenKeys::parse(key_set),
+        let watch = CopyWatch::new(clearance.head().unwrap_or_default());
+        let key_set = self.watched(&watch).issuer_keys().await?;
+        match clearance.head().zip(watch.other_copy()) {
+            Some((known, reported)) => Err(ClientError::Forked { fork: Fork::OtherCopy { known, reported } }),
+            None => TokenKeys::parse(key_set),
         }
     }
 

@@ -21,7 +21,6 @@ use client::{
     ServiceSource,
     pin::{Fork, Pin},
     recovery::Anchor,
-    with_custody_head,
 };
 use crypto::Certificate;
 use futures_util::future::BoxFuture;
@@ -209,7 +208,8 @@ impl Link {
         let mut deadline = None;
         loop {
             let known = self.source().chain.head();
-            let (answer, reported) = self.send_expecting(known, (method, path), body, token).await?;
+            let answer = self.send_expecting(known, (method, path), body, token).await?;
+            let reported = answer.custody;
             let refusal = answer.clone().success().err();
             let is_unprocessed = refusal.as_ref().and_then(ClientError::code) == Some(CUSTODY_CHANGED);
             if refusal.is_some() && !is_unprocessed {
@@ -242,16 +242,15 @@ impl Link {
         }
     }
 
-    /// Sends a request for the custody head `known`, with retries. Returns the response and its custody head.
+    /// Sends a request for the custody head `known`, with retries.
     async fn send_expecting(
         &self,
         known: CustodyHead,
         (method, path): (&Method, &str),
         body: &Body,
         token: Option<&str>,
-    ) -> Result<(Answer, CustodyHead)> {
+    ) -> Result<Answer> {
         let is_repeated = AtomicBool::new(false);
-        let reported = &Mutex::new(CustodyHead::default());
         let unavailable = &Mutex::new(None);
         let request = |service: Arc<Service>| {
             let method = method.clone();
@@ -260,7 +259,7 @@ impl Link {
                 tracing::debug!(path, "retrying the request");
             }
             let sending: BoxFuture<'_, _> = Box::pin(async move {
-                let connection = service.connection();
+                let connection = service.connection().expecting(known);
                 let is_repeatable = method != Method::GET;
                 match token {
                     Some(token) if is_repeatable => connection.send_repeatable_as(token, method, path, body).await,
@@ -270,8 +269,7 @@ impl Link {
                 }
             });
             async move {
-                let (answer, head) = with_custody_head(known, sending).await;
-                *reported.lock() = head;
+                let answer = sending.await;
                 if let Some(refusal) = answer.as_ref().ok().filter(|answer| answer.status == 503) {
                     let mut kept = unavailable.lock();
                     let is_uncertain =
@@ -290,7 +288,7 @@ impl Link {
         {
             answer = cause;
         }
-        Ok((answer, *reported.lock()))
+        Ok(answer)
     }
 
     async fn check_custody(&self, known: CustodyHead, reported: CustodyHead) -> Result<Continuity> {

@@ -33,7 +33,9 @@ pub(super) async fn update_state_digest(call: Call) -> EndpointResult {
 /// Acknowledges the current service state. It activates a member only in the state that the profile has verified.
 pub(super) async fn acknowledge(call: Call) -> EndpointResult {
     let me = call.upstream.require_member()?;
+    let writes = &client::WriteLog::default();
     let signing = call.upstream.signed(|service| async move {
+        let service = service.logging_writes(writes);
         let options = Acknowledge::default();
         let is_active = service.members().await?.iter().any(|member| member.id == me && member.is_active());
         if let Some(judged) = service.verified_state()?.filter(|_| !is_active) {
@@ -42,9 +44,8 @@ pub(super) async fn acknowledge(call: Call) -> EndpointResult {
         let digest = service.update_state_digest().await?;
         service.acknowledge_confirming(&digest, &options).await.map(Ok)
     });
-    let (signed, written) = client::with_writes(Box::pin(signing)).await;
-    match signed.map_err(|why| why.with_remedy(VERIFY))? {
-        Ok(_) => Ok(Reply::written(written.last().copied())),
+    match Box::pin(signing).await.map_err(|why| why.with_remedy(VERIFY))? {
+        Ok(_) => Ok(Reply::written(writes.transactions().last().copied())),
         Err(changes) => {
             let changes = changes.join("; ");
             let message = format!("The service has changed since you verified it: {changes}. {VERIFY}");

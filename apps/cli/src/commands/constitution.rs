@@ -91,7 +91,9 @@ pub(crate) async fn run(verb: &ConstitutionCommand, context: &Context) -> Result
         .online(async |session| match verb {
             ConstitutionCommand::Show(args) => show(args, session, context).await,
             ConstitutionCommand::Diff(args) => difference(args, session, context).await,
-            ConstitutionCommand::Propose(args) => args.accept.deposit(context, propose(args, session, context)).await,
+            ConstitutionCommand::Propose(args) => {
+                args.accept.deposit(session, context, async |session| propose(args, session, context).await).await
+            }
         })
         .await
 }

@@ -250,7 +250,12 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                     None => read::show(id, output, session, context).await,
                 },
                 ContractCommand::Versions { id } => target(id).list_versions().await,
-                ContractCommand::Edit { id, text, risks } => risks.deposit(context, target(id).edit(*text)).await,
+                ContractCommand::Edit { id, text, risks } => {
+                    let edit = async |session: &Session| {
+                        TextTarget::new(TextKind::Contract, id, session, context).edit(*text).await
+                    };
+                    risks.deposit(session, context, edit).await
+                }
                 ContractCommand::Delete { id, at } => target(id).remove(at).await,
                 ContractCommand::Diff(args) => read::diff(args, session, context).await,
                 ContractCommand::Text { id, file } => write::save_sealed(id, file, session, context).await,
@@ -258,14 +263,23 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::Create(args) => {
                     let given = write::details(&args.terms, session, context).await?;
                     args.terms.require_review(given.terms.as_ref())?;
-                    let draft = target(&args.id).with_details(given).with_purpose(args.purpose.purpose);
-                    args.risks.deposit(context, draft.write(&args.source, None)).await
+                    let create = async |session: &Session| {
+                        let draft = TextTarget::new(TextKind::Contract, &args.id, session, context);
+                        draft.with_details(given).with_purpose(args.purpose.purpose).write(&args.source, None).await
+                    };
+                    args.risks.deposit(session, context, create).await
                 }
                 ContractCommand::Update(args) => {
                     let given = write::details(&args.terms, session, context).await?;
-                    let draft = target(&args.id).with_details(given).with_purpose(args.purpose.purpose);
-                    let update = draft.write(&args.source, Some(&args.base));
-                    args.risks.deposit(context, update).await
+                    let update = async |session: &Session| {
+                        let draft = TextTarget::new(TextKind::Contract, &args.id, session, context);
+                        draft
+                            .with_details(given)
+                            .with_purpose(args.purpose.purpose)
+                            .write(&args.source, Some(&args.base))
+                            .await
+                    };
+                    args.risks.deposit(session, context, update).await
                 }
                 ContractCommand::Spending { id } => read::spending(id, session, context).await,
                 ContractCommand::Evidence { id, to } => evidence::save(id, to, session, context).await,

@@ -79,7 +79,9 @@ pub(crate) async fn run(verb: &OptionCommand, context: &Context) -> Result {
         .online(async |session| match verb {
             OptionCommand::Show(one) => show(one, session, context).await,
             OptionCommand::Enable { change, accept } => {
-                accept.deposit(context, set(change, Switch::Enabled, session, context)).await
+                accept
+                    .deposit(session, context, async |session| set(change, Switch::Enabled, session, context).await)
+                    .await
             }
             OptionCommand::Disable(change) => set(change, Switch::Disabled, session, context).await,
         })

@@ -244,7 +244,7 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
     if policy.present.claims.is_empty() {
         context.note(format!("note: {} has no attestation policy yet, so there is nothing to replace", args.contract));
     }
-    args.accept.deposit(context, voting::propose(session, context, &[action], args.proposing)).await
+    voting::propose_accepting(session, context, &[action], args.proposing, &args.accept).await
 }
 
 /// Returns the actions that set a new contract's attestation policy, or an empty list if no policy was given.

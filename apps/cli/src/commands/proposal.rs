@@ -97,7 +97,9 @@ pub(crate) async fn run(verb: &ProposalCommand, context: &Context) -> Result {
                 show::run(&proposal, args.details, session, context).await
             }
             ProposalCommand::Withdraw(target) => withdraw(target, session, context).await,
-            ProposalCommand::Create(args) => args.accept.deposit(context, create(args, session, context)).await,
+            ProposalCommand::Create(args) => {
+                args.accept.deposit(session, context, async |session| create(args, session, context).await).await
+            }
         })
         .await
 }

@@ -10,7 +10,6 @@ mod upgrade;
 
 use std::{collections::BTreeSet, path::PathBuf};
 
-use client::with_shared_reads;
 use deployment::MeasuredGuest;
 use serde_json::{Value, json};
 use toolkit::{
@@ -216,18 +215,18 @@ impl<'a> Review<'a> {
         {
             return Ok(self.args.select(upgrades.into_iter().map(|id| (None, Subject::Upgrade(id))).collect()));
         }
+        let shared = &session.sharing_reads();
         let agenda = async {
             let Some(contract) = &self.args.contract else {
-                return Agenda::read(session).await;
+                return Agenda::read(shared).await;
             };
-            let people = session.people().await?;
+            let people = shared.people().await?;
             // The argument can also be a proposal's ID.
-            let checklist = Checklist::read(session, contract, people.members(), people.names()).await;
+            let checklist = Checklist::read(shared, contract, people.members(), people.names()).await;
             let checklist = workflows::check::unless_refused(checklist)?;
             Ok(checklist.map(|checklist| Agenda::from_checklist(checklist, session)).unwrap_or_default())
         };
-        let reading = async { tokio::join!(Box::pin(session.recent_inbox()), Box::pin(agenda)) };
-        let (inbox, agenda) = with_shared_reads(reading).await;
+        let (inbox, agenda) = tokio::join!(Box::pin(shared.recent_inbox()), Box::pin(agenda));
         let inbox = inbox?;
         let agenda = agenda.unwrap_or_else(|why| {
             self.display.note(format!("warning: could not look for anything to carry over: {why}"));
@@ -259,7 +258,7 @@ impl<'a> Review<'a> {
     }
 
     async fn load(&self, item: &Item) -> Result<Decision> {
-        with_shared_reads(Box::pin(Decision::load(item, self))).await
+        Box::pin(Decision::load(item, self)).await
     }
 
     /// Fails unless one of the items has a text or a file with which the voter's copy is compared.
@@ -394,8 +393,8 @@ impl<'a> Review<'a> {
     }
 
     async fn sign(&self, decision: &Decision, verdict: &Verdict) -> Result {
-        let signing = decision.sign(verdict, self.session, &self.display);
-        self.args.risks.deposit(&self.display, signing).await
+        let sign = async |session: &Session| decision.sign(verdict, session, &self.display).await;
+        self.args.risks.deposit(self.session, &self.display, sign).await
     }
 }
 

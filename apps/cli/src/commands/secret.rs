@@ -156,7 +156,11 @@ impl fmt::Debug for SecretArgument {
 pub(crate) async fn run(verb: &SecretCommand, context: &Context) -> Result {
     match verb {
         SecretCommand::Put(args) => {
-            context.online(async |session| args.risks.deposit(context, put(args, session, context)).await).await
+            context
+                .online(async |session| {
+                    args.risks.deposit(session, context, async |session| put(args, session, context).await).await
+                })
+                .await
         }
         SecretCommand::List { contract } => {
             context.online(async |session| list(contract, session, context).await).await

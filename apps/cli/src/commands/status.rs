@@ -1,8 +1,6 @@
 use std::time::Duration;
 
-use client::{
-    AccessWithdrawal, Inbox, InboxKind, Member, Network, ServiceStatus, assessment::expiry, resume, with_shared_reads,
-};
+use client::{AccessWithdrawal, Inbox, InboxKind, Member, Network, ServiceStatus, assessment::expiry, resume};
 use crypto::Certificate;
 use operations::nodes::health::ClusterStatus;
 use serde_json::{Value, json};
@@ -63,7 +61,9 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                 return shown;
             }
             let service = &session.service;
-            let reading = async {
+            let (network, people, inbox, resume, nodes, agenda, chains) = {
+                let session = &session.sharing_reads();
+                let service = &session.service;
                 tokio::join!(
                     service.network(),
                     session.people(),
@@ -74,7 +74,6 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                     Box::pin(service.countersigners())
                 )
             };
-            let (network, people, inbox, resume, nodes, agenda, chains) = with_shared_reads(reading).await;
             let inbox = match inbox {
                 // Show an empty inbox instead of failing if the caller has no member key, because an anonymous caller
                 // has no inbox.

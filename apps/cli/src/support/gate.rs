@@ -6,7 +6,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use client::{
     ClientError,
     assessment::Verdict,
-    custody::{Acceptance, Concern, Refusal, Risk, RiskFinding, RiskOwner, with_gate, with_risk_owner},
+    custody::{Acceptance, Concern, Refusal, Risk, RiskFinding, RiskOwner},
 };
 use locks::Mutex;
 use toolkit::{
@@ -15,7 +15,7 @@ use toolkit::{
 };
 use workflows::{check::ProposalFinding, risks::RiskQuestion};
 
-use crate::context::Context;
+use crate::context::{Context, Session};
 
 /// Length of the digest of a refusal's causes.
 const DIGEST_CHARS: usize = 32;
@@ -64,19 +64,31 @@ impl AcceptArgs {
         self.accept.iter().any(|accepted| matches!(accepted, Accepted::Risk(named) if *named == risk))
     }
 
-    /// Runs `work`, whose deposits and votes pass the gate with these risks accepted, and then prints the gate's warnings.
-    /// On a terminal, the caller is asked about any other risk.
-    pub(crate) async fn deposit<T>(&self, context: &Context, work: impl Future<Output = Result<T>>) -> Result<T> {
+    /// Runs `work` with a session whose deposits and votes pass the gate with these risks accepted, and then prints the
+    /// gate's warnings. On a terminal, the caller is asked about any other risk.
+    pub(crate) async fn deposit<T>(
+        &self,
+        session: &Session,
+        context: &Context,
+        work: impl AsyncFnOnce(&Session) -> Result<T>,
+    ) -> Result<T> {
         let mut risks = Vec::new();
-        let mut caller = Caller { digests: Vec::new(), answered: Mutex::default(), output: context.output };
+        let mut digests = Vec::new();
         for accepted in &self.accept {
             match accepted {
                 Accepted::Risk(risk) => risks.push(*risk),
-                Accepted::Causes(digest) => caller.digests.push(digest.clone()),
+                Accepted::Causes(digest) => digests.push(digest.clone()),
             }
         }
-        let work = with_risk_owner(Arc::new(caller), Box::pin(work));
-        let (outcome, mut warnings) = with_gate(Acceptance::from_risks(&risks), work).await;
+        let caller = Arc::new(Caller {
+            digests,
+            answered: Mutex::default(),
+            warnings: Mutex::default(),
+            output: context.output,
+        });
+        let service = session.accepting(Acceptance::from_risks(&risks)).asking(caller.clone());
+        let outcome = Box::pin(work(&session.with_service(service))).await;
+        let mut warnings = caller.warnings.lock();
         warnings.retain(|finding| context.verbose || !was_shown(&finding.into(), context));
         warn(&warnings, context);
         outcome.map_err(offer_digest)
@@ -84,10 +96,12 @@ impl AcceptArgs {
 }
 
 /// Whoever runs the command: a script with its digests, or a person at a terminal.
+#[derive(Debug)]
 struct Caller {
     digests: Vec<String>,
     /// The causes that the person has accepted during this command, which can pass the gate several times.
     answered: Mutex<BTreeSet<String>>,
+    warnings: Mutex<Vec<RiskFinding>>,
     output: Printer,
 }
 
@@ -110,6 +124,13 @@ impl RiskOwner for Caller {
             }
             is_accepted
         })
+    }
+
+    fn warn(&self, finding: &RiskFinding) {
+        let mut warnings = self.warnings.lock();
+        if !warnings.contains(finding) {
+            warnings.push(finding.clone());
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Prints a contract's checklist and the caller's agenda, with the command for each task.
 
-use client::{Inbox, Names, with_shared_reads};
+use client::{Inbox, Names};
 use crypto::shell_word;
 use serde_json::{Value, json};
 use toolkit::{
@@ -20,15 +20,16 @@ use crate::context::{Context, Session};
 pub(crate) const SETTLED: &str = "nobody needs to act\n";
 
 pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &Context) -> Result {
+    let shared = &session.sharing_reads();
     let reading = async {
-        let people = session.people().await?;
-        let checklist = Checklist::read(session, contract, people.members(), people.names()).await?;
+        let people = shared.people().await?;
+        let checklist = Checklist::read(shared, contract, people.members(), people.names()).await?;
         Ok((people, checklist))
     };
     // The inbox also has the caller's decisions on documents whose IDs do not start with the contract's.
-    let inbox = async { Ok(session.recent_inbox().await.unwrap_or_default()) };
-    let reading = async { tokio::try_join!(Box::pin(reading), session.resume_status(), Box::pin(inbox)) };
-    let (read, guarantee) = tokio::join!(with_shared_reads(reading), guarantee::read(contract, session, context));
+    let inbox = async { Ok(shared.recent_inbox().await.unwrap_or_default()) };
+    let reading = async { tokio::try_join!(Box::pin(reading), shared.resume_status(), Box::pin(inbox)) };
+    let (read, guarantee) = tokio::join!(reading, guarantee::read(contract, session, context));
     let ((people, checklist), restart, inbox) = read?;
     // Programs get the checklist of the version that they name (D188).
     let later = context.versions(session).await.filter(|later| later.latest() != contract && !context.output.is_json());

@@ -22,8 +22,8 @@ use crate::{
     support::{deployment_check::CheckedDeployment, gate, review, service_key},
 };
 pub(crate) use proposing::{
-    ProposalOutcome, ProposeOptions, finish, print_findings, propose, propose_action, propose_with_personal_data,
-    submit_planned, warn_of_conflicts,
+    ProposalOutcome, ProposeOptions, finish, print_findings, propose, propose_accepting, propose_action,
+    propose_with_personal_data, submit_planned, warn_of_conflicts,
 };
 pub(crate) use sections::{format_sections, format_terms, note_changes};
 

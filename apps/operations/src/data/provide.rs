@@ -21,7 +21,7 @@ mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{ClientError, Precondition, countersigning::with_countersigning, with_precondition};
+use client::{ClientError, Precondition};
 use crypto::{
     age::{Identity, Recipient},
     dataset::{DataLabel, GrantedFiles, InputVersion},
@@ -137,8 +137,9 @@ pub fn provide<'a>(
     content: Content,
     owner: &'a Owner<'a>,
 ) -> BoxFuture<'a, Result<Provided>> {
-    let is_countersigned = request.is_countersigned;
-    let providing = Box::pin(async move {
+    Box::pin(async move {
+        let service = owner.service.countersigning(request.is_countersigned);
+        let owner = &Owner { service: &service, ..*owner };
         let Request { contract, name, .. } = request;
         let reading = Box::pin(KnownExclusions::read(contract, name, owner));
         let (lineage, known) = tokio::try_join!(Lineage::read_current(contract, owner.service), reading)?;
@@ -180,8 +181,7 @@ pub fn provide<'a>(
             publication.accept(granted.proposal.as_deref(), owner.service).await?;
         }
         if gives_consent && next.kept_key.is_none() {
-            let allowing = workflows::tables::allow(contract, name, owner.service);
-            with_precondition(Some(request.read_at), allowing).await?;
+            workflows::tables::allow(contract, name, &service.unchanged_since(request.read_at)).await?;
         }
         if let Some(route) = &granted.route {
             route.follow(contract, owner).await?;
@@ -195,8 +195,7 @@ pub fn provide<'a>(
             missing,
             document: publication.map(|publication| publication.document().to_owned()),
         })
-    });
-    Box::pin(with_countersigning(is_countersigned, providing))
+    })
 }
 
 /// A version whose key service and store have been chosen, and of which nothing has been written yet.
@@ -328,7 +327,8 @@ impl<'a> NextVersion<'a> {
                 None => None,
             };
             if self.kept_key.is_none() {
-                with_precondition(Some(self.request.read_at), self.services.store(data, self.owner)).await?;
+                let service = &service.unchanged_since(self.request.read_at);
+                self.services.store(data, &Owner { service, ..*self.owner }).await?;
             }
             Ok((proposal, route))
         };

@@ -262,8 +262,7 @@ impl UserContext<'_> {
             return self.refuse_action(&authorization, &why, &address).await;
         }
         let form = form_request(&one.form, &self.with_token(&one.fields));
-        let response =
-            dispatch_to_web_ui(self.portal, form, self.user(authorization.clone()), authorization.clone()).await;
+        let response = dispatch_to_web_ui(self.portal, form, self.user(authorization.clone())).await;
         let remove = || self.portal.requests.remove_where(|other| other.id == one.id);
         match authorization.progress() {
             SigningProgress::Stale => {

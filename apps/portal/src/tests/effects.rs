@@ -160,8 +160,7 @@ async fn keys_role_can_store_key_but_not_grant_consent() {
     let key = SigningKey::generate(Curve::P256).unwrap();
     let certificate = issue::self_signed(&key, "CN=service", &[], issue::Validity { from: 0, days: 1 }).unwrap();
     let connection = Connection::new("https://127.0.0.1:1", certificate, None).unwrap();
-    let request = connection.send(Method::POST, CONSENT_PATH, Body::Empty);
-    let refused = client::with_request_filter(Arc::new(authorization), request).await;
+    let refused = connection.filtered(Arc::new(authorization)).send(Method::POST, CONSENT_PATH, Body::Empty).await;
     assert!(
         matches!(&refused, Err(ClientError::Refused { status: 403, code, .. }) if code == "RoleMissing"),
         "{refused:?}"

@@ -3,9 +3,7 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{
-    AccessWithdrawal, Consent, Policy, Precondition, Switch, TermsStatus, countersigning::Verdict, with_precondition,
-};
+use client::{AccessWithdrawal, Consent, Policy, Precondition, Switch, TermsStatus, countersigning::Verdict};
 use protocol::terms::TermsDocument;
 use serde::Deserialize;
 use workflows::{data_sets::other_contracts_note, versions::Versions};
@@ -224,9 +222,10 @@ pub(super) async fn switch(
     let read_at = fields.read_at;
     session
         .signed(|service| async move {
+            let service = service.unchanged_since(read_at);
             match is_restored {
-                true => with_precondition(read_at, service.resume_countersigning(&contract)).await,
-                false => with_precondition(read_at, service.set_consent(&contract, Switch::Enabled)).await,
+                true => service.resume_countersigning(&contract).await,
+                false => service.set_consent(&contract, Switch::Enabled).await,
             }
         })
         .await?;

@@ -5,7 +5,7 @@ use axum::{
     extract::{Path, Query},
     response::Response,
 };
-use client::{ContractState, with_shared_reads};
+use client::ContractState;
 use workflows::{CurrentText, TextKind};
 
 use super::{
@@ -28,7 +28,7 @@ pub(super) async fn first(
     Path(id): Path<String>,
     Query(note): Query<PageNote>,
 ) -> Result {
-    let visit = &visit;
+    let visit = &visit.sharing_reads();
     with_contract(visit, &id, |now| async move {
         if now.state == ContractState::Accepted && !is_approval() {
             Box::pin(overview::page(visit, &now)).await
@@ -40,12 +40,12 @@ pub(super) async fn first(
 }
 
 pub(super) async fn data(visit: PageContext, Path(id): Path<String>, Query(notice): Query<DataNotice>) -> Result {
-    let visit = &visit;
+    let visit = &visit.sharing_reads();
     with_contract(visit, &id, |now| async move { data::page(visit, &now, &notice).await }).await
 }
 
 pub(super) async fn analyses(visit: PageContext, Path(id): Path<String>) -> Result {
-    let visit = &visit;
+    let visit = &visit.sharing_reads();
     with_contract(visit, &id, |now| async move {
         match now.state {
             ContractState::Accepted => analyses::page(visit, &now).await,
@@ -56,7 +56,7 @@ pub(super) async fn analyses(visit: PageContext, Path(id): Path<String>) -> Resu
 }
 
 pub(super) async fn results(visit: PageContext, Path(id): Path<String>, Query(query): Query<ResultsQuery>) -> Result {
-    let visit = &visit;
+    let visit = &visit.sharing_reads();
     with_contract(visit, &id, |now| async move {
         match now.state {
             ContractState::Accepted => results::page(visit, &now, &query).await,
@@ -72,7 +72,7 @@ pub(super) async fn agreement(
     Path(id): Path<String>,
     Query(note): Query<PageNote>,
 ) -> Result {
-    let visit = &visit;
+    let visit = &visit.sharing_reads();
     with_contract(visit, &id, |now| async move { agreement::page(visit, &annexes, &now, &note).await }).await
 }
 
@@ -80,17 +80,14 @@ fn redirect_to_first(contract: &str) -> Response {
     redirect_to(&Tab::Overview.url(contract))
 }
 
-/// Shows a tab, whose sections share their reads, or explains that the contract was removed.
+/// Shows a tab, or explains that the contract was removed.
 async fn with_contract<F: Future<Output = Result>>(
     visit: &PageContext,
     id: &str,
     show: impl FnOnce(CurrentText) -> F,
 ) -> Result {
-    with_shared_reads(Box::pin(async {
-        match TextKind::Contract.read(visit.service(), id).await {
-            Ok(now) => show(now).await,
-            Err(why) => drafts::show_removed(TextKind::Contract, visit, id, why).await,
-        }
-    }))
-    .await
+    match TextKind::Contract.read(visit.service(), id).await {
+        Ok(now) => Box::pin(show(now)).await,
+        Err(why) => drafts::show_removed(TextKind::Contract, visit, id, why).await,
+    }
 }

@@ -2,7 +2,7 @@
 //! consent requires the `sign` role and may require dual approval.
 
 use axum::extract::Path;
-use client::{Precondition, with_precondition};
+use client::Precondition;
 use serde::Deserialize;
 
 use super::{LoadedTable, table_url};
@@ -23,7 +23,7 @@ pub(super) async fn give(
     LoadedTable::read_own(&visit, &contract, &name).await?;
     let address = table_url(&contract, &name);
     let signing = visit.session.signed(|service| async move {
-        with_precondition(fields.read_at, workflows::tables::allow(&contract, &name, &service)).await
+        workflows::tables::allow(&contract, &name, &service.unchanged_since(fields.read_at)).await
     });
     signing.await?;
     Ok(redirect_to(&address))

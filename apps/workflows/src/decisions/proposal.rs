@@ -68,8 +68,9 @@ pub struct ProposalDecision {
 
 impl ProposalDecision {
     pub async fn load(id: &str, own: OwnFiles<'_>, viewer: Viewer<'_>) -> client::Result<Self> {
+        let viewer = Viewer { service: &viewer.service.sharing_reads(), ..viewer };
         let loading = async { Self::read(ProposalDetails::load(id, viewer).await?, own, viewer).await };
-        client::with_shared_reads(Box::pin(loading)).await
+        Box::pin(loading).await
     }
 
     async fn read(details: ProposalDetails, own: OwnFiles<'_>, viewer: Viewer<'_>) -> client::Result<Self> {

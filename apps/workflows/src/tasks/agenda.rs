@@ -1,6 +1,6 @@
 //! Everything that is open for the caller's collaborations.
 
-use client::{Inbox, InboxItem, InboxKind, Member, Names, Service, with_shared_reads};
+use client::{Inbox, InboxItem, InboxKind, Member, Names, Service};
 use futures_util::future::join_all;
 use itertools::Itertools;
 
@@ -54,7 +54,7 @@ impl Agenda {
         let Some(me) = caller(service) else {
             return Ok(Self::default());
         };
-        with_shared_reads(Box::pin(Self::read_for(me, service))).await
+        Box::pin(Self::read_for(me, &service.sharing_reads())).await
     }
 
     async fn read_for(me: &str, service: &Service) -> client::Result<Self> {

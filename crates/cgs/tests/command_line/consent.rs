@@ -17,7 +17,7 @@ use serde_json::json;
 use signer::{ExternalKey, SignerError};
 
 use crate::support::{
-    Node, TestUser,
+    Answer, Node, TestUser,
     clean_room::{CleanRoom, HOST_DATA},
     open_service,
 };
@@ -283,7 +283,7 @@ fn with_device<T>(
         let certificate: Certificate = service.connection().identity()?.certificate().clone();
         let identity = Identity::with_external_key(certificate, Arc::new(Device { key, on_consent }))?;
         let connection = Connection::new(&node.url, service.connection().service().clone(), Some(identity))?;
-        work(&Service::without_pin(connection)).await
+        work(&Service::without_pin(connection).asking(Arc::new(Answer(true)))).await
     })
 }
 
@@ -333,7 +333,7 @@ fn deposit_passes_the_gate_again_while_the_custody_chain_changes() {
         };
         with_device(&node, &founder, amend, async |service| {
             let stored = service.put_secret("study", "key", "synthetic").await;
-            assert_eq!(stored.as_ref().err().and_then(client::ClientError::code), code);
+            assert_eq!(stored.as_ref().err().map(client::ClientError::code), code.map(Some), "{stored:?}");
             assert_eq!(service.deposits().await?.len(), usize::from(code.is_none()));
             Ok(())
         });

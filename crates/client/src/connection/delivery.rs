@@ -23,7 +23,6 @@ use crate::{
     application::path,
     endpoint::NodeRequest,
     files::{self, io_error},
-    request_filter,
     service::{DISCOVERY_TIMEOUT, NODES_PATH, NetworkNodes},
 };
 
@@ -189,13 +188,13 @@ impl Connection {
     fn ask_known_nodes<'a>(&'a self, path: &'a str, content: Option<Bytes>) -> Exchange<'a> {
         Box::pin(async move {
             let method = if content.is_some() { Method::PUT } else { Method::GET };
-            request_filter::check(&method, path)?;
+            self.scope.check(&method, path)?;
             let request = NodeRequest { content, ..self.request(method, path, Body::Empty) };
             let mut failure = None;
             for index in self.failover_order() {
                 let endpoint = self.endpoint(index);
                 let answer = match endpoint.send(&request).await {
-                    Ok(response) => endpoint.read_response(response, path).await.and_then(Answer::success),
+                    Ok(response) => self.read_answer(endpoint, response, path).await.and_then(Answer::success),
                     Err(unsent) => Err(unsent.error),
                 };
                 match answer {

@@ -34,7 +34,7 @@ impl Connection {
                 .map(Some)
                 .ok_or_else(|| ClientError::malformed("the file redirect", "the redirect has no target"));
         }
-        let refusal = endpoint.read_response(response, path).await?.refusal();
+        let refusal = self.read_answer(&endpoint, response, path).await?.refusal();
         // Only `FileMissing` means that the file does not exist. Any other 404 response comes from a node that does not
         // serve files, and is an error.
         if refusal.cause() == Some(RefusalCause::FileMissing) { Ok(None) } else { Err(refusal) }
@@ -47,7 +47,7 @@ impl Connection {
         if !response.status().is_success() {
             // HEAD responses have no body, so repeat the request as a GET to obtain the error message.
             let (response, endpoint) = self.request_file(Method::GET, path, &[]).await?;
-            return Err(endpoint.read_response(response, path).await?.refusal());
+            return Err(self.read_answer(&endpoint, response, path).await?.refusal());
         }
         let length = text_of(response.headers(), header::CONTENT_LENGTH.as_str()).and_then(|text| text.parse().ok());
         let length =
@@ -64,7 +64,7 @@ impl Connection {
             206 => Ok(ResponseStream { response, url }),
             200 if from == 0 => Ok(ResponseStream { response, url }),
             200..400 => Err(ClientError::malformed("part of a file", "the service sent the wrong byte range")),
-            _ => Err(endpoint.read_response(response, path).await?.refusal()),
+            _ => Err(self.read_answer(&endpoint, response, path).await?.refusal()),
         }
     }
 

@@ -115,7 +115,7 @@ impl Connection {
                 sleep(REDIRECT_PAUSE).await;
             }
             match self.index_of(&url) {
-                Some(index) => self.current.store(index, Relaxed),
+                Some(index) => self.state.current.store(index, Relaxed),
                 None => target = Some(self.redirect_endpoint(&url)?),
             }
         }
@@ -124,7 +124,7 @@ impl Connection {
     /// Returns the endpoint for a URL that is known only from a redirect. The endpoint is cached, so that the next
     /// redirect reuses its connections.
     fn redirect_endpoint(&self, url: &str) -> Result<Arc<Endpoint>> {
-        let mut last = self.redirected.lock();
+        let mut last = self.state.redirected.lock();
         if let Some(endpoint) = last.as_ref().filter(|endpoint| endpoint.url() == url) {
             return Ok(endpoint.clone());
         }
@@ -343,7 +343,7 @@ impl LagBackoff {
     /// Sleeps before the next attempt, which may go to another node. Returns false once all nodes have been tried and
     /// the time limit has passed.
     pub(crate) async fn wait(&mut self, connection: &Connection) -> bool {
-        crate::shared_reads::discard();
+        connection.discard_shared_reads();
         self.attempts += 1;
         if self.since.elapsed() >= self.max && self.attempts >= 2 * connection.urls().count() {
             return false;

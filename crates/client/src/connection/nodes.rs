@@ -43,8 +43,8 @@ impl NodeAddresses {
 
 /// Endpoints for published URLs that the caller did not supply. Each endpoint keeps its slot, even after its node has
 /// left the cluster.
-#[derive(Debug)]
-pub(super) struct LearnedEndpoints(Box<[OnceLock<Arc<Endpoint>>]>);
+#[derive(Debug, Clone)]
+pub(super) struct LearnedEndpoints(Arc<[OnceLock<Arc<Endpoint>>]>);
 
 impl Default for LearnedEndpoints {
     fn default() -> Self {
@@ -148,7 +148,7 @@ impl Connection {
     }
 
     pub(super) fn current_index(&self) -> usize {
-        self.current.load(Relaxed)
+        self.state.current.load(Relaxed)
     }
 
     /// Sends subsequent requests to the node at `url` first, provided that the URL is known.
@@ -159,22 +159,22 @@ impl Connection {
     }
 
     pub(super) fn record_responder(&self, index: usize) {
-        self.current.store(index, Relaxed);
-        self.answered.store(index, Relaxed);
+        self.state.current.store(index, Relaxed);
+        self.state.answered.store(index, Relaxed);
     }
 
     /// Returns the URL of the node that responded most recently, unless it is the URL passed to [`Self::new`].
     pub(crate) fn preferred(&self) -> Option<&str> {
-        Some(self.endpoint(self.answered.load(Relaxed)).url()).filter(|url| *url != self.first.url())
+        Some(self.endpoint(self.state.answered.load(Relaxed)).url()).filter(|url| *url != self.first.url())
     }
 
     /// Sends subsequent requests to the next node, if there is one. Nodes that failed recently are skipped as long as
     /// others remain.
     pub(crate) fn use_next_node(&self) {
-        crate::shared_reads::discard();
+        self.discard_shared_reads();
         let current = self.current_index();
         if let Some(next) = self.failover_order().into_iter().find(|index| *index != current) {
-            self.current.store(next, Relaxed);
+            self.state.current.store(next, Relaxed);
         }
     }
 

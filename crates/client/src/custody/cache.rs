@@ -10,7 +10,7 @@ use super::finding::RiskFinding;
 use crate::Profiles;
 
 /// The gate's part of a [`Service`](crate::Service).
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct GateContext {
     /// The profile that applies to a service which was not opened from it.
     pub(super) profile: Option<(Profiles, String)>,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::ActionView;
 
 use super::{cache::Decision, state::DECISIONS_FILE};
-use crate::{Action, Proposal, Result, Service, concurrent::join_all, same_copy};
+use crate::{Action, Proposal, Result, Service, concurrent::join_all};
 
 /// The actions that can let other software receive a contract's secrets.
 const POLICY_ACTIONS: [&str; 4] =
@@ -36,7 +36,7 @@ impl Service {
         let mut cache = self.gate_cache();
         let find = |proposal: &&Proposal| fetched.get(&proposal.id).or(cache.decisions.get(&proposal.id)).cloned();
         let decisions = proposals.iter().filter_map(find).collect();
-        if !fetched.is_empty() && same_copy::is_consistent() {
+        if !fetched.is_empty() && self.connection().is_on_one_copy() {
             cache.decisions.extend(fetched);
             if let Some((profiles, name)) = self.gate_profile() {
                 profiles.remember(name, DECISIONS_FILE, &cache.decisions)?;

@@ -1,42 +1,28 @@
 //! The check that runs before a secret, grant or sealed text is sent.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, fmt::Debug};
 
-use locks::Mutex;
 use protocol::{consent::ReleasePolicy, custody::CustodyHead};
 
 use super::{
-    acceptance::Acceptance,
     chain::Custody,
     contract::ContractFacts,
     finding::{Refusal, RiskFinding},
     risks::preconditions,
     survey::Refusals,
 };
-use crate::{ClientError, Result, Service, pin::Fork, same_copy};
+use crate::{ClientError, CopyWatch, Result, Service, pin::Fork};
 
 /// Maximum number of times that the gate starts again because the responses do not all come from the same chain.
 const MAX_ATTEMPTS: u32 = 5;
 
-tokio::task_local! {
-    static SCOPE: GateScope;
-    static OWNER: Arc<dyn RiskOwner>;
-}
-
-struct GateScope {
-    acceptance: Acceptance,
-    warnings: Mutex<Vec<RiskFinding>>,
-}
-
 /// Somebody who can accept a refusal's findings at the moment when they are found.
-pub trait RiskOwner: Send + Sync {
+pub trait RiskOwner: Debug + Send + Sync {
     /// Returns whether the owner accepts exactly these findings for this request. Each of them has a [`Risk`](super::Risk).
     fn accepts(&self, refusal: &Refusal) -> bool;
-}
 
-/// Runs `requests`, and asks `owner` before the gate refuses one of them. Tasks that the future spawns are not affected.
-pub async fn with_risk_owner<T>(owner: Arc<dyn RiskOwner>, requests: impl Future<Output = T>) -> T {
-    OWNER.scope(owner, requests).await
+    /// Receives a finding that does not stop the request. The gate reports it again each time that it runs.
+    fn warn(&self, finding: &RiskFinding);
 }
 
 /// The gate's permission to send one deposit, with the state that the gate checked.
@@ -61,18 +47,6 @@ impl Clearance {
     }
 }
 
-/// Runs `requests`, accepting risks for their deposits only. Also returns the gate's warnings without duplicates, which
-/// are otherwise only logged. Tasks that the future spawns are not affected.
-pub async fn with_gate<T>(acceptance: Acceptance, requests: impl Future<Output = T>) -> (T, Vec<RiskFinding>) {
-    let scope = GateScope { acceptance, warnings: Mutex::default() };
-    let collecting = async {
-        let output = requests.await;
-        let take = |scope: &GateScope| std::mem::take(&mut *scope.warnings.lock());
-        (output, SCOPE.with(take))
-    };
-    SCOPE.scope(scope, collecting).await
-}
-
 impl Service {
     /// Checks who could obtain a secret, grant or sealed text that is about to be stored under a contract.
     ///
@@ -81,7 +55,7 @@ impl Service {
     pub async fn check_deposit(&self, contract: &str) -> Result<Clearance> {
         let mut clearance = self.examine(Some(contract), Refusals::Fail).await?;
         clearance.broken = super::Condition::broken_by(&clearance.findings);
-        refuse_or_warn(&mut clearance.findings)?;
+        self.refuse_or_warn(&mut clearance.findings)?;
         Ok(clearance)
     }
 
@@ -108,10 +82,12 @@ impl Service {
                         ..Clearance::default()
                     });
                 };
-                match same_copy::watch(known, self.examine_chain(custody, contract, refusals)).await {
+                let watch = CopyWatch::new(known);
+                let clearance = self.watched(&watch).examine_chain(custody, contract, refusals).await;
+                match (clearance, watch.other_copy()) {
                     (clearance, None) | (clearance @ Err(_), _) => return clearance,
                     // The chain may have come from a shared response.
-                    (_, Some(_)) if attempts < MAX_ATTEMPTS => crate::shared_reads::discard(),
+                    (_, Some(_)) if attempts < MAX_ATTEMPTS => self.connection().discard_shared_reads(),
                     (_, Some(reported)) => {
                         let fork = Fork::OtherCopy { known, reported };
                         return Err(ClientError::Forked { fork });
@@ -134,48 +110,38 @@ impl Service {
         let checked = facts.and_then(|facts| ContractFacts::check(facts, &survey, contract.unwrap_or_default()));
         let checked = refusals.apply(checked, "the contract", &mut findings)?;
         findings.extend(checked.findings);
-        current_acceptance().mark(&mut findings, &self.accepted_risks(&survey)?.causes);
+        self.safeguards().acceptance.mark(&mut findings, &self.accepted_risks(&survey)?.causes);
         Ok(Clearance { head: survey.custody.head(), policy: checked.policy, findings, ..Clearance::default() })
+    }
+
+    /// Applies the gate's rule to findings about something other than a deposit. Only this handle's
+    /// [acceptance](Self::accepting) covers them.
+    ///
+    /// # Errors
+    /// [`ClientError::Blocked`] if a finding has not been accepted.
+    pub(crate) fn require_acceptance(&self, mut findings: Vec<RiskFinding>) -> Result<()> {
+        self.safeguards().acceptance.mark(&mut findings, &BTreeSet::new());
+        self.refuse_or_warn(&mut findings)
+    }
+
+    /// Refuses the blocking findings unless their owner accepts them now, and reports the advice.
+    fn refuse_or_warn(&self, findings: &mut Vec<RiskFinding>) -> Result<()> {
+        let owner = self.safeguards().risk_owner.as_deref();
+        if let Some(refusal) = Refusal::from_findings(findings) {
+            if refusal.digest().is_none() || !owner.is_some_and(|owner| owner.accepts(&refusal)) {
+                return Err(ClientError::Blocked { refusal });
+            }
+            findings.retain(|finding| !finding.is_blocking());
+        }
+        findings.retain(|finding| !finding.is_accepted);
+        for finding in findings {
+            match owner {
+                Some(owner) => owner.warn(finding),
+                None => tracing::warn!("{finding}"),
+            }
+        }
+        Ok(())
     }
 }
 
 type Examination<'a> = std::pin::Pin<Box<dyn Future<Output = Result<Clearance>> + Send + 'a>>;
-
-fn current_acceptance() -> Acceptance {
-    SCOPE.try_with(|scope| scope.acceptance.clone()).unwrap_or_default()
-}
-
-/// Applies the gate's rule to findings about something other than a deposit. Only the acceptance of an enclosing
-/// [`with_gate`] covers them.
-///
-/// # Errors
-/// [`ClientError::Blocked`] if a finding has not been accepted.
-pub(crate) fn require_acceptance(mut findings: Vec<RiskFinding>) -> Result<()> {
-    current_acceptance().mark(&mut findings, &BTreeSet::new());
-    refuse_or_warn(&mut findings)
-}
-
-/// Refuses the blocking findings unless their owner accepts them now, and reports the advice.
-fn refuse_or_warn(findings: &mut Vec<RiskFinding>) -> Result<()> {
-    if let Some(refusal) = Refusal::from_findings(findings) {
-        if refusal.digest().is_none() || !OWNER.try_with(|owner| owner.accepts(&refusal)).unwrap_or(false) {
-            return Err(ClientError::Blocked { refusal });
-        }
-        findings.retain(|finding| !finding.is_blocking());
-    }
-    findings.retain(|finding| !finding.is_accepted);
-    findings.iter().for_each(warn);
-    Ok(())
-}
-
-fn warn(finding: &RiskFinding) {
-    let collected = SCOPE.try_with(|scope| {
-        let mut warnings = scope.warnings.lock();
-        if !warnings.contains(finding) {
-            warnings.push(finding.clone());
-        }
-    });
-    if collected.is_err() {
-        tracing::warn!("{finding}");
-    }
-}

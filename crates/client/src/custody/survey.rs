@@ -13,10 +13,9 @@ use super::{
     votes::{AUTOMATIC_CONSTITUTION, Outlook, Supported},
 };
 use crate::{
-    ClientError, Member, NodeState, Proposal, ProposalState, Result, Service, ServiceStatus, Switch,
+    ClientError, CopyWatch, Member, NodeState, Proposal, ProposalState, Result, Service, ServiceStatus, Switch,
     concurrent::join_all,
     protection::{Protection, ServiceProtection, TrustedPrograms},
-    same_copy,
     witnesses::key_id,
 };
 
@@ -131,8 +130,8 @@ impl Service {
         refusals: Refusals,
         programs: &TrustedPrograms,
     ) -> Result<Survey> {
-        let head = custody.chain.head();
-        same_copy::watch(head, self.read_survey(custody, refusals, programs)).await.0
+        let watch = CopyWatch::new(custody.chain.head());
+        self.watched(&watch).read_survey(custody, refusals, programs).await
     }
 
     async fn read_survey(&self, custody: Custody, refusals: Refusals, programs: &TrustedPrograms) -> Result<Survey> {
@@ -263,7 +262,7 @@ impl Service {
             let text = "the host can restart the service from an older disk without the members' confirmation";
             findings.push(RiskFinding::new(Concern::UnwitnessedRestarts, text));
         }
-        let is_complete = approvals.is_ok() && is_open && version.head.length > 0 && same_copy::is_consistent();
+        let is_complete = approvals.is_ok() && is_open && version.head.length > 0 && self.connection().is_on_one_copy();
         for option in refusals.apply(approvals, "the service's options", &mut findings)? {
             let text = format!(
                 "an operator can decide without a vote while {option} is enabled. Propose `cgs option disable {option}`"

@@ -108,7 +108,7 @@ async fn waiting_request_uses_new_service_after_certificate_change() {
     let answered = |service: Arc<Service>| async move {
         let detector = service.connection().rollback_detector();
         detector.record(kv::TxId::new(2, 1), Some(kv::TxId::new(2, 9)));
-        Ok(Answer { status: 200, tx_id: None, retry_after: None, body: bytes::Bytes::new() })
+        Ok(Answer::new(200, ""))
     };
     let waiting = async {
         tokio::time::sleep(ATTEMPT_DURATION / 4).await;
@@ -122,6 +122,7 @@ async fn waiting_request_uses_new_service_after_certificate_change() {
 #[test]
 fn only_idempotent_requests_retry_after_unknown_outcome() {
     let answer = |status, code: &str| Answer {
+        custody: Default::default(),
         status,
         tx_id: None,
         retry_after: None,

@@ -1,5 +1,7 @@
 //! Opens a profile's service, following recoveries and certificate renewals, and maintains its pinned receipt.
 
+use std::sync::Arc;
+
 use crypto::Certificate;
 
 use super::{Service, StoredProfile};
@@ -107,7 +109,7 @@ impl Service {
         let connection = connection.also_at(&known.addresses)?;
         known.preferred.iter().for_each(|url| connection.prefer(url));
         Ok(Self {
-            stored: Some(stored),
+            stored: Some(Arc::new(stored)),
             rollback_file: Some(profiles.rollback_file(name)?),
             ..Self::without_pin(connection)
         })

@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use client::{
     ClientError, PinPolicy, Service,
-    custody::{Acceptance, Risk, with_gate},
+    custody::{Acceptance, Risk},
     pin::Fork,
 };
 use protocol::custody::{CustodyEvent, CustodyHead, CustodyRecord, PageEntry};
@@ -103,7 +103,7 @@ async fn old_service_stops_a_deposit() {
     let user = service.with_connection(service.connection().without_identity().unwrap());
     let without_profile = Service::without_pin(service.connection().without_identity().unwrap());
     for service in [&service, &user, &without_profile] {
-        let (stored, _) = with_gate(Acceptance::from_risks(&Risk::ALL), service.put_secret("c", "s", "v")).await;
+        let stored = service.accepting(Acceptance::from_risks(&Risk::ALL)).put_secret("c", "s", "v").await;
         assert!(matches!(stored, Err(ClientError::Blocked { .. })), "{stored:?}");
     }
     assert!(!server.take_requested_paths().iter().any(|path| path.contains("/secrets/")));

@@ -1,6 +1,6 @@
 //! Tests that requests that widen access carry the transaction that the client last read (D56).
 
-use client::{ClientError, Connection, Service, Switch, with_precondition};
+use client::{ClientError, Connection, Service, Switch};
 use test_support::service::{CannedResponses, Keys, MockServer, NO_RESPONSE};
 
 const STATUS: &str = "/app/contracts/c/runtimeoptions/execution/status";
@@ -43,8 +43,7 @@ async fn d56_only_requests_that_widen_access_are_conditional() {
 #[tokio::test]
 async fn d56_supplied_precondition_is_not_read_again() {
     let (server, service) = service("200 OK").await;
-    let given = with_precondition("2.7".parse().ok(), service.set_consent("c", Switch::Enabled));
-    given.await.unwrap();
+    service.unchanged_since("2.7".parse().ok()).set_consent("c", Switch::Enabled).await.unwrap();
     assert_eq!(server.take_requested_paths(), [GIVE]);
 }
 

@@ -257,8 +257,7 @@ async fn d124_only_a_successful_grant_supersedes_a_withdrawal() {
     let give = "/app/contracts/c/runtimeoptions/execution/enable?if_unchanged_since=4.9";
     for (status, kept) in [("200 OK", 0), ("503 X", 1)] {
         let fixture = PendingFixture::new(&[(give, status, "", json!({}))]).await;
-        let giving = fixture.service.set_consent("c", Switch::Enabled);
-        let outcome = client::with_precondition("4.9".parse().ok(), giving).await;
+        let outcome = fixture.service.unchanged_since("4.9".parse().ok()).set_consent("c", Switch::Enabled).await;
         assert_eq!(fixture.pending().len(), kept, "{outcome:?}");
     }
 }

@@ -72,18 +72,18 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
                     voting::note_changes(&entry.actions, entry.step.proposal(), session, context).await?;
                 }
             }
-            let proposer = CommandProposer { session, context };
-            let mut applier =
-                Applier::prepare(checked, args.proposing.votes(), session, proposer, context.reporter()).await?;
             let mut applied = Vec::new();
-            let applying = async {
+            let apply = async |session: &Session| {
+                let proposer = CommandProposer { session, context };
+                let mut applier =
+                    Applier::prepare(checked, args.proposing.votes(), session, proposer, context.reporter()).await?;
                 tokio::select! {
                     biased;
                     signal = stop_requested() => Ok(signal.map(|()| true)?),
                     () = applier.apply_all(&mut applied) => Ok(false),
                 }
             };
-            let is_interrupted = args.accept.deposit(context, applying).await?;
+            let is_interrupted = args.accept.deposit(session, context, apply).await?;
             let shown = show(&applied, &planned, me, context);
             if is_interrupted {
                 context.note("the last request may also have reached the service. To continue, run the command again");

@@ -75,17 +75,20 @@ pub(super) async fn run(args: &AmendArgs, session: &Session, context: &Context) 
             require_current(id, session.contract_terms(id).await?.replaced_by.as_deref())?;
         }
         for id in ids {
-            args.risks.deposit(context, Box::pin(replace(id, args, session, context))).await?;
+            args.risks.deposit(session, context, async |session| replace(id, args, session, context).await).await?;
         }
         return Ok(());
     }
     if !args.owners.is_empty() || args.file.is_some() || adds_restriction(&args.extension, session).await? {
-        return args.risks.deposit(context, replace(&args.extension.id, args, session, context)).await;
+        return args
+            .risks
+            .deposit(session, context, async |session| replace(&args.extension.id, args, session, context).await)
+            .await;
     }
     if args.replacement.is_some() {
         return Err(argument!("--as describes a replacement, but this change is made in place"));
     }
-    args.risks.deposit(context, write::extend(&args.extension, session, context)).await
+    args.risks.deposit(session, context, async |session| write::extend(&args.extension, session, context).await).await
 }
 
 async fn adds_restriction(args: &ExtendArgs, session: &Session) -> Result<bool> {

@@ -86,7 +86,7 @@ pub(crate) struct ProposeArgs {
 }
 
 pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
-    args.accept.deposit(context, submit(args, session, context)).await
+    args.accept.deposit(session, context, async |session| submit(args, session, context).await).await
 }
 
 /// Returns the actions that set the contract's first attestation policy.

@@ -66,7 +66,7 @@ impl FilesOption {
 }
 
 pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) -> Result {
-    args.risks.deposit(context, grant(args, session, context)).await
+    args.risks.deposit(session, context, async |session| grant(args, session, context).await).await
 }
 
 async fn grant(args: &GrantArgs, session: &Session, context: &Context) -> Result {

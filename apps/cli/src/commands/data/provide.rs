@@ -6,7 +6,7 @@ mod queries;
 
 use std::path::{Path, PathBuf};
 
-use client::{ClientError, with_shared_reads};
+use client::ClientError;
 use itertools::Itertools;
 use operations::data::{
     Original, column_check,
@@ -154,8 +154,8 @@ pub(super) async fn run(args: &ProvideArgs, context: &Context) -> Result {
     }
     context
         .online(async |session| {
-            let sending = with_shared_reads(Box::pin(send_all(args, &name, source, session, context)));
-            args.risks.deposit(context, sending).await
+            let send = async |session: &Session| send_all(args, &name, source, session, context).await;
+            args.risks.deposit(&session.sharing_reads(), context, send).await
         })
         .await
 }

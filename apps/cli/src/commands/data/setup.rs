@@ -106,8 +106,8 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
     if !identity.has_signing_key {
         return Err(token_error(OwnerTokenError::NotReady(missing), context));
     }
-    let preparing = args.keys.prepare(contract, issuer, verifiers, session, context);
-    let pinned = args.accept.deposit(context, preparing).await?;
+    let prepare = async |session: &Session| args.keys.prepare(contract, issuer, verifiers, session, context).await;
+    let pinned = args.accept.deposit(session, context, prepare).await?;
 
     let mut sections = Vec::new();
     let mut azure = azure::AzureSetup::new(&tokens);

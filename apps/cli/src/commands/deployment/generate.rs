@@ -90,7 +90,7 @@ pub(crate) struct GenerateArgs {
 }
 
 pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Context) -> Result {
-    args.accept.deposit(context, Box::pin(generate_room(args, session, context))).await
+    args.accept.deposit(session, context, async |session| generate_room(args, session, context).await).await
 }
 
 async fn generate_room(args: &GenerateArgs, session: &Session, context: &Context) -> Result {

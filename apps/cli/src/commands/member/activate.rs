@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use client::{
     Member, ServiceStatus,
     custody::{Acceptance, Acknowledge, Acknowledged, RecoveryKey},
-    with_shared_reads,
 };
 use operations::recovery::rollback_notice;
 use serde_json::json;
@@ -110,7 +109,7 @@ pub(crate) async fn complete(
 
 /// Creates the member's spare key, unless an earlier attempt has.
 pub(crate) async fn complete_spare_key(session: &Session, context: &Context) -> Result {
-    if let Some(spare) = with_shared_reads(Box::pin(create_first_spare_key(false, session, context))).await? {
+    if let Some(spare) = Box::pin(create_first_spare_key(false, &session.sharing_reads(), context)).await? {
         context.note_each(spare.remarks());
     }
     Ok(())

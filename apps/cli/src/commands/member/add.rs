@@ -73,9 +73,7 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
             let known = people.iter().find(|member| member.id == certificate.member_id());
             let new = action.args.as_ref().and_then(|args| args.get("member_data")?.as_object());
             context.note_each(known.zip(new).and_then(|(known, new)| members::removed_fields(&known.member_data, new)));
-            let actions = [action];
-            let proposing = voting::propose(session, context, &actions, args.proposing);
-            args.accept.deposit(context, proposing).await
+            voting::propose_accepting(session, context, &[action], args.proposing, &args.accept).await
         })
         .await
 }

@@ -95,8 +95,7 @@ pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
                 check_holders(member, needs_own_vote.is_some(), &people, session, context).await?;
             }
             let actions = [Action::remove_member(&member.id, successors.as_deref())];
-            let proposing = voting::propose(session, context, &actions, args.proposing);
-            args.accept.deposit(context, proposing).await
+            voting::propose_accepting(session, context, &actions, args.proposing, &args.accept).await
         })
         .await
 }
@@ -115,14 +114,15 @@ fn read_successor_keys(given: &[String], people: &MemberDirectory, context: &Con
 
 pub(super) async fn set_data(args: &SetDataArgs, context: &Context) -> Result {
     let data = files::object(&args.data)?;
-    let proposing = context.online(async |session| {
-        let people = session.people().await?;
-        let member = people.find(&args.who)?;
-        context.note_each(members::removed_fields(&member.member_data, &data));
-        let action = Action::set_member_data(&member.id, &data.into());
-        voting::propose(session, context, &[action], args.proposing).await
-    });
-    args.accept.deposit(context, proposing).await
+    context
+        .online(async |session| {
+            let people = session.people().await?;
+            let member = people.find(&args.who)?;
+            context.note_each(members::removed_fields(&member.member_data, &data));
+            let action = Action::set_member_data(&member.id, &data.into());
+            voting::propose_accepting(session, context, &[action], args.proposing, &args.accept).await
+        })
+        .await
 }
 
 // The consequences of removing a member, and how the removal is decided.

@@ -74,8 +74,8 @@ pub(super) async fn run(args: &InviteArgs, context: &Context) -> Result {
         (Some(_), _) => Err(argument!("--file takes one member. To admit the senders of requests, omit --file")),
         (None, _) => {
             let requests = read_requests(args, context)?;
-            let inviting = context.online(async |session| invite_senders(&requests, args, session, context).await);
-            args.risks.deposit(context, Box::pin(inviting)).await
+            let invite = async |session: &Session| invite_senders(&requests, args, session, context).await;
+            context.online(async |session| args.risks.deposit(session, context, invite).await).await
         }
     }
 }

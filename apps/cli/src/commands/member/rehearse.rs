@@ -1,6 +1,5 @@
 use std::path::{Path, PathBuf};
 
-use client::with_shared_reads;
 use ledger::shares::Share;
 use operations::recovery::{
     drills::{RecoveryDrills, ShareHolder},
@@ -44,23 +43,17 @@ pub(super) async fn run(args: &MemberRehearseArgs, context: &Context) -> Result 
 
 /// Runs the caller's drill, unless it has recently run one or has no share yet.
 pub(crate) async fn if_due(session: &Session, context: &Context) -> Result {
-    with_shared_reads(Box::pin(async {
-        // The drill itself fetches the share again if this request fails.
-        let (recoveries, members, is_open, _) = tokio::join!(
-            session.recoveries(),
-            session.members(),
-            session.is_open(),
-            session.encrypted_recovery_share()
-        );
-        let done = recoveries?.rehearsals;
-        let me = members?.into_iter().find(|member| session.me() == Some(&member.id));
-        let is_due = |id: &str| done.get(id).is_none_or(|at| *at < client::now() - DRILL_INTERVAL);
-        if me.is_some_and(|me| me.holds_share() && is_due(&me.id)) && is_open? {
-            drill(None, session, context).await?;
-        }
-        Ok(())
-    }))
-    .await
+    let session = &session.sharing_reads();
+    // The drill itself fetches the share again if this request fails.
+    let (recoveries, members, is_open, _) =
+        tokio::join!(session.recoveries(), session.members(), session.is_open(), session.encrypted_recovery_share());
+    let done = recoveries?.rehearsals;
+    let me = members?.into_iter().find(|member| session.me() == Some(&member.id));
+    let is_due = |id: &str| done.get(id).is_none_or(|at| *at < client::now() - DRILL_INTERVAL);
+    if me.is_some_and(|me| me.holds_share() && is_due(&me.id)) && is_open? {
+        Box::pin(drill(None, session, context)).await?;
+    }
+    Ok(())
 }
 
 async fn drill(key_file: Option<&Path>, session: &Session, context: &Context) -> Result {

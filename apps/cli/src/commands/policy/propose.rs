@@ -102,7 +102,7 @@ pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context
         _ => changes.into_iter().map(secure).collect(),
     };
     let actions: Vec<_> = changes.into_iter().map(|change| change.action(&args.contract)).collect();
-    args.accept.deposit(context, voting::propose(session, context, &actions, args.proposing)).await
+    voting::propose_accepting(session, context, &actions, args.proposing, &args.accept).await
 }
 
 /// The claims to propose, as read from the command-line arguments.

@@ -69,7 +69,8 @@ impl Verdict {
 
 impl Decision {
     pub(super) async fn load((contract, subject): &Item, review: &Review<'_>) -> Result<Self> {
-        let Review { args, session, .. } = *review;
+        let args = review.args;
+        let session = &review.session.sharing_reads();
         let contract = contract.as_deref().unwrap_or_default();
         Ok(match subject {
             Subject::Proposal(id) => {

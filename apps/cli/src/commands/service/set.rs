@@ -112,10 +112,11 @@ pub(crate) async fn run(setting: &ServiceSettingCommand, context: &Context) -> R
                 context.remark(&format!("note: {}", workflows::PODS_AFTER_RENEWAL));
             }
             let actions = [action];
-            let proposing = voting::propose(session, context, &actions, proposing);
             match setting {
-                ServiceSettingCommand::RecoveryThreshold { accept, .. } => accept.deposit(context, proposing).await,
-                _ => proposing.await,
+                ServiceSettingCommand::RecoveryThreshold { accept, .. } => {
+                    voting::propose_accepting(session, context, &actions, proposing, accept).await
+                }
+                _ => voting::propose(session, context, &actions, proposing).await,
             }
         })
         .await

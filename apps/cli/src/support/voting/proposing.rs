@@ -16,6 +16,7 @@ use workflows::{
 use super::{carry_over, note_changes};
 use crate::{
     context::{Context, Session},
+    support::gate::AcceptArgs,
     support::{gate, personal_data::PublishPersonalDataArgs, service_key},
 };
 
@@ -88,6 +89,17 @@ pub(crate) async fn print_findings(actions: &[Action], session: &Session, contex
     note_changes(actions, None, session, context).await?;
     gate::print(&findings, context);
     Ok(())
+}
+
+/// Like [`propose`], for a proposal whose risks the caller can accept in order to vote for it.
+pub(crate) async fn propose_accepting(
+    session: &Session,
+    context: &Context,
+    actions: &[Action],
+    proposing: ProposeOptions,
+    accept: &AcceptArgs,
+) -> Result {
+    accept.deposit(session, context, async |session| propose(session, context, actions, proposing).await).await
 }
 
 /// Submits one proposal of a plan. The actions are not checked here, because the plan has already checked them.

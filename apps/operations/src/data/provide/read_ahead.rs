@@ -1,5 +1,5 @@
 //! Sends together the reads that the steps of a refresh would send one after another. This helps only inside
-//! [`client::with_shared_reads`]. Each step still makes its own request, which then also reports any error.
+//! [`client::Service::sharing_reads`]. Each step still makes its own request, which then also reports any error.
 
 use protocol::table_documents::document_id;
 use workflows::jobs::{NextGrant, affected_by};

@@ -27,7 +27,7 @@ use std::{
 use client::{
     Action, Ballot, PinPolicy, Service,
     assessment::{Expectations, assess},
-    custody::{Refusal, Risk, RiskOwner, with_risk_owner},
+    custody::{Refusal, Risk, RiskFinding, RiskOwner},
     protection::TrustedPrograms,
 };
 use serde_json::{Value, json};
@@ -82,9 +82,12 @@ pub struct TestUser {
 }
 
 /// Gives the same answer to every question about a risk.
-struct Answer(bool);
+#[derive(Debug)]
+pub struct Answer(pub bool);
 
 impl RiskOwner for Answer {
+    fn warn(&self, _: &RiskFinding) {}
+
     fn accepts(&self, _: &Refusal) -> bool {
         self.0
     }
@@ -258,7 +261,7 @@ impl TestUser {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let done = runtime.block_on(async {
             let service = Service::open(&profiles, profile, PinPolicy::Enforce).await?;
-            let done = with_risk_owner(Arc::new(Answer(!self.is_wary)), Box::pin(work(&service))).await?;
+            let done = Box::pin(work(&service.asking(Arc::new(Answer(!self.is_wary))))).await?;
             service.keep_pin().await.map(|()| done)
         });
         done.unwrap()

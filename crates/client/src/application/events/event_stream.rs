@@ -287,7 +287,7 @@ impl EventParser {
 /// Converts the data of the event with which the service ends a stream into an error. The data is the body of the
 /// equivalent HTTP 403 response.
 fn end_event_error(data: String) -> ClientError {
-    Answer { status: 403, tx_id: None, retry_after: None, body: data.into() }.refusal()
+    Answer::new(403, data).refusal()
 }
 
 #[cfg(test)]

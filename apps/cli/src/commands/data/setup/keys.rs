@@ -53,7 +53,7 @@ impl KeyOptions {
         }
         let pins_vault = verifiers.has_vault && !self.keys_from_issuer;
         if (verifiers.has_cloud || self.keys_from_issuer) && self.host_keys.is_none() {
-            client::check_token_key_source(issuer)?;
+            session.check_token_key_source(issuer)?;
         }
         if !pins_vault && self.host_keys.is_none() {
             return Ok(None);
