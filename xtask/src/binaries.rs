@@ -95,8 +95,8 @@ impl Binary {
     fn forbidden_directories(self) -> &'static [&'static str] {
         match self {
             Self::Full => &[],
-            Self::Node => &["apps", "crates/client", "crates/signer"],
-            Self::Sidecar | Self::Init => &["apps", "service"],
+            Self::Node => &["apps", "crates/client", "crates/connection", "crates/signer"],
+            Self::Sidecar | Self::Init => &["apps", "service", "crates/client", "crates/text-diff"],
         }
     }
 

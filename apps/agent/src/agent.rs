@@ -4,8 +4,8 @@ use std::{
     time::Duration,
 };
 
-use client::{AccessWithdrawal, Identity, InboxItem, News, NewsReader, Profiles};
-use locks::Mutex;
+use client::{AccessWithdrawal, InboxItem, News, NewsReader, Profiles};
+use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking};
 
 use crate::{
@@ -355,7 +355,7 @@ impl Agent {
     pub async fn sign_statement(&self, kind: &'static str, statement: &[u8]) -> Result<Vec<u8>, Failure> {
         let workspace = self.0.workspace();
         let member = workspace.member().cloned().ok_or_else(Failure::not_configured)?;
-        let reading = spawn_blocking(move || Identity::read(&member.certificate_file, &member.key_file));
+        let reading = spawn_blocking(move || client::read_identity(&member.certificate_file, &member.key_file));
         let identity = reading.await.map_err(|why| Failure::new(500, "AgentSettings", why.to_string()))??;
         Ok(identity.sign_request(kind, None, statement).await?)
     }

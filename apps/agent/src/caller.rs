@@ -6,7 +6,7 @@ mod msal_cache;
 use std::{path::PathBuf, sync::Arc};
 
 use base64::prelude::*;
-use client::{Identity, KeyReference, Token};
+use client::{ KeyReference, Token};
 use crypto::Zeroizing;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -46,7 +46,7 @@ impl Member {
     /// references are pinned to the current version.
     pub(crate) async fn read(certificate_file: PathBuf, key_file: PathBuf) -> client::Result<Self> {
         let read = move || {
-            let identity = Identity::read(&certificate_file, &key_file)?;
+            let identity = client::read_identity(&certificate_file, &key_file)?;
             let id = identity.id().to_owned();
             let certificate = identity.certificate().to_pem();
             let is_one = certificate_file == key_file;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use client::{
     AccessWithdrawal, Answer, Body, ClientError, LiveService, PinPolicy, Profile, ProfileWatch, Profiles, Service,
-    ServiceSource, Token, pin::Pin, trust_on_first_use,
+    ServiceSource, TRUST_INTERVAL, Token, TrustWatch as _, pin::Pin, trust_on_first_use,
 };
 use http::Method;
 use locks::Mutex;
@@ -263,6 +263,7 @@ struct ProfileChanges {
 }
 
 impl ServiceSource for AgentProfile {
+    type Service = Service;
     type Error = ClientError;
 
     async fn open(&self, earlier: Option<Arc<Service>>) -> client::Result<Service> {
@@ -291,7 +292,7 @@ impl ServiceSource for AgentProfile {
 impl AgentProfile {
     /// Returns whether another command has changed the profile, or accepted a rollback, since the service was opened.
     fn has_changed(&self) -> bool {
-        let changes = self.poll_profile(ProfileWatch::INTERVAL);
+        let changes = self.poll_profile(TRUST_INTERVAL);
         changes.applied < changes.latest
     }
 

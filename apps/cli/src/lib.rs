@@ -31,6 +31,7 @@ mod args;
 mod command_line;
 mod commands;
 mod context;
+mod error_hints;
 mod subcommands;
 mod support;
 #[cfg(test)]
@@ -85,10 +86,11 @@ pub fn dispatch(python_sources: python::Sources) -> ExitCode {
 }
 
 fn run(cli: Cli, contract: Option<ContractName>) -> Result {
-    client::advise_with(cli_support::error_hints::advice_for_error);
+    client::advise_with(error_hints::advice_for_error);
     if let Command::Sidecar(args) = &cli.command {
         // Run the sidecar without a `Context`, because clean rooms have no profiles.
-        return Ok(async_runtime()?.block_on(cgs_sidecar::run(args, Printer::new(cli.global.output)))?);
+        let running = cgs_sidecar::run(args, Printer::new(cli.global.output));
+        return async_runtime()?.block_on(running).map_err(support::sidecar::sidecar_error);
     }
     if let Command::Complete(args) = &cli.command {
         // Handle shell completion before the passphrase prompt is installed, because completion must never prompt.

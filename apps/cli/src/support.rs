@@ -24,5 +24,6 @@ pub(crate) mod restart;
 pub(crate) mod results;
 pub(crate) mod review;
 pub(crate) mod service_key;
+pub(crate) mod sidecar;
 pub(crate) mod terms;
 pub(crate) mod voting;

@@ -2,11 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use cli_support::key_files::take;
 use client::Action;
 use crypto::{Certificate, KeyFile, PeerPublicKey};
 use serde_json::json;
-use toolkit::{error::Result, files, key_files, reporter::Reporter};
+use toolkit::{
+    error::Result,
+    files,
+    key_files::{self, take},
+    reporter::Reporter,
+};
 
 /// What the members agree on about a new one, beside its name.
 #[derive(Debug, clap::Args)]

@@ -5,10 +5,9 @@ mod spelling;
 pub use process::exit::{Exit, MEANINGS, help};
 use std::{io, path::PathBuf, process::ExitCode};
 
-use cli_support::error::{CommandError, client_exit_code};
 use client::{ClientError, Profiles, backup::BackupError};
 use ledger::{LedgerError, receipt::ReceiptError, verify::VerifyError};
-use process::report::with_advice;
+use process::{input::InputError, report::with_advice};
 use sidecar::SidecarError;
 use workflows::decisions::SignError;
 
@@ -131,16 +130,11 @@ pub enum CliError {
     Interrupted,
 }
 
-impl From<CommandError> for CliError {
-    fn from(error: CommandError) -> Self {
+impl From<InputError> for CliError {
+    fn from(error: InputError) -> Self {
         match error {
-            CommandError::Client(source) => Self::Client(source),
-            CommandError::CleanRoom(source) => Self::CleanRoom(source),
-            CommandError::Usage(message) => Self::Usage(message),
-            CommandError::Argument(message) => Self::Argument(message),
-            CommandError::File { path, source } => Self::File { path, source },
-            CommandError::Io(source) => Self::Io(source),
-            CommandError::Interrupted => Self::Interrupted,
+            InputError::File { path, source } => Self::File { path, source },
+            InputError::Invalid(message) => Self::Usage(message),
         }
     }
 }
@@ -284,10 +278,10 @@ impl CliError {
     /// Maps this error to one of the documented exit codes.
     pub fn exit(&self) -> Exit {
         match self {
-            Self::Client(error) | Self::CleanRoom(SidecarError::Service(error)) => client_exit_code(error),
-            Self::Backup(BackupError::Client(error)) => client_exit_code(error),
+            Self::Client(error) | Self::CleanRoom(SidecarError::Service(error)) => error.exit(),
+            Self::Backup(BackupError::Client(error)) => error.exit(),
             Self::Backup(error) => backup_exit_code(error),
-            Self::About { source, .. } => client_exit_code(source),
+            Self::About { source, .. } => source.exit(),
             Self::Unknown { source, .. } | Self::Named { source, .. } => source.exit(),
             Self::Ambiguous(_) | Self::Argument(_) => Exit::Arguments,
             Self::Conflict(_) => Exit::Conflict,

@@ -7,9 +7,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cli_support::files::input_name;
 use crypto::Zeroizing;
 use deployment::yaml;
+use process::input::input_name;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 use strict_input::{json::StorableJsonError, text::Access};
@@ -107,11 +107,11 @@ pub fn kind_of(value: &Value) -> &'static str {
 }
 
 pub fn text(path: &Path) -> Result<String> {
-    Ok(cli_support::files::text(path)?)
+    Ok(process::input::text(path)?)
 }
 
 pub fn bytes(path: &Path) -> Result<Vec<u8>> {
-    Ok(cli_support::files::bytes(path)?)
+    Ok(process::input::bytes(path)?)
 }
 
 /// Converts encoded text to UTF-8, as [`text`] does. Binary data is returned unchanged.

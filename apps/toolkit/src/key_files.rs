@@ -11,13 +11,13 @@ use std::{
     sync::Arc,
 };
 
-use cli_support::key_files::take;
 use client::ClientError;
 use crypto::{
     Certificate, KeyFile, KeyFileError, SigningKey, Zeroizing, encrypt_private_key,
     issue::{Validity, member_certificate},
 };
 use locks::Mutex;
+use process::input::key_files;
 use signer::{ExternalKey, KeyReference, SignerError};
 
 use crate::{
@@ -65,6 +65,11 @@ pub fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
     if passphrase.is_empty() { Err(needed("the passphrase cannot be empty".into())) } else { Ok(passphrase) }
 }
 
+/// See [`key_files::take`].
+pub fn take<T>(file: &Path, expected: &str, of: impl FnOnce(&KeyFile) -> Result<T, KeyFileError>) -> Result<(T, bool)> {
+    Ok(key_files::take(file, client::passphrase_for, expected, of)?)
+}
+
 /// Extracts a public item to send to the service, and prints a note if the file also contains a private key.
 fn extract_public<T>(
     file: &Path,
@@ -80,7 +85,7 @@ fn extract_public<T>(
 }
 
 pub fn read_service_certificate(file: &Path) -> Result<Certificate> {
-    Ok(cli_support::key_files::of_service(file)?)
+    Ok(key_files::of_service(file, client::passphrase_for)?)
 }
 
 /// Reads a member certificate, whose key must be suitable for signing requests.

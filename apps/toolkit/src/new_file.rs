@@ -23,7 +23,7 @@ use tempfile::{NamedTempFile, TempDir};
 use tokio::sync::oneshot;
 
 use crate::error::{CliError, Result, bail};
-pub use cli_support::files::is_in_memory;
+pub use process::input::is_in_memory;
 
 /// Time allowed for work to stop after a signal. The work may be blocked on a pipe.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,10 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use attestation::statement::{MAX_STATEMENTS, Statement};
-use cli_support::{argument, error::Result, statement, usage};
 use sidecar::Credentials;
 
-use crate::{machine::EvidenceSourceArgs, unless_empty};
+use crate::{
+    error::{Result, argument, usage},
+    machine::EvidenceSourceArgs,
+    statement, unless_empty,
+};
 
 /// Options for a clean room's evidence.
 #[derive(Debug, clap::Args)]

@@ -1,9 +1,11 @@
 //! `cgs sidecar`: the local API for applications in a clean room.
 
 mod credentials;
+pub mod error;
 mod local_api;
 mod machine;
 mod settings;
+pub mod statement;
 
 use std::{
     io::ErrorKind,
@@ -13,11 +15,7 @@ use std::{
 };
 
 use clap::Arg;
-use cli_support::{
-    error::{CommandError, Result},
-    usage,
-};
-use client::{ClientError, pin::Pin};
+use connection::{ClientError, pin::Pin};
 use process::{
     logging,
     output::Printer,
@@ -29,6 +27,7 @@ use sidecar::CleanRoom;
 use strict_input::visible::one_line;
 use tokio::sync::oneshot;
 
+use crate::error::{CommandError, Result, usage};
 pub use credentials::EvidenceArgs;
 pub use local_api::{LocalApi, LocalApiArgs};
 use settings::PinHandover;

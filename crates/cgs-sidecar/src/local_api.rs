@@ -3,14 +3,13 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::builder::BoolishValueParser;
-use cli_support::{
-    argument,
-    error::{CommandError, Result},
-};
 use sidecar::{CleanRoom, DataPlace, TokenFile, callers::Callers, keep_fresh};
 use tokio::net::TcpSocket;
 
-use crate::{machine, unless_empty};
+use crate::{
+    error::{CommandError, Result, argument},
+    machine, unless_empty,
+};
 
 const BACKLOG: u32 = 1024;
 

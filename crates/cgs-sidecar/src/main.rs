@@ -2,9 +2,8 @@
 
 use std::process::ExitCode;
 
-use cgs_sidecar::SidecarArgs;
+use cgs_sidecar::{SidecarArgs, error::Result};
 use clap::{Parser, Subcommand};
-use cli_support::error::Result;
 use process::single_command::{self, GlobalArgs};
 
 /// Clean Room Governance Service sidecar. For all other commands, use the full `cgs` binary
@@ -30,7 +29,6 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: &Cli) -> Result {
-    client::advise_with(cli_support::error_hints::advice_for_error);
     let Command::Sidecar(args) = &cli.command;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(cgs_sidecar::run(args, cli.global.printer()))

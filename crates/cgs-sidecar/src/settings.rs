@@ -1,19 +1,18 @@
 use std::path::{Path, PathBuf};
 
 use clap::builder::BoolishValueParser;
-use cli_support::{
-    argument,
-    arguments::hex,
-    error::{CommandError, Result},
-    files, key_files, usage,
-};
-use client::{NodePolicy, SignedWitnesses, pin::Pin, recovery::Anchor};
+use connection::{NodePolicy, SignedWitnesses, pin::Pin, recovery::Anchor};
 use crypto::{Certificate, KeyFile};
-use process::environment::variable;
+use process::{
+    arguments::hex,
+    environment::variable,
+    input::{self, key_files},
+};
 use serde::{Deserialize, Serialize};
 use sidecar::{Credentials, Digests, Discovery, Link, LocalIdp, Trust};
 
 use super::EvidenceArgs;
+use crate::error::{CommandError, Result, argument, usage};
 
 /// Settings of the sidecar. The variables are those of ccr-governance.
 #[derive(Debug, clap::Args)]
@@ -150,7 +149,7 @@ impl Settings {
             self.check_strict()?;
         }
         let certificate = match (&self.service_cert, &self.service_cert_base64) {
-            (Some(file), None) => Some(key_files::of_clean_room(file)?),
+            (Some(file), None) => Some(key_files::of_clean_room(file, connection::passphrase_for)?),
             (file, Some(text)) => {
                 if let Some(file) = file {
                     tracing::warn!(file = %file.display(), "the service certificate is set twice; serviceCert takes \
@@ -197,7 +196,7 @@ impl Settings {
 
     fn pin(&self) -> Result<Option<PinHandover>> {
         let (text, from) = match (&self.pin, &self.pin_json) {
-            (Some(file), _) => (files::text(file)?, file.display().to_string()),
+            (Some(file), _) => (input::text(file)?, file.display().to_string()),
             (None, Some(text)) => (text.clone(), "ccrgovPin".into()),
             (None, None) => return Ok(None),
         };

@@ -16,7 +16,6 @@ mod issuer;
 mod jobs;
 mod output_keys;
 pub(crate) mod paging;
-pub(crate) mod path;
 mod payload_signing;
 mod personal_data;
 mod policy;
@@ -34,6 +33,7 @@ mod user_ballots;
 mod users;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use connection::path;
 use kv::TxId;
 use protocol::JsonFields;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -46,22 +46,19 @@ pub use drafts::{DraftId, DraftVersion, EarlierDraft};
 pub use dry_run::DryRunStep;
 pub use events::{Event, Events, Follow, Release, ReleaseDetails, Update};
 pub use issuer::{Issuer, IssuerSettings};
-pub use path::Range;
+pub use paging::{ListPage, Pages};
+pub use personal_data::{PersonalValue, PersonalValueState, PrivateActions};
 pub use policy::{Judgement, NextPolicy, Policy, PolicyStatus};
 pub use protocol::api::{UserBallot, UserVote};
 pub use protocol::owner_access::OwnerIdentity;
 pub use protocol::{Approver, FailedCheck, PrincipalKind as ApproverKind, Reason, TenantIssuer};
-pub use protocol::{Principal as ResultReader, api::GeneratedKey as IssuerKey};
 pub use results::{CleanRoomResult, ResultDescription, ResultStep, ReviewNotes};
 pub use run_records::{RecordWithReceipt, RunRecords};
+pub use runtime_options::{Consent, Status};
+pub use sealed::{ContractText, SealedText, sealed_commitment};
 pub use secrets::SecretOptions;
 pub use terms::TermsStatus;
 pub use users::{UserData, UserIdentity, UserInfo, UserInvitation};
-
-pub use paging::{ListPage, Pages};
-pub use personal_data::{PersonalValue, PersonalValueState, PrivateActions};
-pub use runtime_options::{Consent, Status, Switch};
-pub use sealed::{ContractText, SealedText, sealed_commitment};
 
 #[derive(Deserialize)]
 struct NamedItem {

@@ -34,6 +34,7 @@ use std::{
 use crypto::Certificate;
 use kv::TxId;
 use ledger::{chunk::ChunkName, snapshot::SnapshotName, verify::Continuation};
+use protocol::api::TransactionStatus;
 
 use crate::{ClientError, Connection, Service};
 use directory::{BackupDirectory, blocking};
@@ -177,7 +178,7 @@ impl Backup {
         let Some(last) = self.last() else { return Ok(()) };
         service.connection().require_at_least(last);
         let status = service.transaction_status(last).await?;
-        if status != "Committed" {
+        if status != TransactionStatus::Committed {
             return Err(BackupError::Missing { last, status });
         }
         Ok(())

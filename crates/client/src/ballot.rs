@@ -24,11 +24,6 @@ impl Ballot {
         }
     }
 
-    /// Returns whether `text` is this ballot's script, ignoring differences in whitespace.
-    pub(crate) fn matches_script(&self, text: &str) -> bool {
-        self.script().split_whitespace().eq(text.split_whitespace())
-    }
-
     /// Creates a ballot from a script, recognising the standard accept and reject scripts.
     pub fn from_script(text: String) -> Self {
         [Self::Accept, Self::Reject].into_iter().find(|ballot| ballot.script() == text).unwrap_or(Self::Script(text))

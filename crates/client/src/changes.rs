@@ -1,8 +1,9 @@
 //! Metadata about the most recent change to each record: its time, transaction and author.
 
+use connection::{error::if_found, path};
 use protocol::api::Change;
 
-use crate::{Pages, Result, Service, application::path, error::if_found};
+use crate::{Pages, Result, Service};
 
 const LIST: &str = "the list of changes";
 

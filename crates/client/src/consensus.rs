@@ -7,11 +7,11 @@ use std::{
 
 use http::Method;
 use kv::TxId;
-use protocol::api::{CommitResponse, Transaction};
+use protocol::api::CommitResponse;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{Body, ClientError, Network, NodeState, Quote, Result, Service};
+use crate::{Body, ClientError, NodeState, Quote, Result, Service};
 
 /// Time allowed for the nodes to elect a primary.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -187,11 +187,6 @@ impl Service {
 // State, attestation evidence and transactions of an individual node.
 
 impl Service {
-    /// Returns the service status (`GET /node/network`).
-    pub async fn network(&self) -> Result<Network> {
-        self.connection().get("/node/network").await?.json("/node/network")
-    }
-
     /// Returns the node's state and resume mode (`GET /node/state`).
     pub async fn node_state(&self) -> Result<NodeState> {
         self.connection().get("/node/state").await?.json("/node/state")
@@ -206,13 +201,6 @@ impl Service {
     pub async fn commit(&self) -> Result<TxId> {
         let answer: CommitResponse = self.connection().get("/node/commit").await?.json("/node/commit")?;
         answer.transaction_id.parse().map_err(|why| ClientError::malformed("/node/commit", why))
-    }
-
-    /// Returns a transaction's status (`GET /node/tx`).
-    pub async fn transaction_status(&self, tx_id: TxId) -> Result<String> {
-        let path = format!("/node/tx?transaction_id={tx_id}");
-        let answer: Transaction = self.connection().get(&path).await?.json("/node/tx")?;
-        Ok(answer.status.to_string())
     }
 
     /// Returns whether the service is open to users (`GET /node/ready/app`).

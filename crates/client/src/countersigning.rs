@@ -14,8 +14,8 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use connection::{path, restart::SeenTransaction};
 use kv::TxId;
-pub use protocol::countersigning::{ChainStatus, CountersignerStatus};
 use protocol::{
     codes,
     countersigning::{ChainQuery, Checkpoint, KeyStatus, LastLink, MESSAGE_TYPE, Nomination, Position},
@@ -23,10 +23,8 @@ use protocol::{
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::{
-    AccessWithdrawal, Answer, Body, ClientError, Profiles, Result, Service, Switch, application::path,
-    custody::Condition, resume::SeenTransaction,
-};
+use crate::{AccessWithdrawal, Answer, Body, ClientError, Profiles, Result, Service, Switch, custody::Condition};
+pub use protocol::countersigning::{ChainStatus, CountersignerStatus};
 pub(crate) use standing::{Signer, Standing};
 use state::Divergence;
 pub use state::Verdict;

@@ -9,10 +9,11 @@ use std::{
     time::SystemTime,
 };
 
+use connection::files;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use strict_input::text::{Access, replace_with};
 
-use crate::{Result, files};
+use crate::Result;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct FileIdentity {

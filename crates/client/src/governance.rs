@@ -2,18 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use connection::path::segment;
 use http::Method;
 use protocol::{AckStatement, consent::service_key_digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
-    Action, Answer, Body, ClientError, ListPage, Member, Proposal, ProposalState, Result, ScriptFailure, Service,
-    ServiceInfo, application::path::segment, ballot::Ballot,
+    API_VERSION, Action, Answer, Body, ClientError, ListPage, Proposal, ProposalState, Result, ScriptFailure, Service,
+    ballot::Ballot,
 };
-
-/// Query parameter that selects the governance API version.
-pub const API_VERSION: &str = "api-version=2024-07-01";
 
 /// Maximum length of the reason given with a vote, in characters.
 pub const MAX_REASON_CHARS: usize = 1000;
@@ -51,10 +49,6 @@ struct StateDigestResponse {
 }
 
 impl Service {
-    pub(crate) async fn get_governance(&self, path: &str) -> Result<Answer> {
-        self.connection().get(&format!("/gov/{path}?{API_VERSION}")).await
-    }
-
     /// Signs a request without sending it, and returns the path and body to pass to
     /// [`Connection::post`](crate::Connection::post). The service executes the request at most once, however often it
     /// is sent.
@@ -135,21 +129,9 @@ impl Service {
         self.connection().post(&path, body).await
     }
 
-    /// Returns the service's certificate, status and settings (`GET /gov/service/info`).
-    pub async fn service_info(&self) -> Result<ServiceInfo> {
-        self.get_governance("service/info").await?.json("/gov/service/info")
-    }
-
     /// Returns the constitution's source code, byte for byte (`GET /gov/service/constitution`).
     pub async fn constitution(&self) -> Result<String> {
         self.get_governance("service/constitution").await?.text("/gov/service/constitution")
-    }
-
-    /// Returns the members, sorted by ID (`GET /gov/service/members`).
-    pub async fn members(&self) -> Result<Vec<Member>> {
-        let mut members: Vec<Member> = self.get_governance("service/members").await?.list("/gov/service/members")?;
-        members.sort_by(|a, b| a.id.cmp(&b.id));
-        Ok(members)
     }
 
     /// Requests a new state digest for the caller. The service stores the digest until the caller acknowledges it.

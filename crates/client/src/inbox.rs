@@ -5,13 +5,14 @@ mod items;
 mod rejections;
 mod spare_key;
 
+use connection::{concurrent::join_all, names::abbreviate_id};
 use crypto::shell_word;
-pub use protocol::api::InboxKind;
 use protocol::{JsonFields, codes};
 use serde::{Deserialize, Serialize};
 use strict_input::visible::shorten;
 
-use crate::{Action, Member, Names, Proposal, Result, Service, concurrent::join_all, profile::abbreviate_id};
+use crate::{Action, Member, Names, Proposal, Result, Service};
+pub use protocol::api::InboxKind;
 
 /// Summary line for an [`InboxKind::Membership`] item.
 const MEMBERSHIP_SUMMARY: &str = "membership in the consortium";

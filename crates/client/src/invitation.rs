@@ -2,9 +2,10 @@ mod node_policy;
 
 use std::path::Path;
 
+use connection::files;
 use serde::{Deserialize, Serialize};
 
-use crate::{AppVersion, NodePolicy, Result, Service, files};
+use crate::{AppVersion, NodePolicy, Result, Service};
 use node_policy::fetch_node_policy;
 pub(crate) use node_policy::join_policy;
 pub use node_policy::trust_on_first_use;

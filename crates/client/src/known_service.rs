@@ -1,9 +1,10 @@
 //! Cached information about a profile's service: its node URLs, and the members that can vouch for a recovered
 //! successor.
 
+use connection::{MAX_ADDRESSES, endpoint::authority};
 use serde::{Deserialize, Serialize};
 
-use crate::{ClientError, Result, Witnesses, connection::MAX_ADDRESSES, endpoint::authority, pin::Pin};
+use crate::{ClientError, Result, Witnesses, pin::Pin};
 
 /// Cached information about a profile's service, refreshed whenever the pinned receipt advances.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

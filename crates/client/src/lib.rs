@@ -17,7 +17,8 @@
 //!
 //! A [`Profile`] specifies a service and the caller's identity. A [`Connection`] sends requests to that service over
 //! TLS. A [`Service`] provides a typed method for each endpoint. A [`LiveService`] is for long-running programs: it
-//! reconnects when necessary and retries requests.
+//! reconnects when necessary and retries requests. The crate `connection` has the parts that a clean room needs too, and
+//! this crate re-exports them.
 //!
 //! # Trust
 //!
@@ -34,9 +35,6 @@
 //!
 //! - A profile replaces its stored members with those in a recovered ledger only if the trusted service identity signed
 //!   that ledger, and the ledger contains the pinned transaction (`recovery::member_history`).
-//! - A request is sent to a second node only if the first node cannot have received it, or if repeating it has no
-//!   effect.
-//! - A failed write reports whether a node may have received it in any attempt (`ClientError::is_outcome_unknown`).
 //! - While a majority of the previous service's nodes respond, the client neither helps to open a recovered service nor
 //!   switches a profile to one. `recovery::check_ended` enforces this for every signed proposal or ballot
 //!   (`Service::sign`), every recovery share and every move to another service identity.
@@ -48,15 +46,6 @@
 //!   it signs any confirmation (`recovery::rollback`). The record is kept until the member confirms its consents.
 //! - A profile keeps a withdrawal from before it is sent until a pinned receipt covers it, and sends it again before it
 //!   signs any confirmation. If the service cannot accept it yet, the member's data is withheld (`withdrawals`).
-//! - An open connection does not depend on the addresses it started with (`connection::nodes`). `cgs node replace`
-//!   removes the last node that clients know about only after they have had time to discover its replacement
-//!   (`NODES_INTERVAL`).
-//! - A lagging node is never mistaken for a rolled-back service. A node that lacks the transaction in `x-cgs-seen`
-//!   either waits or refuses the request without executing it (`NodeBehind`), in which case the client tries the next
-//!   node.
-//! - A published address never establishes trust. Every node must pass the same checks.
-//! - If nodes must attest (`NodePolicy`), TLS must terminate at an attested key. Otherwise the client sends nothing,
-//!   not even the caller's identity.
 
 #![warn(missing_docs)]
 
@@ -66,28 +55,20 @@ pub mod backup;
 mod ballot;
 mod ballot_guard;
 mod changes;
-mod concurrent;
-mod connection;
 mod consensus;
 pub mod countersigning;
 pub mod custody;
-mod endpoint;
-mod error;
 mod file_identity;
-mod files;
 mod governance;
-mod identity;
 mod inbox;
 mod installed;
 mod invitation;
+mod key_files;
 mod known_service;
-mod live;
 mod log;
 mod member_keys;
 mod member_removal;
-mod message;
 mod news;
-mod node_attestation;
 pub mod pin;
 mod precondition;
 mod profile;
@@ -98,20 +79,18 @@ mod registry;
 pub mod resume;
 mod rollback_file;
 mod service;
-mod tls;
 mod token_keys;
 mod types;
 mod withdrawals;
-mod witnesses;
 
 pub use application::Charge;
 pub use application::DryRunStep;
 pub use application::SecretOptions;
 pub use application::{
-    Approver, ApproverKind, CleanRoomResult, Consent, Event, Events, FailedCheck, Follow, Issuer, IssuerKey,
-    IssuerSettings, Judgement, MemberDocument, NextPolicy, Pages, Policy, PolicyStatus, Range, Reason, Release,
-    ResultDescription, ResultReader, ResultStep, Status, Switch, TenantIssuer, TermsStatus, Update, UserBallot,
-    UserData, UserDocument, UserDraft, UserIdentity, UserInfo, UserInvitation, UserProposal, UserVote,
+    Approver, ApproverKind, CleanRoomResult, Consent, Event, Events, FailedCheck, Follow, Issuer, IssuerSettings,
+    Judgement, MemberDocument, NextPolicy, Pages, Policy, PolicyStatus, Reason, Release, ResultDescription, ResultStep,
+    Status, TenantIssuer, TermsStatus, Update, UserBallot, UserData, UserDocument, UserDraft, UserIdentity, UserInfo,
+    UserInvitation, UserProposal, UserVote,
 };
 pub use application::{ContractText, SealedText, sealed_commitment};
 pub use application::{DraftId, DraftVersion, EarlierDraft};
@@ -121,28 +100,28 @@ pub use application::{PersonalValue, PersonalValueState, PrivateActions};
 pub use application::{RecordWithReceipt, RunRecords};
 pub use ballot::Ballot;
 pub use changes::ChangeKind;
-pub use connection::{Connection, CopyWatch, RequestFilter, WriteLog};
+pub use connection::{
+    API_VERSION, Advise, Answer, Body, ClientError, Connection, CopyWatch, Identity, LiveService, NODES_INTERVAL,
+    Names, NodePolicy, PASSPHRASE, PASSPHRASE_FILE, Prompt, RefusalCause, RequestFilter, Result, ServiceError,
+    ServiceSource, SignedWitnesses, TRUST_INTERVAL, Token, TrustChange, TrustWatch, Witness, Witnesses, WriteLog,
+    advise_with, ask_passphrases_with, keep_passphrase, now, passphrase_for, path::Range, plain_reason, script_trace,
+};
 pub use consensus::{Acknowledgement, Consensus, NodeRole};
-pub use error::{Advise, ClientError, RefusalCause, Result, advise_with, plain_reason, script_trace};
-pub use governance::{API_VERSION, MAX_REASON_CHARS, MemberRequest};
 pub use governance::{Effect, Write};
-pub use identity::Identity;
-pub use identity::Token;
-pub use identity::{PASSPHRASE, PASSPHRASE_FILE, Prompt, ask_passphrases_with, keep_passphrase, passphrase_for};
+pub use governance::{MAX_REASON_CHARS, MemberRequest};
 pub use inbox::{Inbox, InboxItem, InboxKind, summarize_actions};
 pub use invitation::{Invitation, trust_on_first_use};
+pub use key_files::read_identity;
 pub use kv::{ParseTxIdError, TxId};
 pub use ledger::receipt::Receipt;
-pub use live::{LiveService, NODES_INTERVAL, ProfileSource, ServiceError, ServiceSource};
 pub use log::LogFilter;
 pub use member_keys::REMOVAL_DAYS;
 pub use member_keys::{EarlierKey, SpareKey};
-pub use message::{Answer, Body};
 pub use news::{News, NewsKind, NewsReader, is_comment};
-pub use node_attestation::NodePolicy;
 pub use precondition::Precondition;
-pub use profile::Names;
-pub use profile::{EarlierService, Profile, ProfileChange, ProfileWatch, Profiles};
+pub use profile::ProfileSource;
+pub use profile::{EarlierService, Profile, ProfileWatch, Profiles};
+pub use protocol::api::Switch;
 pub use protocol::{
     Action, Deciders, IssuerTrust, Matter, Parties, Principal, ResultTerms, Validity,
     api::{
@@ -162,10 +141,3 @@ pub use types::{
     ServiceInfo, Vote,
 };
 pub use withdrawals::AccessWithdrawal;
-pub use witnesses::{SignedWitnesses, Witness, Witnesses};
-
-/// Returns the current Unix time in seconds.
-pub fn now() -> i64 {
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    now.map_or(0, |since| since.as_secs().cast_signed())
-}

@@ -1,8 +1,9 @@
 //! The service's activity log, newest entry first.
 
+use connection::path;
 use protocol::api::LogEntry;
 
-use crate::{ClientError, Pages, Result, Service, TxId, application::path};
+use crate::{ClientError, Pages, Result, Service, TxId};
 
 /// Maximum number of transactions per page, which is enough for all the votes on a proposal.
 const MAX_PER_PAGE: &str = "1000";

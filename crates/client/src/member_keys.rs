@@ -5,6 +5,10 @@ use std::{
     sync::Arc,
 };
 
+use connection::{
+    identity::{IdentityKey, request_header, run_blocking},
+    witnesses::key_id,
+};
 use crypto::{
     PublicKey, SigningKey, Zeroizing,
     issue::{Validity, member_certificate},
@@ -16,10 +20,7 @@ use serde_json::{Value, json};
 use signer::{ExternalKey, KeyReference};
 
 use crate::{
-    API_VERSION, Body, ClientError, Identity, Profiles, Result, Service,
-    identity::{IdentityKey, read_key_file, request_header, run_blocking},
-    passphrase_for,
-    witnesses::key_id,
+    API_VERSION, Body, ClientError, Identity, Profiles, Result, Service, key_files::read_key_file, passphrase_for,
 };
 
 const CERTIFICATE: &str = "certificate";
@@ -150,7 +151,7 @@ impl Service {
         for EarlierKey { certificate_file, key_file } in
             self.recall::<Vec<EarlierKey>>(EarlierKey::FILE)?.unwrap_or_default()
         {
-            let Ok(earlier) = Identity::read(&certificate_file, &key_file) else {
+            let Ok(earlier) = crate::read_identity(&certificate_file, &key_file) else {
                 continue;
             };
             if let Ok(opened) = earlier.decrypt(info, sealed.clone()).await {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use connection::path::segment;
 use protocol::api::{MemberContracts, Removal};
 
-use crate::{API_VERSION, Ballot, Member, Proposal, Result, Service, application::path::segment};
+use crate::{API_VERSION, Ballot, Member, Proposal, Result, Service};
 
 impl Service {
     /// Returns the pending removals, by member ID.

@@ -6,13 +6,14 @@ use std::{
     future::Future,
 };
 
+use connection::concurrent::join_all;
 use protocol::JsonFields;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use crate::{
-    Action, Change, ChangeKind, ClientError, ContractState, Names, ProposalState, Result, Service, TxId,
-    concurrent::join_all, now, summarize_actions,
+    Action, Change, ChangeKind, ClientError, ContractState, Names, ProposalState, Result, Service, TxId, now,
+    summarize_actions,
 };
 
 const DAY_SECONDS: i64 = 86_400;

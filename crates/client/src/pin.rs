@@ -1,26 +1,18 @@
-//! The pinned receipt: the receipt for the highest transaction that the service has reported (D31).
-//!
-//! Encryption at rest provides confidentiality but not freshness, since the host can restore an older disk or run two
-//! copies of the service. However, no copy can produce a receipt for a transaction that is missing from its ledger,
-//! because the commit evidence is derived from a ledger secret and the Merkle root covers all previous transactions. A
-//! client therefore stores one receipt and requests it again before trusting the service.
+//! The pinned receipt, and the file in which a profile keeps it.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::path::PathBuf;
 
-use kv::TxId;
-use ledger::receipt::{LeafComponents, Receipt};
-use locks::Mutex;
+use connection::files;
 use serde::{Deserialize, Serialize};
 
-pub use crate::error::Fork;
-
-/// The file next to the pin that stores the head of the custody chain that the profile has verified.
-pub(crate) const CUSTODY_HEAD_FILE: &str = "custody.json";
 use crate::{
     Result,
     file_identity::{self, FileIdentity, SelfIdentifying},
-    files,
 };
+pub use connection::pin::{Fork, Pin};
+
+/// The file next to the pin that stores the head of the custody chain that the profile has verified.
+pub(crate) const CUSTODY_HEAD_FILE: &str = "custody.json";
 
 /// The file next to the pin that stores the ID with which the profile registers itself.
 const PROFILE_ID_FILE: &str = "profile-id.json";
@@ -29,66 +21,6 @@ const PIN_DESCRIPTION: &str = "a pinned receipt";
 
 /// Maximum number of previous pins retained in a pin file.
 const MAX_PREVIOUS_PINS: usize = 4;
-
-/// Maximum number of Raft views to track. A view change triggers a check of the previous views, so there are rarely
-/// more than two.
-const MAX_VIEWS: usize = 32;
-
-/// A pinned transaction and its receipt, as stored by a client.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pin {
-    /// Transaction ID, written as `view.seqno`.
-    pub transaction_id: String,
-    /// The transaction's receipt, which was verified before it was stored.
-    pub receipt: Receipt,
-}
-
-impl Pin {
-    /// Creates a pin from a verified receipt.
-    pub fn new(tx_id: TxId, receipt: Receipt) -> Self {
-        Self { transaction_id: tx_id.to_string(), receipt }
-    }
-
-    /// Returns the pinned transaction ID, or `None` if `transaction_id` is malformed.
-    pub fn tx_id(&self) -> Option<TxId> {
-        self.transaction_id.parse().ok()
-    }
-
-    /// Compares the pinned receipt with a freshly fetched receipt.
-    ///
-    /// The node certificate and the endorsements of previous service identities are ignored, because they change on
-    /// renewal or recovery. All other fields are determined by the ledger.
-    ///
-    /// # Errors
-    /// Reports the first field that differs.
-    pub fn compare(&self, got: &Receipt) -> Result<(), Fork> {
-        let tx_id = self.tx_id().unwrap_or_default();
-        let fields = ledger_fields(&self.receipt).into_iter().zip(ledger_fields(got));
-        for ((field, pinned), (_, got)) in fields {
-            if pinned != got {
-                return Err(Fork::Differs { tx_id, field, pinned, got });
-            }
-        }
-        Ok(())
-    }
-}
-
-fn ledger_fields(receipt: &Receipt) -> [(&'static str, String); 7] {
-    let absent = || String::from("absent");
-    let part = |read: fn(&LeafComponents) -> Option<&String>| {
-        receipt.leaf_components.as_ref().and_then(read).cloned().unwrap_or_else(absent)
-    };
-    let proof: Vec<String> = receipt.proof.iter().map(|step| format!("{step:?}")).collect();
-    [
-        ("write_set_digest", part(|parts| Some(&parts.write_set_digest))),
-        ("commit_evidence", part(|parts| Some(&parts.commit_evidence))),
-        ("claims_digest", part(|parts| parts.claims_digest.as_ref())),
-        ("leaf", receipt.leaf.clone().unwrap_or_else(absent)),
-        ("proof", proof.join(" ")),
-        ("node_id", receipt.node_id.clone()),
-        ("signature", receipt.signature.clone()),
-    ]
-}
 
 /// The contents of a pin file.
 #[derive(Debug, Serialize, Deserialize)]
@@ -248,116 +180,23 @@ impl PinFile {
     }
 }
 
-// Tracking the transactions seen since the pin was last advanced.
-
-/// Tracks the transactions seen in responses until the service proves that it still has them (D31).
-///
-/// A service that restarts from an older disk continues in a new Raft view. Its new transaction IDs then sort above the
-/// lost transactions, so tracking only the highest ID would not detect the rollback.
-#[derive(Debug, Default)]
-pub(crate) struct RollbackDetector(Mutex<SeenViews>);
-
-#[derive(Debug, Default)]
-struct SeenViews {
-    /// The highest sequence number seen in each Raft view.
-    highest: BTreeMap<u64, u64>,
-    /// Whether a response was older than a transaction that was already known when its request was sent.
-    went_back: bool,
-}
-
-impl RollbackDetector {
-    /// Records a response's transaction ID. `before` is the highest ID that was known when the request was sent.
-    pub(crate) fn record(&self, tx_id: TxId, before: Option<TxId>) {
-        let mut views = self.0.lock();
-        views.went_back |= Some(tx_id) < before;
-        let highest = views.highest.entry(tx_id.view).or_default();
-        *highest = tx_id.seqno.max(*highest);
-        if views.highest.len() > MAX_VIEWS {
-            let last_but_one = views.highest.keys().nth_back(1).copied();
-            last_but_one.map(|view| views.highest.remove(&view));
-        }
-    }
-
-    /// Returns the highest transaction ID seen so far.
-    pub(crate) fn highest(&self) -> Option<TxId> {
-        self.0.lock().highest.last_key_value().map(|(view, seqno)| TxId::new(*view, *seqno))
-    }
-
-    /// Returns whether a rollback is possible, so that the recorded transactions need to be checked.
-    pub(crate) fn is_doubtful(&self) -> bool {
-        let views = self.0.lock();
-        views.went_back || views.highest.len() > 1
-    }
-
-    /// Returns the highest transaction ID seen in each Raft view.
-    pub(crate) fn highest_per_view(&self) -> Vec<TxId> {
-        self.0.lock().highest.iter().map(|(view, seqno)| TxId::new(*view, *seqno)).collect()
-    }
-
-    /// Stops tracking the transactions that the service has confirmed it still has, except in the latest view.
-    pub(crate) fn confirm(&self, there: &[TxId]) {
-        let mut views = self.0.lock();
-        let last = views.highest.last_key_value().map(|(view, _)| *view);
-        views.highest.retain(|view, seqno| Some(*view) == last || !there.contains(&TxId::new(*view, *seqno)));
-        views.went_back = false;
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use ledger::receipt::ProofStep;
+    use kv::TxId;
+    use serde_json::json;
 
     use super::*;
 
-    fn receipt(evidence: &str) -> Receipt {
-        Receipt {
-            cert: "node certificate".into(),
-            leaf: None,
-            leaf_components: Some(LeafComponents {
-                claims_digest: Some("00".repeat(32)),
-                commit_evidence: evidence.into(),
-                write_set_digest: "11".repeat(32),
-            }),
-            node_id: "22".repeat(32),
-            proof: vec![ProofStep::Left("33".repeat(32))],
-            service_endorsements: Vec::new(),
-            signature: "c2ln".into(),
-        }
+    fn receipt(evidence: &str) -> crate::Receipt {
+        let digest = "00".repeat(32);
+        let components = json!({ "write_set_digest": digest, "commit_evidence": evidence, "claims_digest": digest });
+        let receipt =
+            json!({ "leaf_components": components, "proof": [], "signature": "", "node_id": "n", "cert": "" });
+        serde_json::from_value(receipt).unwrap()
     }
 
     fn pin() -> Pin {
         Pin::new(TxId::new(3, 41), receipt("ce:3.41:aa"))
-    }
-
-    #[test]
-    fn d31_pinned_receipt_matches_after_certificate_renewal() {
-        let mut again = receipt("ce:3.41:aa");
-        assert_eq!(pin().compare(&again), Ok(()));
-        again.cert = "renewed".into();
-        again.service_endorsements.push("endorsement".into());
-        assert_eq!(pin().compare(&again), Ok(()));
-    }
-
-    #[test]
-    fn d31_receipt_mismatch_reports_transaction_and_field() {
-        let fork = pin().compare(&receipt("ce:3.41:bb")).unwrap_err();
-        let text = fork.to_string();
-        assert!(
-            text.contains("commit_evidence in the receipt for transaction 3.41 changed from ce:3.41:aa to ce:3.41:bb"),
-            "{text}"
-        );
-        let change = |change: fn(&mut Receipt)| {
-            let mut changed = receipt("ce:3.41:aa");
-            change(&mut changed);
-            match pin().compare(&changed) {
-                Err(Fork::Differs { field, .. }) => field,
-                other => panic!("{other:?}"),
-            }
-        };
-        assert_eq!(change(|receipt| receipt.proof.clear()), "proof");
-        assert_eq!(change(|receipt| receipt.signature.clear()), "signature");
-        assert_eq!(change(|receipt| receipt.node_id.clear()), "node_id");
-        assert_eq!(change(|receipt| receipt.leaf_components = None), "write_set_digest");
     }
 
     #[test]
@@ -428,46 +267,5 @@ mod tests {
             let error = PinFile::new(path.clone()).read().unwrap_err().to_string();
             assert!(error.contains("pin.json"), "{error}");
         }
-    }
-
-    fn detector_with(tx_ids: &[(u64, u64)]) -> RollbackDetector {
-        let seen = RollbackDetector::default();
-        tx_ids.iter().for_each(|(view, seqno)| seen.record(TxId::new(*view, *seqno), None));
-        seen
-    }
-
-    #[test]
-    fn d31_previous_views_are_tracked_until_confirmed() {
-        let seen = detector_with(&[(2, 150), (2, 149)]);
-        assert_eq!((seen.highest(), seen.is_doubtful()), (Some(TxId::new(2, 150)), false));
-        seen.record(TxId::new(3, 121), seen.highest());
-        assert_eq!((seen.highest(), seen.is_doubtful()), (Some(TxId::new(3, 121)), true));
-        let all = seen.highest_per_view();
-        assert_eq!(all, [TxId::new(2, 150), TxId::new(3, 121)]);
-        // A transaction that is seen after a rollback check began is not covered by that check, and must stay tracked.
-        seen.record(TxId::new(2, 151), None);
-        seen.confirm(&all);
-        assert_eq!(seen.highest_per_view(), [TxId::new(2, 151), TxId::new(3, 121)]);
-        seen.confirm(&seen.highest_per_view());
-        assert_eq!((seen.highest_per_view(), seen.is_doubtful()), (vec![TxId::new(3, 121)], false));
-    }
-
-    #[test]
-    fn d31_response_older_than_known_transaction_is_doubtful() {
-        let seen = detector_with(&[(2, 150)]);
-        // An older response is fine if its request was sent before the newer response arrived.
-        seen.record(TxId::new(2, 120), Some(TxId::new(2, 119)));
-        assert!(!seen.is_doubtful());
-        seen.record(TxId::new(2, 121), Some(TxId::new(2, 150)));
-        assert!(seen.is_doubtful());
-        seen.confirm(&seen.highest_per_view());
-        assert_eq!((seen.highest(), seen.is_doubtful()), (Some(TxId::new(2, 150)), false));
-    }
-
-    #[test]
-    fn tracked_views_are_bounded_and_oldest_are_kept() {
-        let seen = detector_with(&(2..100).map(|view| (view, 10 * view)).collect::<Vec<_>>());
-        let all = seen.highest_per_view();
-        assert_eq!((all.len(), all[0], seen.highest()), (MAX_VIEWS, TxId::new(2, 20), Some(TxId::new(99, 990))));
     }
 }

@@ -6,11 +6,12 @@
 
 use std::str::FromStr;
 
+use connection::path;
 use http::Method;
 use kv::{ParseTxIdError, TxId};
 use serde::{Deserialize, Deserializer, de::Error as _};
 
-use crate::{Body, Result, Service, application::path};
+use crate::{Body, Result, Service};
 
 /// The transaction at which a caller read the service before deciding to widen access. Formats as a transaction ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display, derive_more::From)]

@@ -1,30 +1,25 @@
 //! Client profiles, each of which pairs a service with an identity, and display names for members.
 
-mod display_names;
 mod earlier;
+mod source;
 mod watch;
-
-pub use earlier::EarlierService;
-pub use watch::{ProfileChange, ProfileWatch};
 
 use std::path::{Path, PathBuf};
 
+use connection::{endpoint::base_url, files, path::plain_name, witnesses::key_id};
 use crypto::Certificate;
 use ledger::receipt;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     ClientError, Connection, Identity, NodePolicy, Result, Token,
-    application::path::plain_name,
-    endpoint::base_url,
-    files,
     known_service::KnownService,
     pin::{Pin, PinFile},
     rollback_file::RollbackFile,
-    witnesses::key_id,
 };
-pub use display_names::Names;
-pub(crate) use display_names::abbreviate_id;
+pub use earlier::EarlierService;
+pub use source::ProfileSource;
+pub use watch::ProfileWatch;
 
 const PROFILE_FILE: &str = "profile.json";
 
@@ -86,10 +81,10 @@ impl Profile {
     /// Reads the member's identity, or returns `None` if the profile has no key.
     ///
     /// # Errors
-    /// See [`Identity::read`].
+    /// See [`crate::read_identity`].
     pub fn identity(&self) -> Result<Option<Identity>> {
         match (&self.member_certificate_file, &self.member_key_file) {
-            (Some(certificate), Some(key)) => Identity::read(certificate, key).map(Some),
+            (Some(certificate), Some(key)) => crate::read_identity(certificate, key).map(Some),
             _ => Ok(None),
         }
     }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-pub use protocol::api::Node as NodeRecord;
 use protocol::api::{ExposedRecord, SnpPolicy, User};
 use serde::{Deserialize, Serialize};
 
-use crate::{Result, Service, SignedWitnesses, Witness, Witnesses, witnesses::key_id};
+use crate::{Result, Service};
+pub use protocol::api::Node as NodeRecord;
 
 /// Token issuers and their keys (`GET /gov/service/jwk`).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -106,35 +106,3 @@ impl Service {
 }
 
 // Fetching the members that can vouch for a service's recovered successor.
-
-impl Witnesses {
-    /// Reads the active members from a service. The service must already be trusted, so check its pinned receipt first.
-    pub async fn of(service: &Service) -> Result<Self> {
-        let (signed, info, members) =
-            tokio::join!(SignedWitnesses::of(service), service.service_info(), service.members());
-        // Only the signed list states that the key is bound, so a host must not be able to hide it by failing the request.
-        let signed = match signed {
-            Err(crate::ClientError::Refused { status: 404, .. }) => None,
-            signed => Some(signed?.verify(service.connection().service())?),
-        };
-        if let Some(bound) = signed.filter(|signed| signed.binding.is_some()) {
-            return Ok(bound);
-        }
-        let (info, members) = (info?, members?);
-        Ok(Self {
-            binding: None,
-            custody: None,
-            service_key: key_id(service.connection().service())?,
-            recovery_threshold: info.configuration.recovery_threshold,
-            members: members.iter().filter(|member| member.is_active()).map(Witness::from).collect(),
-        })
-    }
-}
-
-impl SignedWitnesses {
-    /// Fetches the node-signed member list from a service.
-    pub async fn of(service: &Service) -> Result<Self> {
-        let path = "/node/service/witnesses";
-        service.connection().get(path).await?.json(path)
-    }
-}

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use connection::files;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::{Result, files, pin::Pin};
+use crate::{Result, pin::Pin};
 
 /// A profile's record that it has discarded its pinned receipt.
 #[derive(Debug, Default, Serialize, Deserialize)]

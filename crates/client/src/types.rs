@@ -38,32 +38,6 @@ pub struct AppVersion {
     pub build: String,
 }
 
-/// A disaster recovery that a client has verified and followed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Recovered {
-    /// Number of the recovery, starting at 1.
-    pub recovery: u64,
-    /// ID of the last transaction recovered from the previous service. Any later transactions were lost.
-    pub last_transaction_id: String,
-    /// Names or IDs of the members whose signatures vouch for the new identity.
-    pub opened_by: Vec<String>,
-    /// Whether a successor took over the complete ledger.
-    pub is_handover: bool,
-    /// The program and processors to which the new key is bound, according to its verified origin.
-    pub binding: Option<protocol::custody::Binding>,
-    pub(crate) admission: Option<key_origin::Admission>,
-}
-
-impl Recovered {
-    /// Describes the flaws that the new key tolerates, but the versions in the binding `previous` exclude. The origin's
-    /// evidence can show a flaw that [`Self::binding`] does not.
-    pub fn added_flaws(&self, previous: &protocol::custody::Binding) -> Option<String> {
-        let checked = key_origin::Admission::from_binding(previous).check_next(self.admission.as_ref()?);
-        checked.err().map(|added| added.to_string())
-    }
-}
-
 #[cfg(test)]
 pub(crate) fn member(id: &str, status: &str, data: Value) -> crate::Member {
     let member = serde_json::json!({

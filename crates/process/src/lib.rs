@@ -1,7 +1,9 @@
 //! Process-wide setup that `cgs`, `cgs-node` and `cgs-sidecar` share. Linking this crate selects the global allocator.
 
+pub mod arguments;
 pub mod environment;
 pub mod exit;
+pub mod input;
 pub mod logging;
 pub mod output;
 pub mod report;

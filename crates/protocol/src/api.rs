@@ -18,7 +18,7 @@ mod runs;
 mod service;
 mod software;
 
-pub use contracts::{BudgetStatus, CleanRoomEvidence, ContractState, DryRunResult, JobRejection, Judgement};
+pub use contracts::{BudgetStatus, CleanRoomEvidence, ContractState, DryRunResult, JobRejection, Judgement, Switch};
 pub use delegates::{Delegate, InactiveDelegate};
 pub use extensible::Extensible;
 pub use history::{Change, LogEntry, StatementEntry};

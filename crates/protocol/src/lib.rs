@@ -18,6 +18,7 @@ pub mod countersigning;
 pub mod custody;
 mod deciders;
 pub mod delivery;
+pub mod exit;
 mod fields;
 pub mod handover;
 pub mod imported_tables;

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use client::{Body, pin::Pin};
+use connection::{Body, pin::Pin};
 use http::Method;
 use percent_encoding::percent_decode_str;
 
@@ -73,7 +73,7 @@ impl CleanRoom {
         Ok(())
     }
 
-    /// Returns the evidence that this clean room presents, in the form that [`client::Service::explain_policy`] takes.
+    /// Returns the evidence that this clean room presents, in the form that `client::Service::explain_policy` takes.
     ///
     /// # Errors
     /// Returns [`SidecarError::Evidence`] if the evidence cannot be obtained.
@@ -101,7 +101,7 @@ impl CleanRoom {
     /// Pass the result to the contract's next clean room, so that it can detect a rollback of the service (D31).
     ///
     /// # Errors
-    /// Returns [`client::ClientError::Forked`] if the service's history does not contain the pinned receipt.
+    /// Returns [`connection::ClientError::Forked`] if the service's history does not contain the pinned receipt.
     pub async fn pin(&self) -> Result<Option<Pin>> {
         self.link.renew_pin().await
     }

@@ -1,6 +1,6 @@
 //! A response from the service, with the transaction that it depends on.
 
-use client::TxId;
+use kv::TxId;
 
 /// A response from the service, with the committed transaction that recorded it.
 #[derive(Debug, Clone, PartialEq, Eq)]

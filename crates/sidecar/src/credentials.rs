@@ -90,7 +90,7 @@ impl Credentials {
     }
 
     /// Puts the anchor's declaration before the public key, so that all evidence binds it.
-    pub(crate) fn declare(&mut self, anchor: &client::recovery::Anchor) {
+    pub(crate) fn declare(&mut self, anchor: &connection::recovery::Anchor) {
         if !self.is_recorded && matches!(self.authentication, Authentication::Evidence(_)) {
             self.key.public_pem.insert_str(0, &anchor.declaration());
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use attestation::{Caci, Claims, Platform, Trail, Verifier, policy::Policy, uvm};
 use base64::prelude::*;
-use client::ClientError;
+use connection::ClientError;
 use crypto::Certificate;
 use evidence::{EvidenceError, Http};
 use serde::Deserialize;

@@ -1,4 +1,4 @@
-use client::ClientError;
+use connection::ClientError;
 use crypto::CryptoError;
 use evidence::EvidenceError;
 use owner_services::OwnerError;

@@ -16,9 +16,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::{
-    Answer, Body, ClientError, Connection, LiveService, Names, NodePolicy, ProfileWatch, Service, ServiceError,
-    ServiceSource,
+use connection::{
+    Answer, Body, ClientError, Connection, LiveService, Names, NodePolicy, ServiceError, ServiceSource, TrustWatch,
     pin::{Fork, Pin},
     recovery::Anchor,
 };
@@ -133,9 +132,8 @@ impl Link {
         let Some(service) = self.live.opened() else {
             return self.source().state.lock().addresses.clone();
         };
-        let connection = service.connection();
-        let published = connection.published();
-        let is_configured = |url: &String| connection.urls().next() == Some(url);
+        let published = service.published();
+        let is_configured = |url: &String| service.urls().next() == Some(url);
         if published.iter().all(is_configured) { Vec::new() } else { published }
     }
 
@@ -252,14 +250,14 @@ impl Link {
     ) -> Result<Answer> {
         let is_repeated = AtomicBool::new(false);
         let unavailable = &Mutex::new(None);
-        let request = |service: Arc<Service>| {
+        let request = |service: Arc<Connection>| {
             let method = method.clone();
             let body = body.clone();
             if is_repeated.swap(true, Relaxed) {
                 tracing::debug!(path, "retrying the request");
             }
             let sending: BoxFuture<'_, _> = Box::pin(async move {
-                let connection = service.connection().expecting(known);
+                let connection = service.expecting(known);
                 let is_repeatable = method != Method::GET;
                 match token {
                     Some(token) if is_repeatable => connection.send_repeatable_as(token, method, path, body).await,
@@ -294,7 +292,7 @@ impl Link {
     async fn check_custody(&self, known: CustodyHead, reported: CustodyHead) -> Result<Continuity> {
         let page = |from: u64| async move {
             let service = self.live.service().await?;
-            let answer = service.connection().get(&format!("/node/custody?from={from}")).await?;
+            let answer = service.get(&format!("/node/custody?from={from}")).await?;
             Ok(answer.json("the custody chain")?)
         };
         let source = self.source();
@@ -327,7 +325,7 @@ struct PinnedSource {
     others: Vec<String>,
     trust: Trust,
     anchor: Option<Anchor>,
-    profile: Option<ProfileWatch>,
+    profile: Option<Box<dyn TrustWatch>>,
     is_attested: bool,
     state: Mutex<SourceState>,
     chain: KnownChain,
@@ -362,11 +360,12 @@ impl ServiceError for SidecarError {
 }
 
 impl ServiceSource for PinnedSource {
+    type Service = Connection;
     type Error = SidecarError;
 
-    async fn open(&self, earlier: Option<Arc<Service>>) -> Result<Service> {
+    async fn open(&self, earlier: Option<Arc<Connection>>) -> Result<Connection> {
         if let Some(earlier) = &earlier {
-            self.state.lock().addresses = earlier.connection().published();
+            self.state.lock().addresses = earlier.published();
         }
         let opening = async {
             match self.open_trusted(earlier.as_deref()).await {
@@ -379,7 +378,7 @@ impl ServiceSource for PinnedSource {
         self.with_timeout(opening).await
     }
 
-    async fn keep_pin(&self, service: &Service) -> Result<()> {
+    async fn keep_pin(&self, service: &Connection) -> Result<()> {
         let generation = self.state.lock().generation;
         let pin = self.state.lock().pin.clone();
         let newer = newer_pin(service, pin.as_ref()).await;
@@ -397,7 +396,7 @@ impl ServiceSource for PinnedSource {
 
     /// Checks only that the service still has the transactions that it previously reported. A separate task renews the
     /// pinned receipt after a [restart](Link::restarted), so that no request has to wait for a receipt.
-    async fn check(&self, service: &Service) -> Result<()> {
+    async fn check(&self, service: &Connection) -> Result<()> {
         let check = async {
             let checked = service.check_seen().await;
             self.restarted.notify_one();
@@ -411,7 +410,7 @@ impl ServiceSource for PinnedSource {
     /// The transactions are checked again after a delay. If a conflicting receipt proves a fork, however, no more
     /// requests are sent until the process is restarted without the pinned receipt.
     fn admits(&self) -> Result<bool> {
-        self.follow_profile(ProfileWatch::INTERVAL);
+        self.follow_profile(connection::TRUST_INTERVAL);
         let state = self.state.lock();
         match &state.refusal {
             Some(refusal) if refusal.is_in_effect() => Err(ClientError::Forked { fork: refusal.fork().clone() }.into()),
@@ -433,7 +432,7 @@ impl PinnedSource {
         tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await.map_err(late)?
     }
 
-    async fn open_trusted(&self, earlier: Option<&Service>) -> Result<Service> {
+    async fn open_trusted(&self, earlier: Option<&Connection>) -> Result<Connection> {
         let generation = self.state.lock().generation;
         let trusted = self.identity_to_trust().await?;
         let recovered = trusted.recovered.clone();
@@ -443,13 +442,13 @@ impl PinnedSource {
             .requiring_if_given(self.nodes().as_ref())?
             .also_at(moved_to.iter().chain(&self.others))?;
         connection = match earlier {
-            Some(earlier) => connection.continuing(earlier.connection()),
+            Some(earlier) => connection.continuing(earlier),
             None => connection.with_published(&self.state.lock().addresses),
         };
         // If requests are already blocked because of missing transactions, the nodes have had time to catch up, so do
         // not wait for lagging nodes again.
         let max_lag = if self.state.lock().refusal.is_some() { Duration::ZERO } else { MAX_LAG };
-        let service = Service::without_pin(connection).with_max_lag(max_lag);
+        let service = connection.with_max_lag(max_lag);
         let pin = self.state.lock().pin.clone();
         let pin = pin.filter(|pin| !recovered.as_ref().is_some_and(|found| found.supersedes(pin)));
         let checked = async {
@@ -491,7 +490,7 @@ impl PinnedSource {
     }
 
     /// Discards the outcome of a check that began in an earlier `generation`.
-    fn unless_changed<T>(&self, generation: u64, outcome: client::Result<T>) -> client::Result<T> {
+    fn unless_changed<T>(&self, generation: u64, outcome: connection::Result<T>) -> connection::Result<T> {
         if self.state.lock().generation == generation {
             return outcome;
         }
@@ -503,7 +502,7 @@ impl PinnedSource {
     }
 
     /// If `outcome` reports a fork, records it so that later requests fail with the same error.
-    fn remember_fork<T>(&self, outcome: client::Result<T>) -> Result<T> {
+    fn remember_fork<T>(&self, outcome: connection::Result<T>) -> Result<T> {
         if let Err(ClientError::Forked { fork }) = &outcome {
             tracing::error!(%fork, "the service's history does not match the pinned receipt; blocking requests");
             let mut state = self.state.lock();
@@ -513,14 +512,14 @@ impl PinnedSource {
     }
 }
 
-async fn newer_pin(service: &Service, pin: Option<&Pin>) -> client::Result<Option<Pin>> {
+async fn newer_pin(service: &Connection, pin: Option<&Pin>) -> connection::Result<Option<Pin>> {
     if let Some(pin) = pin {
         service.check_pin(pin).await?;
     }
-    if service.connection().is_doubtful() {
+    if service.is_doubtful() {
         service.check_seen().await?;
     }
-    let seen = service.connection().highest_seen();
+    let seen = service.highest_seen();
     let Some(seen) = seen.filter(|seen| pin.and_then(Pin::tx_id) < Some(*seen)) else {
         return Ok(None);
     };

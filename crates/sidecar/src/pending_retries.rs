@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::ClientError;
+use connection::ClientError;
 use locks::Mutex;
 
 use crate::{Result, SidecarError};

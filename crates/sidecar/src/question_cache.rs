@@ -5,8 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::Question;
 use locks::Mutex;
+use protocol::api::Question;
 
 use crate::Committed;
 

@@ -9,10 +9,13 @@ mod results;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::prelude::*;
-use client::{API_VERSION, Answer, Body, ClientError, Member, Reason, RefusalCause, Switch};
+use connection::{API_VERSION, Answer, Body, ClientError, RefusalCause};
 use futures_util::future::BoxFuture;
 use http::Method;
-use protocol::JsonFields;
+use protocol::{
+    JsonFields, Reason,
+    api::{Member, Switch},
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use strict_input::visible::{one_line, visible};
@@ -24,10 +27,9 @@ use crate::{
     pending_retries::{DEDUPLICATION_WINDOW, PendingRequest},
 };
 pub use budgets::{AnalysisRun, AnalysisText, Charged};
+pub use id_tokens::{TokenAlgorithm, TokenOptions};
 pub(crate) use questions::LeaseHolder;
 pub use results::{Announced, NewResult};
-
-pub use id_tokens::{TokenAlgorithm, TokenOptions};
 
 /// Maximum number of nonces to fetch for one request: one if the policy requires fresh evidence, and another if a
 /// response is lost after the service has consumed the first.

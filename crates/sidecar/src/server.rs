@@ -20,9 +20,10 @@ use axum::{
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
-use client::{ClientError, TxId};
+use connection::ClientError;
 use crypto::Zeroizing;
 use evidence::EvidenceError;
+use kv::TxId;
 use limiter::{Limit, Limiter};
 use owner_services::{Cause, Step};
 use prometheus_client::{

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use client::RefusalCause;
+use connection::RefusalCause;
 use crypto::{Digest, sha256};
 use tokio::time::{Instant, sleep_until};
 
@@ -241,7 +241,7 @@ fn invalid_path(path: &Path, why: &str) -> SidecarError {
 mod tests {
     use std::os::unix::fs::MetadataExt as _;
 
-    use client::ClientError;
+    use connection::ClientError;
     use crypto::Zeroizing;
 
     use super::*;

@@ -4,7 +4,7 @@
 
 use std::{path::Path, time::Duration};
 
-use client::{ClientError, pin::Fork};
+use connection::{ClientError, pin::Fork};
 use protocol::custody::{CustodyHead, HEADER};
 use serde_json::json;
 use sidecar::{CleanRoom, Credentials, Link, SidecarError, Trust};

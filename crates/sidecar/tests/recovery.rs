@@ -5,7 +5,8 @@
 use std::{path::Path, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{ClientError, Receipt, pin::Pin};
+use connection::{ClientError, pin::Pin};
+use ledger::receipt::Receipt;
 use serde_json::{Value, json};
 use sidecar::{CleanRoom, Credentials, Discovery, Link, SidecarError, Trust};
 use test_support::service::{

@@ -61,7 +61,7 @@ impl Scene {
 
     fn member(&self, number: usize) -> Result<Connection> {
         let member = &self.consortium.members[number];
-        connect(&self.node, Some(Identity::read(&member.certificate_file, &member.key_file)?))
+        connect(&self.node, Some(client::read_identity(&member.certificate_file, &member.key_file)?))
     }
 
     /// Writes a sparse file in which every MiB differs, and grants it under the secret `name`.
@@ -221,7 +221,7 @@ async fn d185_client_finds_the_node_that_has_a_store() -> Result<()> {
     let scene = Scene::start("file-store-nodes", json!({"disk_reserve": "1MB"})).await?;
     let (file, source) = scene.grant("visits", 100).await?;
     let owner = scene.consortium.first();
-    let identity = Identity::read(&owner.certificate_file, &owner.key_file)?;
+    let identity = client::read_identity(&owner.certificate_file, &owner.key_file)?;
     let service = scene.operator.service().clone();
     let unused = format!("https://127.0.0.1:{}", suites::reserve_port()?);
     let owner = Connection::new(&unused, service, Some(identity))?.also_at([scene.node.url()])?;

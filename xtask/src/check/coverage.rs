@@ -53,6 +53,8 @@ const END_TO_END: &[(&str, &[&str])] = &[
     ("crates/client/src/backup", &["command_line::backup::"]),
     ("crates/client/src/custody", &["command_line::strict::"]),
     ("crates/client/src/recovery", &["command_line::recovery::"]),
+    ("crates/connection/", COMMANDS),
+    ("crates/connection/src/recovery", &["command_line::recovery::"]),
     ("crates/sidecar/", &["command_line::room::"]),
     ("packages/answers/", &["packages::query_engine", "packages::sql_translator"]),
     ("packages/jobs/", &["packages::job_runner", "packages::runner_groups"]),

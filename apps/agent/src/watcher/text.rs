@@ -346,7 +346,6 @@ fn kind_label(item: &InboxItem) -> &'static str {
         InboxKind::Upgrade => "an upgrade of the service",
         InboxKind::RecoveryKey => "your recovery key",
         InboxKind::Custody => "failed check",
-        _ => "item",
     }
 }
 

@@ -63,7 +63,7 @@ pub(crate) struct JoinArgs {
     #[arg(long, conflicts_with = "invitation")]
     passphrase: bool,
     /// Require this service fingerprint instead of asking for confirmation
-    #[arg(long, value_name = "HEX", value_parser = cli_support::arguments::hex::<64>)]
+    #[arg(long, value_name = "HEX", value_parser = process::arguments::hex::<64>)]
     fingerprint: Option<String>,
     /// The name and code of another member, instead of asking for confirmation; repeat this for each of them
     #[arg(long, value_name = "NAME=CODE", value_parser = named_code)]

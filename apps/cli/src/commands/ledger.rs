@@ -75,7 +75,7 @@ pub(crate) struct VerifyArgs {
     #[arg(long, value_name = "PEM")]
     service_cert: Option<PathBuf>,
     /// The ID of the certificate that replaced --service-cert in a recovery (64 hex digits). Obtain it from a member
-    #[arg(long, value_name = "ID", requires = "service_cert", value_parser = cli_support::arguments::hex::<64>)]
+    #[arg(long, value_name = "ID", requires = "service_cert", value_parser = process::arguments::hex::<64>)]
     successor: Option<String>,
     /// Check only that the ledger is internally consistent, which a forged ledger can be. CCF 1 ledgers need this
     #[arg(long, conflicts_with = "service_cert")]

@@ -5,12 +5,12 @@ mod warnings;
 
 use std::path::{Path, PathBuf};
 
-use cli_support::arguments::hex;
 use client::{
     ClientError, Connection, Identity, Invitation, Names, NodePolicy, Profile, Profiles, Service,
     protection::{TrustedPrograms, attested_service_certificate, reported_software},
 };
 use crypto::Certificate;
+use process::arguments::hex;
 use serde_json::json;
 use signer::KeyReference;
 use toolkit::{

@@ -69,7 +69,7 @@ pub(crate) struct ReviewArgs {
     #[arg(long, requires = "contract", group = "verdict")]
     reject: bool,
     /// Decide only if the item has this digest
-    #[arg(long, value_name = "HEX", requires = "contract", value_parser = cli_support::arguments::hex::<64>)]
+    #[arg(long, value_name = "HEX", requires = "contract", value_parser = process::arguments::hex::<64>)]
     digest: Option<String>,
     /// Reason for the rejection, or for the approval of a proposal or a result. Only a result's is not public
     #[arg(long, value_name = "TEXT", requires = "verdict")]

@@ -30,6 +30,7 @@ use crate::{
     commands::member::check_name,
     context::{Context, Session},
     support::history::{Entry, ListPrinter},
+    support::sidecar::sidecar_error,
 };
 
 /// Validity of a publisher's CA certificate in days. The period is long because the publisher's statements identify it
@@ -284,7 +285,7 @@ fn sign_with(place: &Path, header: &StatementHeader<'_>, payload: &[u8]) -> Resu
 }
 
 pub(crate) async fn register(args: &RegisterArgs, session: &Session, context: &Context) -> Result {
-    let statement = cli_support::statement::read(&args.statement)?;
+    let statement = cgs_sidecar::statement::read(&args.statement).map_err(sidecar_error)?;
     let transaction = session.register_statement(statement.clone()).await?;
     let registered = match session.registered_statement(transaction).await {
         // If only members can read the service's governance data, a publisher that has not signed in cannot fetch the

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use cli_support::arguments::hex;
 use client::{
     AppVersion,
     protection::{TrustedImage, TrustedPrograms},
@@ -10,6 +9,7 @@ use client::{
 use deployment::MeasuredGuest;
 use itertools::Itertools;
 use measurement::machines::{GuestImage, GuestRole};
+use process::arguments::hex;
 use toolkit::{
     error::{Result, argument, usage},
     output::{one_line, pluralise},

@@ -5,7 +5,6 @@ use std::{collections::BTreeSet, sync::Arc};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use client::{
     ClientError,
-    assessment::Verdict,
     custody::{Acceptance, Concern, Refusal, Risk, RiskFinding, RiskOwner},
 };
 use locks::Mutex;
@@ -159,7 +158,7 @@ fn offer_digest(error: CliError) -> CliError {
         return error;
     };
     // These risks concern the whole service, so the profile has not accepted them in a verification.
-    let standing = if refusal.verdict() == Verdict::NotVerifiable {
+    let standing = if refusal.is_not_verifiable() {
         ". To accept them for all your deposits, pass the same to `cgs service verify`, and then run `cgs service \
          acknowledge`"
     } else {

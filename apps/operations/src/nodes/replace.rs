@@ -83,7 +83,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         }
         // Every voting member runs the same command for a handover, so the vote may be over.
         if let Some(measurement) = request.measurement
-            && !self.service.snp_join_policy().await?.measurements.contains(measurement)
+            && !self.service.snp_join_policy().await?.measurements.iter().any(|trusted| trusted == measurement)
         {
             self.require_accepted(&[Action::add_snp_measurement(measurement)]).await?;
         }

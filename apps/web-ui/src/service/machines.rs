@@ -196,6 +196,7 @@ fn format_duration(seconds: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use protocol::api::SnpPolicy;
     use serde_json::json;
 
     use super::*;

@@ -2,8 +2,10 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use cli_support::{error::CommandError, files::is_in_memory};
+use process::input::is_in_memory;
 use sidecar::{CleanRoom, TokenFile, TokenRequest};
+
+use crate::error::CommandError;
 
 /// Time limit for fetching the first ID token for a token file. The sidecar's port stays closed in the meantime. The
 /// wait is limited because the service may not have a token signing key yet.

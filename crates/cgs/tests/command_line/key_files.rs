@@ -120,7 +120,7 @@ fn keygen_on_full_disk_leaves_no_partial_file_and_can_be_retried() {
     let before = fs::read(&key).unwrap();
     ada.run_line("member keygen ada").expect_exit(0);
     assert!(fs::read(&key).unwrap() == before, "the key stays");
-    client::Identity::read(&scratch.path().join("ada_cert.pem"), &key).unwrap();
+    client::read_identity(&scratch.path().join("ada_cert.pem"), &key).unwrap();
 }
 
 /// Extracts the `cgs login` command that an error message suggests.

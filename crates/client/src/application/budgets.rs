@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use connection::path;
 use protocol::api::BudgetStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Pages, path};
+use super::Pages;
 use crate::{Body, Result, Service};
 
 /// The ledger record of amounts that a clean room charged to budgets.

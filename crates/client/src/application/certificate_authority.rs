@@ -1,9 +1,9 @@
 //! Per-contract certificate authority.
 
+use connection::path;
 use protocol::api::AuthorityStatus;
 use serde::Deserialize;
 
-use super::path;
 use crate::{Body, Result, Service};
 
 #[derive(Deserialize)]

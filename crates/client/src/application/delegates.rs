@@ -1,9 +1,9 @@
 //! Stored delegates that no longer grant access.
 
+use connection::path;
 use protocol::api::InactiveDelegate;
 use serde::Deserialize;
 
-use super::path;
 use crate::{Result, Service};
 
 /// The response that lists a contract's delegates.

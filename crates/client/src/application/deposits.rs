@@ -1,9 +1,9 @@
 //! The caller's deposits, and the policies under which contracts release them.
 
+use connection::{error::if_found, path};
 use protocol::consent::{Deposit, ReleasePolicy};
 
-use super::path;
-use crate::{ClientError, Result, Service, error::if_found};
+use crate::{ClientError, Result, Service};
 
 impl Service {
     /// Returns the secrets and grants that the caller has stored under any contract, including the values that it has

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use connection::path;
 use http::Method;
 use kv::TxId;
 use protocol::{add_some, api::UserVote};
@@ -11,7 +12,6 @@ use serde_json::{Map, Value, json};
 use super::{
     Approver, NamedItem, check_id,
     paging::{FULL_PAGE, Pages},
-    path,
 };
 use crate::{Body, ClientError, ContractState, ProposalState, Result, Service, Vote};
 

@@ -1,12 +1,13 @@
 //! Drafts of contracts and documents, with their previous versions.
 
+use connection::path;
 use http::Method;
 use kv::TxId;
 use protocol::Principal;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Pages, check_id, path};
+use super::{Pages, check_id};
 use crate::{Body, ClientError, Result, Service};
 
 /// Identifies a contract or document draft.

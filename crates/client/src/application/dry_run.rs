@@ -1,11 +1,11 @@
 //! Asks the service whether it would refuse a sequence of proposals, without signing or storing anything.
 
+use connection::path;
 use http::Method;
 use protocol::{JsonFields as _, api::DryRunResult, consent::Deposit};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::path;
 use crate::{Action, Body, ClientError, Reason, Result, Service};
 
 /// One step of a [dry run](Service::dry_run).

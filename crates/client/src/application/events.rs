@@ -2,13 +2,11 @@
 
 mod event_stream;
 
+use connection::path::{self, Range};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{
-    Pages,
-    path::{self, Range},
-};
+use super::Pages;
 use crate::{Result, Service};
 pub use event_stream::{Follow, Update};
 

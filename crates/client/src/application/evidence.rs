@@ -1,9 +1,9 @@
 //! Clean room attestation evidence, which a contract's parties can read.
 
+use connection::path;
 use protocol::api::CleanRoomEvidence;
 use serde::Deserialize;
 
-use super::path;
 use crate::{Result, Service};
 
 #[derive(Deserialize)]

@@ -1,10 +1,11 @@
 //! The service as an OpenID Connect issuer, and its key for ID tokens.
 
+use connection::path;
 use protocol::api::GeneratedKey;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{OwnerIdentity, TenantIssuer, path};
+use super::{OwnerIdentity, TenantIssuer};
 use crate::{Body, Result, Service};
 
 // The service as an OpenID Connect issuer.

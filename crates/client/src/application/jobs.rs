@@ -1,11 +1,12 @@
 //! Requests that apply only to jobs. Otherwise, a job is a user document, and each of its runs is a question.
 
+use connection::path;
 use http::Method;
 use protocol::{RunCancellation, api::JobRejection};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{UserBallot, UserDocument, UserProposal, path};
+use super::{UserBallot, UserDocument, UserProposal};
 use crate::{Body, ClientError, Question, Result, Service};
 
 #[derive(Deserialize)]

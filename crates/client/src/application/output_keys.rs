@@ -5,14 +5,12 @@
 //! signing key with its own public key, because a token can compute that value, and computing it from the public key
 //! alone is as hard as the Diffie-Hellman problem. Every reviewer's key supports ECDH, which decrypts its result shares.
 
+use connection::identity::{IdentityKey, run_blocking};
 use crypto::{Zeroizing, age, hkdf_sha256, hpke};
 use protocol::JsonFields;
 use serde_json::Value;
 
-use crate::{
-    ClientError, EarlierKey, Identity, Result, Service,
-    identity::{IdentityKey, run_blocking},
-};
+use crate::{ClientError, EarlierKey, Identity, Result, Service};
 
 /// Changing this label or the derivation would make existing private outputs unreadable.
 const LABEL: &[u8] = b"cgs private output key 1";
@@ -36,7 +34,7 @@ impl Service {
             return Ok(Some(current));
         }
         for earlier in self.recall::<Vec<EarlierKey>>(EarlierKey::FILE)?.unwrap_or_default() {
-            let Ok(identity) = Identity::read(&earlier.certificate_file, &earlier.key_file) else {
+            let Ok(identity) = crate::read_identity(&earlier.certificate_file, &earlier.key_file) else {
                 continue;
             };
             if let Ok(key) = derive(&identity, contract).await

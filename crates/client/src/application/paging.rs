@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, marker::PhantomData};
 
+use connection::{concurrent::join_all, path};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use super::path;
-use crate::{ClientError, RefusalCause, Result, Service, concurrent::join_all};
+use crate::{ClientError, RefusalCause, Result, Service};
 
 /// Number of records to request per page when reading a whole list. This is the service's maximum.
 pub(crate) const FULL_PAGE: &str = "1000";

@@ -1,11 +1,11 @@
 //! The policy that the evidence of a contract's clean rooms must meet.
 
 use attestation::policy::Explanation;
+use connection::path;
 use protocol::api::Delegate;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::path;
 use crate::{Body, Result, Service};
 
 // Clean room policies.

@@ -1,15 +1,13 @@
 //! Questions, which ask a clean room to run an approved analysis with specific parameter values. The answer is a result
 //! with the same ID as the question.
 
+use connection::path;
 use http::Method;
 use protocol::api::{ChargedQuestions, Question, QuestionState};
 use serde::Deserialize;
 use serde_json::{Map, Value, json, value::RawValue};
 
-use super::{
-    paging::{FULL_PAGE, ListPage, Pages},
-    path,
-};
+use super::paging::{FULL_PAGE, ListPage, Pages};
 use crate::{Body, ClientError, ContractState, Result, Service};
 
 /// Message type of a signed question.

@@ -1,8 +1,8 @@
 //! Reviewing and approving clean room results, and obtaining the keys that decrypt them.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use connection::path::{self, Range};
 use crypto::{CryptoError, Zeroizing, hmac_sha256, wrap};
-pub use protocol::api::ResultStep;
 use protocol::{
     JsonFields, add_some,
     api::{ResultState, ResultStatus},
@@ -10,11 +10,9 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{
-    paging::{FULL_PAGE, ListPage, Pages},
-    path::{self, Range},
-};
+use super::paging::{FULL_PAGE, ListPage, Pages};
 use crate::{Body, ClientError, Result, Service};
+pub use protocol::api::ResultStep;
 
 /// Message type of a signed review decision.
 const MESSAGE_TYPE: &str = "result_decision";

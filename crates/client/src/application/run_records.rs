@@ -1,11 +1,12 @@
 //! The records that link an approved run of a job to the ledger.
 
+use connection::path;
 use kv::TxId;
 use protocol::api::{MemberMessage, RunProof};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{paging::Pages, path, results::steps_path};
+use super::{paging::Pages, results::steps_path};
 use crate::{ClientError, Receipt, Result, Service};
 
 const RECORDS: &str = "the records of the run";

@@ -1,29 +1,15 @@
 //! Runtime options: consent to execute a contract or use a document, and the options that members vote on.
 
-use std::fmt;
-
+use connection::path;
 use http::Method;
-use protocol::consent::{ConsentAction, ConsentItem};
+use protocol::{
+    api::Switch,
+    consent::{ConsentAction, ConsentItem},
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Reason, consent::signed_body, path};
+use super::{Reason, consent::signed_body};
 use crate::{AccessWithdrawal, Answer, Body, Result, Service};
-
-/// Whether a runtime option is enabled.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Switch {
-    /// The option is on.
-    Enabled,
-    /// The option is off.
-    Disabled,
-}
-
-impl fmt::Display for Switch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(if *self == Self::Enabled { "enabled" } else { "disabled" })
-    }
-}
 
 /// The state of a runtime option and the reason for that state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

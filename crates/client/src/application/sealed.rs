@@ -1,12 +1,13 @@
 //! Sealed contracts, whose text only their parties can read.
 
+use connection::path;
 use crypto::hmac_sha256;
 use kv::TxId;
 use protocol::{add_some, consent::ConsentItem};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{deposit_request::DepositRequest, path};
+use super::deposit_request::DepositRequest;
 use crate::{ClientError, Result, Service};
 
 const TEXT: &str = "the sealed text";

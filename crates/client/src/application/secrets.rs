@@ -6,12 +6,13 @@
 
 use std::path::Path;
 
+use connection::path;
 use crypto::{Certificate, ExposedKey, KeyFile, PeerPublicKey};
 use protocol::{consent::ConsentItem, imported_tables::DescribedInput, jobs::GrantedInput, results::Dependent};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::{deposit_request::DepositRequest, path};
+use super::deposit_request::DepositRequest;
 use crate::{AccessWithdrawal, Answer, Body, ClientError, Member, Result, Service, custody::DataKeys};
 
 #[derive(Deserialize)]

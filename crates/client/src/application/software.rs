@@ -1,8 +1,8 @@
 //! Software versions that a contract's clean rooms run, and the transparency ledgers that register them.
 
+use connection::path;
 use protocol::api::{SoftwareStatus, TrustedLedger};
 
-use super::path;
 use crate::{Result, Service};
 
 impl Service {

@@ -1,9 +1,9 @@
 //! Signed statements that the service registers in its role as a transparency ledger.
 
+use connection::path;
 use kv::TxId;
 use protocol::api::StatementEntry;
 
-use super::path;
 use crate::{Answer, Body, ClientError, Pages, Result, Service};
 
 impl Service {

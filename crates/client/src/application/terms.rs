@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use connection::{concurrent::join_all, path};
 use kv::TxId;
 use protocol::{
     add_some,
@@ -10,8 +11,8 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{NextPolicy, Reason, path};
-use crate::{Action, BudgetStatus, ClientError, Deciders, Matter, Parties, Result, Service, concurrent::join_all};
+use super::{NextPolicy, Reason};
+use crate::{Action, BudgetStatus, ClientError, Deciders, Matter, Parties, Result, Service};
 
 /// Maximum number of predecessors to follow in a chain of replaced contracts.
 const MAX_REPLACEMENT_DEPTH: usize = 100;

@@ -6,13 +6,12 @@
 mod carry_choices;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use connection::path;
 use protocol::{DocumentBallot, add_some, jobs};
 use serde::Deserialize;
 use serde_json::{Map, Value, json, value::RawValue};
 
-use super::{
-    UserBallot, UserDocument, UserProposal, documents::user_proposal_path, output_keys::check_output_keys, path,
-};
+use super::{UserBallot, UserDocument, UserProposal, documents::user_proposal_path, output_keys::check_output_keys};
 use crate::{Body, ClientError, Result, Service};
 
 const PROPOSAL: &str = "the proposal";

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use connection::path;
 use protocol::api::{Extensible, InvitationState};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::path;
 use crate::{Body, Result, Service};
 
 /// A user that authenticates with tokens.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use attestation::uvm;
 use base64::prelude::*;
+use connection::node_attestation;
 use crypto::Certificate;
 use http::Method;
 use text_diff::one_line;
@@ -18,7 +19,6 @@ use super::{
 use crate::{
     API_VERSION, Body, ClientError, Connection, ExposedRecord, Invitation, NodePolicy, Result, Resume,
     custody::is_released_constitution,
-    node_attestation,
     protection::{TrustedPrograms, is_microsoft_uvm},
 };
 

@@ -1,5 +1,6 @@
 //! Determines the protection level of a running service, and reports it as findings.
 
+use connection::concurrent::join_all;
 use protocol::nodes::NodeStatus;
 use serde_json::Value;
 
@@ -12,7 +13,6 @@ use super::{
 };
 use crate::{
     API_VERSION, Action, AppVersion, ProposalState, Result, Service,
-    concurrent::join_all,
     custody::KeyCustody,
     protection::{AdmittedNodes, NodeProtection, Protection, ProtectionLimit, ServiceProtection, TrustedPrograms},
 };

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     Invitation, Result, Service,
-    custody::{Acceptance, Concern, CustodyReport, Refusal, Risk, Verification},
+    custody::{Acceptance, CustodyReport, Risk, Verification},
     protection::Protection,
 };
 
@@ -36,24 +36,6 @@ impl Assessment {
         };
         let is_covered = |finding: &Finding| finding.level != Level::NotVerifiable || covered.contains(&finding.what);
         self.findings.iter().all(is_covered).then_some(risk)
-    }
-}
-
-impl Refusal {
-    /// Returns [`Verdict::NotVerifiable`] if the first finding is about the nodes' software, and otherwise
-    /// [`Verdict::NotAsExpected`].
-    #[must_use]
-    pub fn verdict(&self) -> Verdict {
-        match self.findings.first().map(|finding| finding.concern) {
-            Some(
-                Concern::VirtualPlatform
-                | Concern::UnattestedProgram
-                | Concern::TransferableKey
-                | Concern::UnprovenKey
-                | Concern::ForgeableEvidence,
-            ) => Verdict::NotVerifiable,
-            _ => Verdict::NotAsExpected,
-        }
     }
 }
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use connection::concurrent::join_all;
 use text_diff::one_line;
 
 use super::{Finding, Level};
-use crate::{ClientError, ContractState, Result, Service, concurrent::join_all};
+use crate::{ClientError, ContractState, Result, Service};
 
 /// Maximum number of contracts whose policies are checked.
 const MAX_CONTRACTS: usize = 200;

@@ -1,6 +1,7 @@
 use std::{fmt::Display, path::PathBuf};
 
 use kv::TxId;
+use protocol::api::TransactionStatus;
 
 use crate::ClientError;
 
@@ -61,7 +62,7 @@ pub enum BackupError {
         /// The backup's last transaction.
         last: TxId,
         /// The status that the service reports for the transaction.
-        status: String,
+        status: TransactionStatus,
     },
     /// The node's copy of a chunk differs from the copy that was downloaded previously.
     #[error(

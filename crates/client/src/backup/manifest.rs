@@ -11,13 +11,13 @@ use std::{
     time::UNIX_EPOCH,
 };
 
+use connection::files;
 use crypto::{Digest, sha256_of};
 use kv::TxId;
 use ledger::{chunk::ChunkName, snapshot::SnapshotName};
 use serde::{Deserialize, Serialize};
 
 use super::{BackupError, Damage, directory::BackupDirectory};
-use crate::files;
 
 const MANIFEST_FILE: &str = "manifest.json";
 /// Minimum number of bytes of apparently unchanged files that each check of the backup re-reads to detect silent

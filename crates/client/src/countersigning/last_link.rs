@@ -1,5 +1,6 @@
 //! Moves countersigning to another profile, or ends it (D176). The profile durably stops signing before it sends anything.
 
+use connection::path;
 use crypto::PublicKey;
 use protocol::{
     codes,
@@ -9,7 +10,7 @@ use protocol::{
 use serde_json::json;
 
 use super::{ChainStatus, Role, StateFile};
-use crate::{Body, ClientError, Result, Service, SpareKey, application::path};
+use crate::{Body, ClientError, Result, Service, SpareKey};
 
 impl Service {
     /// Prepares this profile to take over from the one that countersigns a contract for the caller. Returns the key and the

@@ -10,6 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use connection::files;
 use crypto::{PublicKey, hpke};
 use protocol::{
     consent::ConsentItem,
@@ -18,8 +19,11 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::file_identity::{self, FileIdentity, SelfIdentifying};
-use crate::{AccessWithdrawal, ClientError, Result, custody::Condition, files};
+use crate::{
+    AccessWithdrawal, ClientError, Result,
+    custody::Condition,
+    file_identity::{self, FileIdentity, SelfIdentifying},
+};
 
 const STATE_FILE: &str = "countersigning.json";
 

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 
 use base64::prelude::*;
+use connection::{finding::RiskFinding, witnesses::key_id};
 use crypto::{Certificate, PublicKey, cose::Sign1};
 use protocol::custody::{Confirmation, CustodyChain, Risk};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    finding::RiskFinding,
     risks::KEYS_BEFORE_JOINING,
     state::AcceptedRisks,
     survey::{Refusals, Survey},
 };
-use crate::{ContractState, Result, Service, witnesses::key_id};
+use crate::{ContractState, Result, Service};
 
 /// The findings that an owner accepts now. The default accepts nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

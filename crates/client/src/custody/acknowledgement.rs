@@ -1,5 +1,6 @@
 //! Acknowledgements in which a member confirms its recovery key and signs the risks that it accepts.
 
+use connection::finding::{Concern, Refusal, RiskFinding};
 use protocol::custody::Risk;
 use serde::Serialize;
 use serde_json::json;
@@ -7,7 +8,6 @@ use serde_json::json;
 use super::{
     acceptance::{Acceptance, SignedFields},
     consortium::registered_key,
-    finding::{Concern, Refusal, RiskFinding},
     recovery_key::{RecoveryKey, RecoveryKeyStatus},
     risks::{check_recovery_key, failed_verification},
     state::{AcceptedRisks, Verification},

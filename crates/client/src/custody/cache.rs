@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use connection::finding::RiskFinding;
 use locks::Mutex;
 use protocol::custody::{CustodyChain, CustodyHead};
 use serde::{Deserialize, Serialize};
 
-use super::finding::RiskFinding;
 use crate::Profiles;
 
 /// The gate's part of a [`Service`](crate::Service).

@@ -8,6 +8,7 @@ use attestation::{
     policy::{Kind, delegated, with_defaults},
     uvm::{AZURE_FEED, AZURE_ISSUER},
 };
+use connection::finding::{Concern, RiskFinding};
 use protocol::{
     ActionView,
     action_names::{SET_CLEAN_ROOM_POLICY, SET_CONTRACT},
@@ -16,11 +17,7 @@ use protocol::{
 use serde_json::{Map, Value};
 use strict_input::json::as_list;
 
-use super::{
-    finding::{Concern, RiskFinding},
-    state::GateState,
-    votes::Supported,
-};
+use super::{state::GateState, votes::Supported};
 use crate::{
     Action, Profiles, Result, Service,
     protection::{ALLOW_ALL_HOST_DATA, RELEASED_IMAGES},

@@ -1,16 +1,13 @@
 //! Checks the contract and the policy under which an owner deposits.
 
+use connection::finding::{Concern, RiskFinding};
 use protocol::{
     consent::{DelegatedClaims, ReleasePolicy, claims_digest},
     terms::Terms,
 };
 use serde_json::{Map, Value, json};
 
-use super::{
-    copies,
-    finding::{Concern, RiskFinding},
-    survey::Survey,
-};
+use super::{copies, survey::Survey};
 use crate::{
     Contract, Member, Names, PolicyStatus, Proposal, ProposalState, Result, Service, protection::token_warning,
 };

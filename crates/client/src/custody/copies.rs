@@ -3,13 +3,13 @@
 //! An owner's client refuses such a copy, so results that nobody can read before the owner approves them are safe. The
 //! ledger records neither who hosts the nodes nor what a workload outputs, so the findings state these as conditions.
 
+use connection::finding::{Concern, RiskFinding};
 use protocol::{
     ActionView, JsonFields as _, Principal,
     terms::{Terms, key},
 };
 use serde_json::Value;
 
-use super::finding::{Concern, RiskFinding};
 use crate::{Action, Names, Result, Service};
 
 const ABUSE: &str = "could use a copy of the service to exceed your budget and ignore your withdrawal";

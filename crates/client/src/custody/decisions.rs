@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use connection::concurrent::join_all;
 use protocol::ActionView;
 
 use super::{cache::Decision, state::DECISIONS_FILE};
-use crate::{Action, Proposal, Result, Service, concurrent::join_all};
+use crate::{Action, Proposal, Result, Service};
 
 /// The actions that can let other software receive a contract's secrets.
 const POLICY_ACTIONS: [&str; 4] =

@@ -2,15 +2,10 @@
 
 use std::{collections::BTreeSet, fmt::Debug};
 
+use connection::finding::{Refusal, RiskFinding};
 use protocol::{consent::ReleasePolicy, custody::CustodyHead};
 
-use super::{
-    chain::Custody,
-    contract::ContractFacts,
-    finding::{Refusal, RiskFinding},
-    risks::preconditions,
-    survey::Refusals,
-};
+use super::{chain::Custody, contract::ContractFacts, risks::preconditions, survey::Refusals};
 use crate::{ClientError, CopyWatch, Result, Service, pin::Fork};
 
 /// Maximum number of times that the gate starts again because the responses do not all come from the same chain.

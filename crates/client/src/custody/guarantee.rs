@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeSet, fmt};
 
+use connection::finding::{Concern, RiskFinding};
 use protocol::{countersigning::KeyStatus, custody::Risk};
 use serde::{Deserialize, Serialize, ser::SerializeStruct as _};
 
 use super::{
     chain::Custody,
-    finding::{Concern, RiskFinding},
     quorum::{Quorum, QuorumList},
     state::Verification,
 };

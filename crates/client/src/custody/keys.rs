@@ -1,11 +1,11 @@
 //! Decides whether only programs that the caller trusts can have held a service's keys, in any copy of the service.
 
+use connection::finding::{Concern, RiskFinding};
 use key_origin::{ServiceKey, Shortfalls};
 use protocol::custody::{Binding, CustodyChain, Program, Risk};
 use serde::Serialize;
 use text_diff::one_line;
 
-use super::finding::{Concern, RiskFinding};
 use crate::protection::{ALLOW_ALL_HOST_DATA, TrustedPrograms};
 
 /// Starts the cause of a tolerated flaw, which ends with the number of a custody entry.

@@ -5,20 +5,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use connection::{
+    finding::{Concern, Refusal, RiskFinding},
+    identity::passphrase_without_prompt,
+};
 use crypto::{Certificate, KeyFile, KeyFileError, Zeroizing};
 use protocol::custody::{MemberConfirmation, recovery_key_digest};
 use serde::Serialize;
 use signer::KeyReference;
 
-use super::{
-    consortium::registered_key,
-    finding::{Concern, Refusal, RiskFinding},
-};
-use crate::{
-    ClientError, Member, Profile, Profiles, Result, Service,
-    identity::{passphrase_without_prompt, read_key_file},
-    passphrase_for,
-};
+use super::consortium::registered_key;
+use crate::{ClientError, Member, Profile, Profiles, Result, Service, key_files::read_key_file, passphrase_for};
 
 const WHAT: &str = "a private key for decrypting recovery shares";
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use connection::finding::{Concern, RiskFinding};
 use protocol::{consent::DepositState, custody::CustodyHead, stale_keys::StaleKey};
 use serde::Serialize;
 
@@ -9,7 +10,6 @@ use super::{
     acceptance::Acceptance,
     consortium::{PendingChange, SoleDecryptor},
     constitutions::is_released_constitution,
-    finding::{Concern, RiskFinding},
     keys::{KeyCustody, KeyHistory},
     quorum::{Quorum, QuorumList},
     recovery_key::RecoveryKeyStatus,

@@ -2,17 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use connection::{
+    finding::{Concern, RiskFinding},
+    names::abbreviate_id,
+};
 use protocol::stale_keys::StaleKey;
 
 use super::{
     consortium::Means,
     constitutions::{downgrades, is_released_constitution},
-    finding::{Concern, RiskFinding},
     recovery_key::RecoveryKeyStatus,
     state::{GateState, Verification},
     survey::Survey,
 };
-use crate::{Names, REMOVAL_DAYS, profile::abbreviate_id};
+use crate::{Names, REMOVAL_DAYS};
 
 /// The cause of the keys that become stale when the caller receives its first share. An invited member can accept it
 /// before the service reports these keys.

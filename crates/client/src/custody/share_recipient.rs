@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use connection::finding::{Concern, RiskFinding};
 use protocol::custody::{Binding, CustodyChain, Program, Risk};
 
 use super::{
     acceptance::Acceptance,
-    finding::{Concern, RiskFinding},
     keys::{KeyHistory, is_trusted},
 };
 use crate::{Profiles, Result};

@@ -1,12 +1,16 @@
 //! Reads everything about a service on which the gate's findings depend.
 
+use connection::{
+    concurrent::join_all,
+    finding::{Concern, RiskFinding},
+    witnesses::key_id,
+};
 use protocol::{custody::Epoch, stale_keys::StaleKey};
 
 use super::{
     cache::SetupVersion,
     chain::Custody,
     consortium::{Consortium, SoleDecryptor},
-    finding::{Concern, RiskFinding},
     keys::KeyHistory,
     recovery_key::RecoveryKeyStatus,
     state::GateState,
@@ -14,9 +18,7 @@ use super::{
 };
 use crate::{
     ClientError, CopyWatch, Member, NodeState, Proposal, ProposalState, Result, Service, ServiceStatus, Switch,
-    concurrent::join_all,
     protection::{Protection, ServiceProtection, TrustedPrograms},
-    witnesses::key_id,
 };
 
 /// The options under which an operator's proposal needs no vote.

@@ -4,17 +4,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use connection::{
+    concurrent::join_all,
+    finding::{Concern, RiskFinding},
+    names::abbreviate_id,
+};
 use protocol::{ActionView, custody::CustodyChain};
 
 use super::{
     chain::Custody,
     consortium::{Change, Combination, Consortium, Exposure, Means, Voter},
     constitutions::{downgrades, is_released_constitution},
-    finding::{Concern, RiskFinding},
 };
 use crate::{
-    Action, Ballot, Member, Names, Proposal, REMOVAL_DAYS, Result, Service, concurrent::join_all,
-    profile::abbreviate_id, protection::may_unrestrict_tokens,
+    Action, Ballot, Member, Names, Proposal, REMOVAL_DAYS, Result, Service, protection::may_unrestrict_tokens,
 };
 
 /// The option under which an operator replaces the constitution without a vote.

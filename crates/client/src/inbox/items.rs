@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use connection::names::abbreviate_id;
 use crypto::{Certificate, certificates_from_pem};
 use protocol::api::{InboxEntry, InvitationState};
 
@@ -10,7 +11,7 @@ use super::{
 };
 use crate::{
     Action, ChangeKind, ClientError, Member, Names, Range, Result, ResultStep, Service, TokenIssuers,
-    assessment::expiry, now, profile::abbreviate_id,
+    assessment::expiry, now,
 };
 
 impl Service {

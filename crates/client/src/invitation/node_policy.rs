@@ -1,13 +1,13 @@
 //! The node policy that the service itself publishes.
 
-use crypto::Certificate;
-use serde::Deserialize;
-
-use crate::{
-    API_VERSION, Connection, NodePolicy, Quote, Result,
+use connection::{
     endpoint::{AttestationGate, Endpoint},
     node_attestation::JoinPolicy,
 };
+use crypto::Certificate;
+use serde::Deserialize;
+
+use crate::{API_VERSION, Connection, NodePolicy, Quote, Result};
 
 /// Establishes the node policy on first contact with a service. Fetches the join policy that the service publishes and
 /// checks the responding node against it. Returns `None` on the `virtual` platform, which has no attestation evidence.

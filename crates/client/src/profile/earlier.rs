@@ -1,10 +1,11 @@
 //! The service identities that a profile trusted before it followed disaster recoveries, and how to revert to one of
 //! them.
 
+use connection::witnesses::key_id;
 use serde::{Deserialize, Serialize};
 
 use super::{PIN_FILE, PROFILE_FILE, Profile, Profiles};
-use crate::{Result, known_service::KnownService, witnesses::key_id};
+use crate::{Result, known_service::KnownService};
 
 /// Name of the file that lists a profile's pre-recovery service identities.
 const PREVIOUS_SERVICES_FILE: &str = "earlier.json";

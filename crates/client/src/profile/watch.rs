@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use connection::{TrustChange, TrustWatch};
 use locks::Mutex;
 
 use super::{Profile, Profiles};
-use crate::{Result, pin::Pin};
+use crate::Result;
 
 /// Watches a profile's service key, node policy, URL, credentials and accepted rollbacks.
 #[derive(Debug)]
@@ -22,24 +23,7 @@ struct Reading {
     at: Instant,
 }
 
-/// A profile after a change.
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct ProfileChange {
-    /// The current settings.
-    pub profile: Profile,
-    /// The current pinned receipt.
-    pub pin: Option<Pin>,
-    /// Whether the profile has moved to another service key.
-    pub has_new_key: bool,
-    /// Whether the profile has accepted the loss of transactions.
-    pub has_accepted_rollback: bool,
-}
-
 impl ProfileWatch {
-    /// An interval for [`Self::poll`] that is cheap enough for every request.
-    pub const INTERVAL: Duration = Duration::from_millis(500);
-
     /// Starts from the profile as it is now.
     ///
     /// # Errors
@@ -47,10 +31,10 @@ impl ProfileWatch {
     pub fn new(profiles: &Profiles, name: &str) -> Result<Self> {
         Ok(Self { last: Mutex::new(Reading::take(profiles, name)?), profiles: profiles.clone(), name: name.to_owned() })
     }
+}
 
-    /// Reports each change once. The profile is read unless that was done within `interval`, and counts as unchanged
-    /// while it is unreadable.
-    pub fn poll(&self, interval: Duration) -> Option<ProfileChange> {
+impl TrustWatch for ProfileWatch {
+    fn poll(&self, interval: Duration) -> Option<TrustChange> {
         let mut last = self.last.lock();
         if last.at.elapsed() < interval {
             return None;
@@ -63,8 +47,10 @@ impl ProfileWatch {
             return None;
         }
         let pin = self.profiles.pin(&self.name).ok()?;
+        let new_certificate = now.profile.service().ok().filter(|_| has_new_key);
         *last = now;
-        Some(ProfileChange { profile: last.profile.clone(), pin, has_new_key, has_accepted_rollback })
+        let Profile { url, nodes, .. } = last.profile.clone();
+        Some(TrustChange { url, nodes, pin, new_certificate, has_accepted_rollback })
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use crypto::Certificate;
-
-use super::{level::Protection, node::NodeProtection, programs::TrustedPrograms};
-use crate::{
-    AppVersion, Network, Quote, Result,
+use connection::{
     endpoint::{Endpoint, QUOTE_PATH},
     node_attestation::AttestedKeys,
 };
+use crypto::Certificate;
+
+use super::{level::Protection, node::NodeProtection, programs::TrustedPrograms};
+use crate::{AppVersion, Network, Quote, Result};
 
 /// Obtains the service certificate from the node at `url`, provided that the node's program is attested.
 ///

@@ -1,6 +1,7 @@
 //! Determines the protection level of one node from its evidence.
 
 use attestation::Proven;
+use connection::node_attestation;
 use protocol::JsonFields;
 use serde::Serialize;
 use serde_json::Value;
@@ -10,7 +11,7 @@ use super::{
     level::Protection,
     programs::{TrustedImage, TrustedPrograms, is_microsoft_uvm},
 };
-use crate::{NodeRecord, Quote, node_attestation};
+use crate::{NodeRecord, Quote};
 
 /// Host data of well-known container policies that allow any program, from Azure and CCF samples.
 pub const ALLOW_ALL_HOST_DATA: [&str; 5] = [

@@ -1,12 +1,13 @@
 use attestation::{Proven, Trail, snp::Report, uvm};
 use base64::prelude::*;
+use connection::node_attestation::verify_report;
 use serde_json::{Value, json};
 
 use super::{
     Protection::{MemoryEncrypted, ProgramAttested},
     *,
 };
-use crate::{Action, Quote, node_attestation::verify_report};
+use crate::{Action, Quote};
 
 /// The ID of the key in the recorded evidence, and the digest of that key's PEM file, which the evidence binds.
 const RECORDED_NODE_ID: &str = "ef6dada6f58a9773adc0e1a9a748c663e7376c723ce55c1d419f7fb49a13eaa5";

@@ -1,12 +1,10 @@
 //! A member's part in a handover, which is a planned recovery that needs no shares (D81).
 
+use connection::witnesses::key_id;
 use protocol::handover::{KeyApproval, ListedSuccessor, Offer, Successors, UpgradeTerms, WaitingSuccessor};
 
 use super::new_key::KeyRequirements;
-use crate::{
-    ClientError, NodePolicy, Result, Service, Witnesses, custody::RequiredProof, protection::TrustedPrograms,
-    witnesses::key_id,
-};
+use crate::{ClientError, NodePolicy, Result, Service, Witnesses, custody::RequiredProof, protection::TrustedPrograms};
 
 impl Service {
     /// Returns the nodes that offer to take over the service. Their evidence has not been verified.

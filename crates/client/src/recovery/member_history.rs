@@ -8,6 +8,7 @@
 
 use std::{io::Cursor, time::Duration};
 
+use connection::witnesses::key_id;
 use crypto::Certificate;
 use kv::{State, TxId, UNIT_KEY, WriteSet};
 use ledger::{
@@ -22,7 +23,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::Recovery;
-use crate::{ClientError, Connection, Member, Witness, Witnesses, pin::Pin, witnesses::key_id};
+use crate::{ClientError, Connection, Member, Witness, Witnesses, pin::Pin};
 
 /// Maximum number of bytes to download before a trusted identity's signature covers them. The server is not trusted
 /// yet, and could otherwise fill this machine's memory with a ledger that it signed itself.

@@ -1,4 +1,10 @@
 use base64::prelude::*;
+use connection::{
+    endpoint::base_url,
+    error::combine_failures,
+    recovery::{CandidateService, fetch_recoveries, link_recoveries},
+    witnesses::key_id,
+};
 use crypto::{Certificate, Zeroizing};
 use kv::TxId;
 use ledger::continuity::Continuity;
@@ -9,19 +15,12 @@ use protocol::{
 };
 use text_diff::one_line;
 
-use super::{
-    Predecessor, Recoveries, RollbackReport,
-    new_key::KeyRequirements,
-    successor::{CandidateService, fetch_recoveries, link_recoveries},
-};
+use super::{Predecessor, Recoveries, RollbackReport, new_key::KeyRequirements};
 use crate::{
     API_VERSION, Body, ClientError, PinPolicy, Profile, Profiles, Result, Service,
     custody::{KeyHistory, Refusal, RequiredProof, find_retirement, regression_findings},
-    endpoint::base_url,
-    error::combine_failures,
     pin::{Fork, Pin, PinFile},
     rollback_file::RollbackFile,
-    witnesses::key_id,
 };
 
 const OUTDATED_BACKUP: &str = "A backup from before the last handover or recovery has this effect, so ask the operator \

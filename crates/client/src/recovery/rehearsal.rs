@@ -1,11 +1,11 @@
 //! A member's side of a recovery drill.
 
 use base64::prelude::*;
+use connection::recovery::fetch_recoveries;
 use ledger::shares::Share;
 use serde::Deserialize;
 
 use super::Recoveries;
-use super::successor::fetch_recoveries;
 use crate::{API_VERSION, Body, ClientError, Result, Service};
 
 /// Maximum number of attempts in a recovery drill to prove that the member can decrypt its recovery share. Retries are

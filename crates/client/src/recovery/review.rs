@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use connection::error::if_found;
 use protocol::AckStatement;
 use serde::{Deserialize, Serialize};
 
-use crate::{Result, Service, error::if_found};
+use crate::{Result, Service};
 
 /// A consent or secret through which a member lets clean rooms use its data. A rollback can restore a permission that
 /// the member had withdrawn or deleted.

@@ -9,13 +9,13 @@
 //! confirmed, and the rollback is reported again if the service shows no hold. As soon as an open service shows the
 //! hold, the profile also pins a receipt that covers it.
 
+use connection::witnesses::key_id;
 use protocol::AckStatement;
 
 use crate::{
     ClientError, InboxKind, Profiles, Result, Service,
     pin::Pin,
     rollback_file::{RollbackFile, RollbackNote},
-    witnesses::key_id,
 };
 
 /// Maximum number of attempts to sign a state digest. A retry is needed if the member agent requests a new digest for

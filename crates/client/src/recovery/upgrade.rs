@@ -2,13 +2,13 @@
 
 use std::cmp::Reverse;
 
+use connection::recovery::verify_evidence;
 use protocol::{
     custody::{Binding, Program},
     handover::{ListedSuccessor, Offer, UpgradeStatus, UpgradeTerms, WaitingSuccessor},
 };
 use text_diff::one_line;
 
-use super::new_key::verify_evidence;
 use crate::{
     ClientError, Member, NodePolicy, Profile, Result, Service, custody::is_trusted, protection::TrustedPrograms,
 };

@@ -1,6 +1,6 @@
 //! Derives handles of a service that carry the caller's safeguards, so that they hold wherever a handle is used.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use super::Service;
 use crate::{
@@ -67,6 +67,12 @@ impl Service {
     /// See [`Connection::watched`](crate::Connection::watched).
     pub(crate) fn watched(&self, watch: &CopyWatch) -> Self {
         Self { connection: self.connection.watched(watch), ..self.clone() }
+    }
+
+    /// See [`Connection::with_max_lag`](crate::Connection::with_max_lag).
+    #[must_use]
+    pub fn with_max_lag(self, max_lag: Duration) -> Self {
+        Self { connection: self.connection.with_max_lag(max_lag), ..self }
     }
 
     pub(crate) fn safeguards(&self) -> &Safeguards {

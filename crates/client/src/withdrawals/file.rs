@@ -7,11 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use connection::{files, path};
 use protocol::consent::ConsentItem;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::{ClientError, Result, application::path, files};
+use crate::{ClientError, Result};
 
 const FILE: &str = "withdrawals.json";
 

@@ -1,12 +1,10 @@
 //! Extends a withdrawal to the contracts that have replaced its own (D188).
 
+use connection::path;
 use protocol::{codes, consent::ConsentItem, jobs::parse_document_id};
 
 use super::{AccessWithdrawal, MAX_REPLACEMENTS, PendingWithdrawal, ProvisionalOutcome, is_conclusive, refusal_code};
-use crate::{
-    Answer, ClientError, ContractState, ProposalState, Result, Service, TermsStatus, UserDocument, UserVote,
-    application::path,
-};
+use crate::{Answer, ClientError, ContractState, ProposalState, Result, Service, TermsStatus, UserDocument, UserVote};
 
 impl Service {
     /// Keeps and returns the withdrawals that must follow `first`, which the service has answered.

@@ -49,7 +49,7 @@ impl MemberFixture {
         let key = SigningKey::generate(Curve::P384).unwrap();
         let certificate = self_signed(&key, "ada", &[], validity()).unwrap();
         std::fs::write(&file, [key.to_pem().unwrap().as_str(), &certificate.to_pem()].concat()).unwrap();
-        let me = Identity::read(&file, &file).unwrap();
+        let me = client::read_identity(&file, &file).unwrap();
         std::fs::create_dir(directory.path().join("me")).unwrap();
         let mut pins: Vec<Value> =
             pins.iter().map(|(tx_id, receipt)| json!({ "transaction_id": tx_id, "receipt": receipt })).collect();

@@ -151,3 +151,19 @@ pub struct Judgement<P> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<P>,
 }
+
+/// Whether a runtime option is enabled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Switch {
+    /// The option is on.
+    Enabled,
+    /// The option is off.
+    Disabled,
+}
+
+impl std::fmt::Display for Switch {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.pad(if *self == Self::Enabled { "enabled" } else { "disabled" })
+    }
+}

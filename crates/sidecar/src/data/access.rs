@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::ClientError;
+use connection::ClientError;
 use crypto::Zeroizing;
 use futures_util::future::BoxFuture;
 use locks::Mutex;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use client::pin::Fork;
+use connection::pin::Fork;
 
 /// Initial delay before checking again for a missing transaction. The delay doubles after each check.
 const MIN_PAUSE: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ impl ForkBlock {
 
 #[cfg(test)]
 mod tests {
-    use client::TxId;
+    use kv::TxId;
 
     use super::*;
 

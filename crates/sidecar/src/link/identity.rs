@@ -1,8 +1,8 @@
 //! Tracks the service's identity: its certificate, and the members who can vouch that a recovered service is its
 //! successor.
 
-use client::{
-    ClientError, LiveService, Service, SignedWitnesses, Witnesses,
+use connection::{
+    ClientError, Connection, LiveService, SignedWitnesses, Witnesses,
     recovery::{Anchor, AnchoredSuccessor, Successor, anchored_successor, check_ended, successor},
 };
 use crypto::Certificate;
@@ -261,7 +261,7 @@ impl PinnedSource {
     }
 
     /// Refreshes the member list if the custody chain has moved past it.
-    pub(super) async fn keep_members_current(&self, service: &Service) {
+    pub(super) async fn keep_members_current(&self, service: &Connection) {
         let is_current =
             self.state.lock().identity.witnesses.as_ref().is_none_or(|witnesses| self.is_of_known_copy(witnesses));
         if !is_current {
@@ -271,7 +271,7 @@ impl PinnedSource {
     }
 
     /// Refreshes the service's member list and node URLs. On failure, the previous values are kept.
-    pub(super) async fn renew_identity(&self, service: &Service) {
+    pub(super) async fn renew_identity(&self, service: &Connection) {
         // The result of `addresses` is unused, because the connection stores the URLs itself.
         let (signed, witnesses, _) =
             tokio::join!(SignedWitnesses::of(service), Witnesses::of(service), service.addresses());
@@ -281,10 +281,9 @@ impl PinnedSource {
         {
             state.identity.signed = Some(signed);
         }
-        let is_current = state.identity.certificate.as_ref() == Some(service.connection().service());
-        if let Some(witnesses) = witnesses
-            .ok()
-            .filter(|witnesses| is_current && self.is_of_known_copy(witnesses) && !service.connection().is_doubtful())
+        let is_current = state.identity.certificate.as_ref() == Some(service.service());
+        if let Some(witnesses) =
+            witnesses.ok().filter(|witnesses| is_current && self.is_of_known_copy(witnesses) && !service.is_doubtful())
         {
             state.identity.witnesses = Some(witnesses);
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{LiveService, ProfileWatch};
+use connection::{LiveService, TrustWatch};
 
 use super::{Link, PinnedSource};
 
@@ -10,8 +10,8 @@ impl Link {
     /// Adopts each service key, node policy, URL and rollback that the watched profile accepts from now on. A link
     /// with an anchor ignores the profile, because its evidence declares whom it follows.
     #[must_use]
-    pub fn following(self, profile: ProfileWatch) -> Self {
-        Self { live: LiveService::new(PinnedSource { profile: Some(profile), ..self.live.into_source() }) }
+    pub fn following(self, profile: impl TrustWatch + 'static) -> Self {
+        Self { live: LiveService::new(PinnedSource { profile: Some(Box::new(profile)), ..self.live.into_source() }) }
     }
 }
 
@@ -23,17 +23,15 @@ impl PinnedSource {
         };
         let mut state = self.state.lock();
         let Some(change) = watch.poll(interval) else { return };
-        if change.has_new_key
-            && let Ok(certificate) = change.profile.service()
-        {
+        if let Some(certificate) = change.new_certificate {
             state.identity.adopt(certificate);
         }
         if change.has_accepted_rollback {
             tracing::warn!("the profile has accepted a rollback, so this clean room accepts it too");
             self.restart_history(&mut state, change.pin);
         }
-        state.identity.move_to(change.profile.url);
-        state.nodes = change.profile.nodes;
+        state.identity.move_to(change.url);
+        state.nodes = change.nodes;
         state.must_reopen = true;
         state.generation += 1;
     }

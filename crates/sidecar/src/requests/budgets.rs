@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use client::{Answer, BudgetStatus};
+use connection::Answer;
+use protocol::api::BudgetStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -148,7 +149,7 @@ impl Charged {
     ///
     /// `repeated` is set only if the workload supplied its own request ID (`has_id`). Otherwise, the sidecar repeats a
     /// request only if the workload never received the response, so the workload cannot have used the charge yet.
-    fn settle(&mut self, answered: Option<client::TxId>, has_id: bool) -> Option<client::TxId> {
+    fn settle(&mut self, answered: Option<kv::TxId>, has_id: bool) -> Option<kv::TxId> {
         let earlier = self.transaction_id.as_ref().and_then(|id| id.parse().ok());
         self.repeated = has_id && earlier.is_some();
         let counted = earlier.or(answered);

@@ -3,8 +3,9 @@
 //! All these requests are idempotent: a question is charged once and has only one answer.
 
 use base64::prelude::*;
-use client::{Answer, ClientError, Question};
+use connection::{Answer, ClientError};
 use http::Method;
+use protocol::api::Question;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 

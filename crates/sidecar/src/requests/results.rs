@@ -2,9 +2,10 @@
 //! count against a limit in the contract's terms, so one that got no response is retried as the same request.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{CleanRoomResult, TxId};
 use crypto::{Zeroizing, streaming_aead::Plaintext};
 use http::Method;
+use kv::TxId;
+use protocol::api::ResultStatus;
 use serde_json::{Value, json};
 
 use crate::{CleanRoom, Committed, Result, SidecarError, path::segment, pending_retries::DEDUPLICATION_WINDOW};
@@ -104,7 +105,7 @@ impl CleanRoom {
     ///
     /// # Errors
     /// See [`Self::secret`].
-    pub async fn result(&self, id: &str) -> Result<Committed<CleanRoomResult>> {
+    pub async fn result(&self, id: &str) -> Result<Committed<ResultStatus>> {
         self.fetch(&format!("results/{}", segment("result ID", id)?)).await
     }
 }

@@ -6,8 +6,7 @@ use axum::{
     extract::{DefaultBodyLimit, Path},
     routing::{get, post},
 };
-use client::Question;
-use protocol::JsonFields;
+use protocol::{JsonFields, api::Question};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

@@ -15,6 +15,7 @@ mod witnesses;
 
 use std::future::ready;
 
+use ::ledger::tables;
 use application::{Application, dry_run::DryRun};
 use base64::prelude::*;
 use governance::service::GovernedTransaction;
@@ -46,7 +47,6 @@ use crate::{
     cluster::{directory, primary},
     info::APPLICATION_NAME,
 };
-use ledger::tables;
 pub(crate) use network::{JoinEndpoint, join};
 pub(crate) use process::public_recoveries;
 pub(crate) use restart::resume_status;

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, path::PathBuf};
 
-use cli_support::key_files;
 use client::Action;
 use crypto::{shell_path, shell_word};
 use measurement::machines::{GuestImage, GuestRole, PortForward, QemuLaunch};
+use process::input::key_files;
 use serde_json::{Map, Value, json};
 use toolkit::{
     error::{Result, argument, usage},
@@ -147,7 +147,7 @@ impl GuestArgs {
                 return Err(argument!("--forward applies only to nodes, because a clean room accepts no connections"));
             }
             (_, Some((file, contract))) => {
-                let (certificate, anchor) = key_files::of_clean_room(file)?;
+                let (certificate, anchor) = key_files::of_clean_room(file, client::passphrase_for)?;
                 Some(cgs_init::host_data(&certificate, anchor.map(|anchor| anchor.block()).as_deref(), contract))
             }
         };

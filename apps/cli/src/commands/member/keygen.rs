@@ -303,7 +303,7 @@ mod tests {
         let made = generate_files("ada", directory.path(), true, 1).unwrap();
         let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!((mode(&made.key), mode(&directory.path().join("ada_enc_privk.pem"))), (0o600, 0o600));
-        let identity = client::Identity::read(&made.certificate, &made.key).unwrap();
+        let identity = client::read_identity(&made.certificate, &made.key).unwrap();
         assert_eq!(identity.id(), made.id);
         let public = std::fs::read_to_string(made.encryption_certificate.unwrap()).unwrap();
         wrap::check_encryption_key(&public).unwrap();
@@ -322,7 +322,7 @@ mod tests {
         std::fs::remove_file(&made.certificate).unwrap();
         generate_files("ada", directory.path(), true, 1).unwrap();
         assert!(keys() == before, "the keys stay");
-        client::Identity::read(&made.certificate, &made.key).unwrap();
+        client::read_identity(&made.certificate, &made.key).unwrap();
 
         std::fs::remove_file(&made.certificate).unwrap();
         std::fs::remove_file(&made.key).unwrap();

@@ -34,6 +34,7 @@ use super::{
 };
 use crate::{
     context::{Context, Session},
+    support::sidecar::sidecar_error,
     support::{hosted_rooms::HostedRooms, operator_key::OperatorKey},
 };
 
@@ -125,7 +126,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             (None, Some(key)) if key.is_needed(&args.contract, session).await? => {
                 args.evidence.credentials_or_trusted_host(operator_key.get_or_insert_with(|| key.file.clone()))?
             }
-            (None, _) => args.evidence.credentials()?,
+            (None, _) => args.evidence.credentials().map_err(sidecar_error)?,
         };
         let selected = args.workload.for_contract(&args.contract, session).await?;
         let mut exchange = Exchange::open(&args.contract, operator_key, session, context).await;
@@ -137,7 +138,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
         let workload = signals.unless_interrupted(Box::pin(preparing)).await?;
         let room = room.insert(CleanRoom::new(link(session, context)?, credentials).of_contract(&args.contract)?);
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.port.unwrap_or_default()));
-        let mut api = LocalApi::reserve(&api_args, room, address)?;
+        let mut api = LocalApi::reserve(&api_args, room, address).map_err(sidecar_error)?;
         exchange.attach(&mut api);
         let ready = async {
             if let Some(files) = exchange.files.as_ref().filter(|_| !args.workload.is_implied()) {
@@ -193,7 +194,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
     let (latest, failure) = cgs_sidecar::final_pin(&room).await;
     pin.save(latest);
     if let Some(why) = failure {
-        let why = CliError::from(why);
+        let why = sidecar_error(why);
         if outcome.is_ok() && why.exit() == Exit::Forked {
             return Err(why);
         }
@@ -249,7 +250,7 @@ async fn serve(
 ) -> Result {
     let address = api.address();
     let (stop, stopped) = oneshot::channel::<()>();
-    let mut serving = pin!(api.listen(async { stopped.await.unwrap_or_default() })?);
+    let mut serving = pin!(api.listen(async { stopped.await.unwrap_or_default() }).map_err(sidecar_error)?);
     let saving = async {
         loop {
             tokio::time::sleep(SAVE_INTERVAL).await;

@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, marker::PhantomData, time::Duration};
 
+use connection::ResponseStream;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -9,7 +10,6 @@ use super::{Event, Events, events_path, releases_path};
 use crate::{
     Answer, ClientError, Result, Service,
     application::results::{ResultStep, steps_path},
-    connection::ResponseStream,
     pin::Fork,
 };
 

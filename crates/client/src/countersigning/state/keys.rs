@@ -7,11 +7,12 @@ use std::{
     sync::Arc,
 };
 
+use connection::files;
 use crypto::{Curve, Digest, SigningKey, Zeroizing};
 use locks::Mutex;
 
 use super::StateFile;
-use crate::{ClientError, Result, files, identity::read_key_file, passphrase_for};
+use crate::{ClientError, Result, key_files::read_key_file, passphrase_for};
 
 /// The file in which version 0.3 kept one key for all lineages.
 const SHARED_KEY_FILE: &str = "countersigning_privk.pem";

@@ -1,0 +1,145 @@
+//! Suggests the next step after a client error, based on the error's kind and the service's error code.
+
+use client::{ClientError, RefusalCause};
+
+/// Returns the advice to append to an error's message. Registered with [`client::advise_with`].
+pub(crate) fn advice_for_error(error: &ClientError) -> Option<String> {
+    let step = match error {
+        ClientError::ServiceChanged { .. } => ", then pass it to `cgs login`.",
+        ClientError::NotProven { .. } => {
+            " If the members have agreed to different node software, for example in an upgrade or a recovery, run `cgs \
+             login NAME --url URL` with the new --image, --expect-measurement or --expect-host-data. Your profile \
+             keeps its pinned receipt. To recover a service whose program was never attested, add --accept \
+             unattested-program."
+        }
+        ClientError::Unreachable { .. } => {
+            " If its host used `cgs service create`, `cgs service start` starts it again."
+        }
+        ClientError::NoIdentity => ": run `cgs login` with --member-key and --member-cert",
+        ClientError::ServiceLives { url } => {
+            return Some(format!(
+                " Keep using the original service. If your profile points to a different address, run `cgs login \
+                 NAME --url {url}`."
+            ));
+        }
+        ClientError::NoProfile { name, .. } => {
+            return Some(format!(". To create it, run `cgs login {name} --url … --service-cert …`"));
+        }
+        ClientError::Refused { code, .. } => error.cause().map_or_else(|| advice_for_code(code), advice_for_cause),
+        _ => return None,
+    };
+    Some(step.to_owned())
+}
+
+/// Returns advice for a service error code whose message does not already suggest a next step.
+fn advice_for_code(code: &str) -> &'static str {
+    match code {
+        "ServiceResuming" => "Run `cgs status` to see which members still need to confirm.",
+        "ServiceNotResuming" => "Run `cgs status` to see the service's state.",
+        "ResumeMismatch" => "The service has restarted again. Retry the command.",
+        "FrontendNotOpen" => "Members must vote to open the service with `cgs service open`.",
+        "ContractNotFound" => "Run `cgs contract list` to see the available contracts.",
+        "ContractNotAccepted" => "Run `cgs contract show` to see the contract's state.",
+        "DocumentNotFound" => "Run `cgs document list` to see the available documents.",
+        "UserDocumentNotFound" => "Run `cgs user-document list` to see the available documents.",
+        "CallerNotAuthorized" => {
+            "If you are a member, activate your membership with `cgs member activate`. If you use a token, you must \
+             be registered as a user. Run `cgs user invitation list` to see the invitations that you can accept."
+        }
+        "SignInNeeded" => "If this profile has a member key, the member may have been removed, or not added yet.",
+        "NoTenantId" => "To propose a tenant ID, set tenantId with `cgs member set-data`.",
+        "OidcIssuerNotEnabled" => "To propose enabling it, run `cgs oidc enable`.",
+        "SigningNotEnabled" => "To propose enabling it, run `cgs signing enable`.",
+        "CANotEnabled" => "To propose enabling it, run `cgs ca enable`.",
+        "ProposalNotFound" => "Run `cgs proposal list` to see all proposals.",
+        "ProposalNotOpen" => "Run `cgs proposal show` to see the outcome.",
+        "StateDigestMismatch" => "The service state changed after you read it. Run `cgs member activate` again.",
+        "VoteAlreadyExists" => "You can resubmit the same vote, but you cannot change it.",
+        "ProposalCreatedTooLongAgo" | "InvalidCreatedAt" => "Check that this machine's clock is correct.",
+        _ => "",
+    }
+}
+
+fn advice_for_cause(cause: RefusalCause) -> &'static str {
+    match cause {
+        RefusalCause::NobodyReviews => "To propose a reviewer, run `cgs contract amend` with --first-reviewer.",
+        RefusalCause::NodeStopping => {
+            "The node is shutting down. When it is running again, check whether the request took effect."
+        }
+        RefusalCause::EmptyRange => "The ledger may end before the requested range.",
+        RefusalCause::UnknownAction => {
+            "The service's constitution does not define this action, and may be older than this cgs version. To \
+             update it, save the default constitution with `cgs constitution show --shipped --to shipped.js`, \
+             review the changes with `cgs constitution diff shipped.js`, and then run `cgs constitution propose \
+             shipped.js`."
+        }
+        RefusalCause::UnknownEvidenceKind => {
+            "The service's constitution does not define this kind of evidence, and may be older than this cgs \
+             version. The members must first vote for the new constitution: save it with `cgs constitution show \
+             --shipped --to shipped.js`, review the changes with `cgs constitution diff shipped.js`, and then run \
+             `cgs constitution propose shipped.js`."
+        }
+        RefusalCause::TokenExpired => {
+            "The token has expired. Get a new one from its issuer and save it in the profile's token file."
+        }
+        RefusalCause::TokenMissing => "This request requires a user token. Provide one with `cgs login --token-file`.",
+        RefusalCause::CertificateReplaced => {
+            "If you replaced the certificate, update this profile by running `cgs login` with the new --member-cert \
+             and --member-key."
+        }
+        RefusalCause::MemberNotActive => {
+            "You have been accepted as a member, but are not active yet. Run `cgs member activate`."
+        }
+        RefusalCause::CallerUnknown => {
+            "The service does not recognise this key. Its member may have been removed, or the members have yet to \
+             accept a proposal that adds its certificate. Run `cgs proposal list` to see open proposals, or \
+             `cgs member list` to see current members."
+        }
+        RefusalCause::CallerMissing => {
+            "This request requires a key or a valid token. Run `cgs login` with --member-key and --member-cert, or \
+             with --token-file."
+        }
+        _ => "",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `--replace` would discard the pinned receipt, and the member could then recover only with `--accept-rollback`.
+    #[test]
+    fn advice_for_changed_measurement_keeps_the_pinned_receipt() {
+        let error = ClientError::NotProven { url: "https://cgs.example".to_owned(), why: String::new() };
+        let advice = advice_for_error(&error).unwrap();
+        assert!(advice.contains("--expect-measurement"), "{advice}");
+        assert!(!advice.contains("--replace"), "{advice}");
+    }
+
+    #[test]
+    fn refusal_message_ends_with_suggested_command() {
+        client::advise_with(advice_for_error);
+        let refused = |code: &str, message: &str| {
+            let code = code.to_owned();
+            let message = message.to_owned();
+            ClientError::Refused { status: 403, code, message }.to_string()
+        };
+        assert_eq!(
+            refused("FrontendNotOpen", "Frontend is not open."),
+            "403 FrontendNotOpen: Frontend is not open. Members must vote to open the service with `cgs service open`."
+        );
+        assert_eq!(
+            refused("ProposalNotOpen", "only open proposals can receive votes"),
+            "403 ProposalNotOpen: only open proposals can receive votes. Run `cgs proposal show` to see the outcome."
+        );
+        assert_eq!(refused("Other", "no (reason)"), "403 Other: no (reason)");
+        let token = "Missing authorization header.";
+        assert!(refused("InvalidAuthenticationInfo", token).ends_with("`cgs login --token-file`."));
+        let both = "Missing authorization header. No caller member certificate.";
+        assert!(refused("InvalidAuthenticationInfo", both).contains("requires a key or a valid token"));
+        let nowhere = client::Profiles::in_directory("nowhere".into());
+        let unknown = nowhere.load("a").unwrap_err().to_string();
+        assert!(unknown.contains("cgs login a"), "{unknown}");
+        assert!(ClientError::NoIdentity.to_string().ends_with("--member-key and --member-cert"));
+    }
+}
