@@ -23,6 +23,7 @@ pub(crate) mod removal;
 pub(crate) mod restart;
 pub(crate) mod results;
 pub(crate) mod review;
+pub(crate) mod run_options;
 pub(crate) mod service_key;
 pub(crate) mod sidecar;
 pub(crate) mod terms;

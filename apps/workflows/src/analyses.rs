@@ -5,9 +5,10 @@
 //! 3. [`AvailableTables::compose`] turns a [`Draft`] into an [`Analysis`], with its pinned descriptions and charges.
 //! 4. [`Accuracy`] and [`DryRun`] say what the analysis counts, or what is wrong with it.
 //! 5. [`NewAnalysis`] stores the analysis and proposes it. Its approvers translate its [`SqlSource`] again.
+//! 6. [`run::RunPlan`] requests an answer.
 //!
 //! The translator and the query engine are Python programs. This module builds their requests and reads their
-//! responses, and the `toolkit` crate runs them.
+//! responses.
 
 mod accuracy;
 mod analysis;
@@ -17,6 +18,7 @@ mod dry_run;
 pub mod parameter_uses;
 mod parameters;
 mod proposal;
+pub mod run;
 mod sql;
 mod sql_source;
 mod tables;

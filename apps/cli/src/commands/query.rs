@@ -43,8 +43,11 @@ pub(crate) enum QueryCommand {
     /// If the query has already been run with the same parameters, the command shows that run and charges
     /// nothing. After a table has been refreshed, pass --again for a new answer.
     ///
+    /// With --wait, the command prints the answer once you can read it. It exits with 6 if --timeout passes
+    /// first.
+    ///
     ///   cgs query run study spending --review
-    ///   cgs query run study wards youngest=60 --wait
+    ///   cgs query run study wards --set youngest=60 --wait --timeout 600
     #[command(verbatim_doc_comment)]
     Run(AskArgs),
     /// List the queries that have been run under a contract, and their status

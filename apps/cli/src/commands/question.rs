@@ -4,39 +4,38 @@ pub(crate) mod answer;
 pub(crate) mod arguments;
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
+    collections::BTreeSet,
+    time::{Duration, Instant},
 };
 
 use client::{ClientError, ContractState, Question, QuestionState, ResultState, UserDocument};
 use crypto::shell_word;
-use protocol::{JsonFields as _, jobs::parse_document_id, terms::BudgetUnit, without_nulls};
+use protocol::{jobs::parse_document_id, terms::BudgetUnit};
 use serde_json::{Map, Value, json};
-use strict_input::amount::Amount;
 use toolkit::{
     error::{CliError, Result, argument, bail, usage},
     files::extend,
     output::{Table, one_line},
 };
 use workflows::{
-    answers::{AnalysisText, tables_of_analysis},
+    analyses::run::{BudgetCharge, RunPlan, budget_charges, values_from_text, withdrawn_tables},
     jobs::{Catalogue, is_job, is_run},
+    parameters::split_assignment,
     results::ResultVerdict,
 };
 
 use crate::{
     commands::{review, user_document},
     context::{Context, Session},
-    support::{countersigning::OwnerWatch, outage::despite_outage},
+    support::{
+        countersigning::OwnerWatch,
+        outage::despite_outage,
+        run_options::{RunOptions, timed_out},
+    },
 };
 use arguments::format_question;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Maximum number of characters of the analysis name to use as a question ID's prefix.
-const MAX_NAME_CHARS: usize = 40;
-/// Highest number that the search for an unused question ID tries.
-const MAX_REPEATS: u32 = 1 << 30;
-
 #[derive(Debug, clap::Args)]
 pub(crate) struct AskArgs {
     /// Contract ID
@@ -44,18 +43,20 @@ pub(crate) struct AskArgs {
     /// Name of the approved query, or its full ID
     #[arg(value_name = "NAME")]
     analysis: String,
-    /// Values for its parameters
-    #[arg(value_name = "NAME=VALUE")]
-    values: Vec<String>,
-    /// Wait for the answer and print it
-    #[arg(long)]
-    wait: bool,
-    /// Wait for the answer, and then review it if it waits for you
-    #[arg(long, conflicts_with = "wait")]
-    review: bool,
+    /// Values for its parameters, as for --set
+    #[arg(id = "assignments", value_name = "NAME=VALUE", value_parser = split_assignment)]
+    values: Vec<(String, String)>,
+    #[command(flatten)]
+    options: RunOptions,
     /// Request a new answer even if the query has been submitted before; this charges the budget again
     #[arg(long)]
     again: bool,
+}
+
+impl AskArgs {
+    fn values_for(&self, document: &UserDocument) -> Result<Map<String, Value>> {
+        values_from_text(document, &[self.values.as_slice(), &self.options.values].concat()).map_err(CliError::Argument)
+    }
 }
 
 #[derive(Debug, clap::Args)]
@@ -138,23 +139,25 @@ pub(crate) async fn ask(args: &AskArgs, session: &Session, context: &Context) ->
         let show = context.command(&format!("user-document show {}", shell_word(&document.id)));
         context.note(format!("note: an approver has rejected this query. To see why, run: {show}"));
     }
-    let parameters = parse_parameters(&document, &args.values)?;
-    let is_withdrawn = warn_of_withdrawn_tables(&document, &parameters, session, context).await?;
-    // Choose the ID first. If another command then asks the same question, either the search below finds that
-    // question or both commands use the same ID, so the budget is not charged twice.
-    let is_used = async |id: &str| Ok(session.question(contract, id).await?.is_some());
-    let id = unused_id(&derive_question_id(&document.id, &parameters), is_used).await?;
-    let earlier =
-        if args.again { None } else { session.last_identical_question(contract, &document.id, &parameters).await? };
-    let (question, is_new) = match earlier {
-        Some(earlier) => (earlier, false),
-        None => (session.ask(contract, &id, &document.id, &parameters).await?, true),
+    let values = args.values_for(&document)?;
+    let withdrawn = withdrawn_tables(session, &document, &values).await?;
+    context.warn_each(withdrawn.iter().map(|name| {
+        format!(
+            "consent for the table {name} has been withdrawn. Until its owner gives consent again, new queries that use \
+             it will fail without being charged, and existing answers cannot be opened. If the owner has removed the \
+             table, these answers stay closed"
+        )
+    }));
+    let plan = RunPlan::new(session, contract, &document.id, values, None).await?;
+    let (question, is_new) = match &plan.earlier {
+        Some(earlier) if !args.again => (earlier.clone(), false),
+        _ => (plan.apply(session).await?, true),
     };
-    let charge = budget_charges(contract, &document, session).await?;
-    let said = format_submission(&question, &document, is_new, if is_withdrawn { &[] } else { &charge });
-    if args.wait || args.review {
+    let charge = budget_charges(session, &document).await?;
+    let said = format_submission(&question, &document, is_new, if withdrawn.is_empty() { &charge } else { &[] });
+    if args.options.waits() {
         context.remark(&said);
-        return wait(contract, question, args.review, session, context).await;
+        return wait(contract, question, &args.options, session, context).await;
     }
     let mut value = json!(question);
     extend(&mut value, "", json!({ "charges": charge }));
@@ -171,7 +174,7 @@ async fn contract_of_last_run(args: &AskArgs, session: &Session, context: &Conte
             Err(why @ CliError::Client(_)) => return Err(why),
             Err(_) => continue,
         };
-        let parameters = parse_parameters(&document, &args.values)?;
+        let parameters = args.values_for(&document)?;
         if session.last_identical_question(version, &document.id, &parameters).await?.is_some() {
             context.note(format!("note: this query was last run under {}", one_line(version)));
             return Ok(version.clone());
@@ -258,120 +261,8 @@ async fn approved_analyses(contract: &str, session: &Session) -> String {
     format!(". The approved analyses in {contract} are: {}", ids.join(", "))
 }
 
-/// Warns about each table used by the question whose owner has withdrawn consent, and returns whether there is one.
-async fn warn_of_withdrawn_tables(
-    document: &UserDocument,
-    values: &Map<String, Value>,
-    session: &Session,
-    context: &Context,
-) -> Result<bool> {
-    let Some(text) = AnalysisText::from_document(&document.data) else {
-        return Ok(false);
-    };
-    let contract = &document.contract_id;
-    let names = text.tables_of_question(values);
-    let tables = tables_of_analysis(session, contract, &document.data).await?;
-    let mut is_withdrawn = false;
-    for name in tables.keys().filter(|name| names.contains(name.as_str())) {
-        let consent = session.document_consent(contract, &format!("{contract}.{name}")).await?;
-        if workflows::tables::is_withdrawn(&consent) {
-            context.note(format!(
-                "warning: consent for the table {name} has been withdrawn. Until its owner gives consent again, new \
-                 queries that use it will fail without being charged, and existing answers cannot be opened. If the \
-                 owner has removed the table, these answers stay closed"
-            ));
-            is_withdrawn = true;
-        }
-    }
-    Ok(is_withdrawn)
-}
-
-/// Converts `NAME=VALUE` arguments to the types of the analysis's parameters. The service validates the values and
-/// explains their allowed ranges.
-fn parse_parameters(document: &UserDocument, given: &[String]) -> Result<Map<String, Value>> {
-    let places = document.data.pointer("/analysis/parameters");
-    let mut parameters = BTreeMap::new();
-    for typed in given {
-        let (name, text) = typed
-            .split_once('=')
-            .ok_or_else(|| argument!("invalid parameter {typed:?}: expected NAME=VALUE, for example youngest=60"))?;
-        let kind = places.and_then(|places| places.get(name)?.text("type"));
-        let value = match kind {
-            Some("integer") => {
-                let number: Result<i64, _> = text.parse();
-                number.map_err(|_| argument!("{name} must be an integer, but found {text:?}"))?.into()
-            }
-            _ => Value::from(text),
-        };
-        if parameters.insert(name.to_owned(), value).is_some() {
-            return Err(argument!("the parameter {name} was given more than once"));
-        }
-    }
-    Ok(parameters.into_iter().collect())
-}
-
-/// Returns `preferred`, with a number appended if a question already has that ID. Repeats are numbered consecutively,
-/// so a binary search finds the next number with few requests.
-async fn unused_id(preferred: &str, is_used: impl AsyncFn(&str) -> Result<bool>) -> Result<String> {
-    let id = |number: u32| match number {
-        1 => preferred.to_owned(),
-        _ => format!("{preferred}-{number}"),
-    };
-    let (mut used, mut free) = (0_u32, 1_u32);
-    while is_used(&id(free)).await? {
-        used = free;
-        let Some(larger) = free.checked_mul(2).filter(|larger| *larger <= MAX_REPEATS) else {
-            // Another member has taken the numbers that the search tries, so use a number that it cannot predict.
-            return Ok(id(u32::from_be_bytes(crypto::random_bytes().map_err(ClientError::from)?)));
-        };
-        free = larger;
-    }
-    while free - used > 1 {
-        let middle = used.midpoint(free);
-        if is_used(&id(middle)).await? {
-            used = middle;
-        } else {
-            free = middle;
-        }
-    }
-    Ok(id(free))
-}
-
-/// Derives a question ID from the analysis and its parameter values, so that sending a request twice creates only one
-/// question.
-fn derive_question_id(document: &str, parameters: &Map<String, Value>) -> String {
-    let name = document.rsplit('.').next().unwrap_or(document);
-    let is_allowed = |c: &char| c.is_ascii_alphanumeric() || "-_".contains(*c);
-    let name: String = name.chars().filter(is_allowed).take(MAX_NAME_CHARS).collect();
-    // Commands would take an ID that starts with a hyphen for an option.
-    let name = match name.trim_start_matches('-') {
-        "" => "question",
-        name => name,
-    };
-    let digest = crypto::sha256_hex(json!([document, parameters]).to_string());
-    format!("{name}-{}", digest.get(..12).unwrap_or(&digest))
-}
-
-/// Returns the amount that an answer charges to each budget, along with the budget's remaining balance.
-async fn budget_charges(contract: &str, document: &UserDocument, session: &Session) -> Result<Vec<Value>> {
-    let amounts = document.data.pointer("/analysis/amounts").and_then(Value::as_object);
-    let Some(amounts) = amounts.filter(|amounts| !amounts.is_empty()) else {
-        return Ok(Vec::new());
-    };
-    let budgets = session.budgets(contract).await?;
-    let charged = budgets.iter().filter_map(|budget| {
-        let amount: Amount = serde_json::from_value(amounts.get(&budget.name)?.clone()).ok()?;
-        let left = Amount::from_record(budget.left, budget.exact_left.as_deref());
-        let charge = json!({
-            "budget": budget.name, "amount": amount.to_string(), "left": left.to_string(), "unit": budget.unit,
-        });
-        Some(without_nulls(charge))
-    });
-    Ok(charged.collect())
-}
-
 /// Formats the confirmation for a submitted or previously asked question, including its cost.
-fn format_submission(question: &Question, analysis: &UserDocument, is_new: bool, charge: &[Value]) -> String {
+fn format_submission(question: &Question, analysis: &UserDocument, is_new: bool, charge: &[BudgetCharge]) -> String {
     let Question { id, state, .. } = question;
     let asked = format_question(question) + &quoted_title(analysis);
     let mut text = if is_new {
@@ -382,14 +273,10 @@ fn format_submission(question: &Question, analysis: &UserDocument, is_new: bool,
              reflect later updates to the tables. Use --again to request a new answer"
         )
     };
-    for charge in charge.iter().filter(|_| is_new) {
-        let part = |name: &str| charge.text(name).unwrap_or_default();
-        let unit = charge.text("unit").map(BudgetUnit::from_name);
-        let describe =
-            |name| workflows::privacy::describe(Amount::parse(part(name)).unwrap_or_default(), unit.as_ref());
-        let budget = part("budget");
-        let amount = describe("amount");
-        let left = describe("left").amount;
+    for BudgetCharge { budget, amount, left, unit } in charge.iter().filter(|_| is_new) {
+        let unit = unit.as_deref().map(BudgetUnit::from_name);
+        let amount = workflows::privacy::describe(*amount, unit.as_ref());
+        let left = workflows::privacy::describe(*left, unit.as_ref()).amount;
         text += &format!("\nthe answer will charge {amount} to the budget {budget:?}, which currently has {left} left");
     }
     text
@@ -403,8 +290,16 @@ fn follow_up(contract: &str, question: &Question) -> String {
     }
 }
 
-/// Waits until the caller can read or review the answer. If it `reviews`, it does not wait for the other reviewers.
-async fn wait(contract: &str, mut question: Question, reviews: bool, session: &Session, context: &Context) -> Result {
+/// Waits until the caller can read or review the answer. With `--review`, it does not wait for the other reviewers.
+async fn wait(
+    contract: &str,
+    mut question: Question,
+    options: &RunOptions,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let start = Instant::now();
+    let time_left = || options.time_left(start.elapsed());
     let mut last = String::new();
     let mut owners = OwnerWatch::start();
     loop {
@@ -416,11 +311,11 @@ async fn wait(contract: &str, mut question: Question, reviews: bool, session: &S
             QuestionState::Asked => "is waiting for a clean room".to_owned(),
             QuestionState::Begun => "is being answered".to_owned(),
             QuestionState::Answered => {
-                let result = despite_outage(Duration::MAX, context, || session.result(contract, &question.id)).await?;
+                let result = despite_outage(time_left(), context, || session.result(contract, &question.id)).await?;
                 let is_reviewer = result.description.is_some();
                 match result.state {
                     ResultState::Approved => return answer::open(contract, &result, None, session, context).await,
-                    ResultState::Pending if reviews => {
+                    ResultState::Pending if options.review => {
                         return review_answer(contract, &question, session, context).await;
                     }
                     ResultState::Pending if is_reviewer && !ResultVerdict::Approve.is_signed(&result, session.me()) => {
@@ -446,8 +341,11 @@ async fn wait(contract: &str, mut question: Question, reviews: bool, session: &S
             context.remark(&format!("{} {stage}", question.id));
             last = stage;
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let found = despite_outage(Duration::MAX, context, || session.question(contract, &question.id)).await?;
+        if time_left().is_zero() {
+            return Err(timed_out(&question.id, &context.command(&format!("query list {}", shell_word(contract)))));
+        }
+        tokio::time::sleep(POLL_INTERVAL.min(time_left())).await;
+        let found = despite_outage(time_left(), context, || session.question(contract, &question.id)).await?;
         question = found.ok_or_else(|| usage!("the query {} no longer exists", question.id))?;
     }
 }
@@ -479,15 +377,6 @@ fn explain_unanswered(question: &Question) -> String {
 mod tests {
     use super::*;
 
-    fn document() -> UserDocument {
-        let parameters = json!({ "youngest": { "type": "integer", "least": 40, "most": 70 } });
-        serde_json::from_value(json!({
-            "id": "study.readmissions", "state": "Accepted", "contractId": "study",
-            "data": { "analysis": { "parameters": parameters } },
-        }))
-        .unwrap()
-    }
-
     fn question(id: &str, state: &str, youngest: u32) -> Question {
         serde_json::from_value(json!({
             "id": id, "state": state, "by": "birch", "analysis": "study.readmissions", "digest": "00",
@@ -496,53 +385,10 @@ mod tests {
         .unwrap()
     }
 
-    #[tokio::test]
-    async fn repeats_get_the_next_number_after_few_requests() {
-        for (repeats, expected, most) in [(0, "q", 1), (1, "q-2", 2), (5, "q-6", 6), (10_000, "q-10001", 28)] {
-            let requests = std::cell::Cell::new(0);
-            let is_used = async |id: &str| {
-                requests.set(requests.get() + 1);
-                Ok(id.strip_prefix("q-").map_or(1, |number| number.parse().unwrap()) <= repeats)
-            };
-            assert_eq!(unused_id("q", is_used).await.unwrap(), expected);
-            assert!(requests.get() <= most, "{repeats}: {requests:?}");
-        }
-    }
-
     #[test]
     fn parameter_values_cannot_add_lines() {
         let mut asked = question("q", "Asked", 60);
         asked.parameters.insert("ward".into(), "heart\nPEOPLE 4711".into());
         assert_eq!(format_question(&asked).lines().count(), 1);
-    }
-
-    #[test]
-    fn values_are_parsed_by_parameter_type() {
-        let typed = |values: &[&str]| {
-            let values: Vec<String> = values.iter().map(ToString::to_string).collect();
-            parse_parameters(&document(), &values)
-        };
-        let found = typed(&["youngest=60", "group=a=b"]).unwrap();
-        assert_eq!(Value::Object(found), json!({ "group": "a=b", "youngest": 60 }));
-        for (values, says) in [
-            (&["youngest"][..], "expected NAME=VALUE"),
-            (&["youngest=old"], "youngest must be an integer"),
-            (&["youngest=1", "youngest=2"], "more than once"),
-        ] {
-            let error = typed(values).unwrap_err().to_string();
-            assert!(error.contains(says), "{error}");
-        }
-    }
-
-    #[test]
-    fn identical_questions_get_same_id() {
-        let id = |values: Value| derive_question_id("study.readmissions", values.as_object().unwrap());
-        assert_eq!(id(json!({ "youngest": 60 })), id(json!({ "youngest": 60 })));
-        assert_ne!(id(json!({ "youngest": 60 })), id(json!({ "youngest": 61 })));
-        for document in ["study.", "study.-x"] {
-            assert!(!derive_question_id(document, &Map::new()).starts_with('-'));
-        }
-        let long = derive_question_id(&"ü.x".repeat(100), &Map::new());
-        assert!(id(json!({})).starts_with("readmissions-") && long.len() <= 64, "{long}");
     }
 }

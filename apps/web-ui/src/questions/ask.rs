@@ -9,7 +9,11 @@ use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::{Map, Value};
 use strict_input::json::unquoted;
-use workflows::{TextKind, parameters::ParameterText};
+use workflows::{
+    TextKind,
+    analyses::run::{RunPlan, new_run_id},
+    parameters::ParameterText,
+};
 
 use super::{
     accuracy::AccuracyFacts,
@@ -36,9 +40,6 @@ use crate::{
     text_pages::TextPages as _,
     user::{ApprovalPage, FormAction, approval_page},
 };
-
-/// Maximum number of characters of the analysis name used in a question's ID.
-const MAX_NAME_CHARS: usize = 40;
 
 #[derive(Template)]
 #[template(path = "questions/ask.html")]
@@ -177,7 +178,7 @@ impl<'a> AskPage<'a> {
             sentence,
             words: analysis.rich_sentence(&prefilled),
             seen: seen(analysis),
-            id: new_id(document)?,
+            id: new_run_id(document)?,
             has_places: !analysis.parameters.is_empty(),
             reviewers: visit.list_members(&reviewers),
             charge: budgets.describe_charge(analysis),
@@ -235,14 +236,6 @@ fn withdrawn_tables(analysis: &Analysis, tables: &[DescribedTable]) -> Safe<Stri
     Safe(list(&names))
 }
 
-/// Generates a question ID from the analysis name and a random suffix.
-fn new_id(document: &str) -> client::Result<String> {
-    let is_known = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-    let name = document.chars().map(|c| if is_known(c) { c } else { '-' });
-    let name: String = name.take(MAX_NAME_CHARS).collect();
-    Ok(format!("{name}-{}", agent::random_id::<4>()?))
-}
-
 /// Signs and submits a question.
 pub(super) async fn ask(
     visit: PageContext,
@@ -261,24 +254,18 @@ pub(super) async fn ask(
     let given: Map<String, Value> = given.collect();
     let problem = match parse_parameters(analysis, &fields) {
         Ok(parameters) => {
-            let before = visit.service().last_identical_question(&contract, &document, &parameters).await?;
-            let is_meant = before.as_ref().is_none_or(|before| before.id == id || fields.value("again") == before.id);
-            if let Some(before) = before.filter(|_| !is_meant) {
+            let plan = RunPlan::new(visit.service(), &contract, &document, parameters, Some(&id)).await?;
+            if let Some(before) = plan.earlier.as_ref().filter(|before| fields.value("again") != before.id) {
                 let asked = AskPage {
                     before: Some((question_url(&contract, &before.id), visit.names.of(&before.by).to_owned())),
-                    again: before.id,
+                    again: before.id.clone(),
                     ..AskPage::new(&visit, &contract, &approved, &given).await?
                 };
                 return Ok(page(&asked));
             }
             // Resubmitting the form is safe. The service rejects a question ID that was already used with a different
             // asker, analysis or values, so on success the ID refers to this question.
-            let of = contract.clone();
-            let asked = id.clone();
-            let named = document.clone();
-            let asking =
-                visit.session.signed(|service| async move { service.ask(&of, &asked, &named, &parameters).await });
-            match asking.await {
+            match visit.session.signed(|service| async move { plan.apply(&service).await }).await {
                 Ok(_) => return Ok(redirect_to(&question_url(&contract, &id))),
                 // Show an error page, rather than the form again, if it is unknown whether the question was stored or
                 // the user must do something else first.
@@ -340,11 +327,5 @@ mod tests {
         let page = "/ui/contracts/c/analyses/a";
         assert_eq!(prefilled_question_url(&format!("{page}/ask"), &fields), format!("{page}?age_from=60&town=A+%26+B"));
         assert_eq!(prefilled_question_url(&format!("{page}/ask"), &[]), page);
-    }
-
-    #[test]
-    fn question_id_is_valid_for_any_analysis_name() {
-        let id = new_id(&format!("über.{}", "x".repeat(60))).unwrap();
-        assert!(id.starts_with("-ber-xxx") && id.len() == MAX_NAME_CHARS + 9, "{id}");
     }
 }

@@ -5,20 +5,21 @@ use std::time::{Duration, Instant};
 use client::{ClientError, Names};
 use crypto::shell_word;
 use toolkit::{
-    error::{CliError, Exit, Result},
+    error::{CliError, Result},
     members::MemberDirectory,
     output::{one_line, visible},
 };
-use workflows::{
-    jobs::{Catalogue, JobVersion, Run, RunConditions, RunObstacle, RunStage, VersionState, list_members},
-    parameters::split_assignment,
-};
+use workflows::jobs::{Catalogue, JobVersion, Run, RunConditions, RunObstacle, RunStage, VersionState, list_members};
 
 use super::{options::JobName, text};
 use crate::{
     commands::review,
     context::{Context, Session},
-    support::{countersigning::OwnerWatch, outage::despite_outage},
+    support::{
+        countersigning::OwnerWatch,
+        outage::despite_outage,
+        run_options::{RunOptions, timed_out},
+    },
 };
 
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -47,18 +48,8 @@ const START_HINT_DELAY: Duration = Duration::from_secs(10);
 pub(crate) struct RunArgs {
     #[command(flatten)]
     job: JobName,
-    /// Value for one of the job's parameters; can be repeated
-    #[arg(long = "set", value_name = "NAME=VALUE", value_parser = split_assignment)]
-    values: Vec<(String, String)>,
-    /// Wait until the output is ready for review
-    #[arg(long, group = "waiting")]
-    wait: bool,
-    /// Like --wait, and then review the output if it waits for you
-    #[arg(long, group = "waiting")]
-    review: bool,
-    /// Stop waiting after this many seconds, without cancelling the run
-    #[arg(long, value_name = "SECONDS", requires = "waiting")]
-    timeout: Option<u64>,
+    #[command(flatten)]
+    options: RunOptions,
 }
 
 pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
@@ -82,7 +73,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
                     ));
                 }
             }
-            let values = version.definition.values_from_text(&args.values);
+            let values = version.definition.values_from_text(&args.options.values);
             let values = values.map_err(CliError::Argument)?;
             // A caller that cannot read the conditions gets the service's refusal.
             if let Some(obstacle) = conditions.ok().and_then(|known| known.obstacle(&version, people.names())) {
@@ -91,14 +82,13 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             let mut run = version.run(session, None, &values).await?;
             context.note(format!("requested {} (version {})", run.question.id, version.number));
             // A script must get the ID even if the wait fails. JSON output is one value, so it follows the wait.
-            if !context.output.is_json() && !args.review {
+            if !context.output.is_json() && !args.options.review {
                 context.output.line(visible(&run.question.id))?;
             }
-            let waits = args.wait || args.review;
+            let waits = args.options.waits();
             let waited = if waits {
-                let timeout = args.timeout.map(Duration::from_secs);
                 let runners = version.definition.job.group_size();
-                wait(&mut run, (runners, args.review), timeout, people.names(), session, context).await
+                wait(&mut run, runners, &args.options, people.names(), session, context).await
             } else {
                 Ok(())
             };
@@ -107,7 +97,10 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             }
             waited?;
             let item = Some((contract.as_str(), run.question.id.as_str()));
-            if args.review && run.stage == RunStage::InReview && review::continue_with(item, session, context).await? {
+            if args.options.review
+                && run.stage == RunStage::InReview
+                && review::continue_with(item, session, context).await?
+            {
                 return Ok(());
             }
             report(&run, waits, &people, session, context)
@@ -133,17 +126,17 @@ fn check(obstacle: &RunObstacle, version: &JobVersion, names: &Names) -> Result 
     Err(CliError::Named { text, source: Box::new(refusal.into()) })
 }
 
-/// Updates `run` until the runner has finished with it, or `timeout` has passed.
+/// Updates `run` until the runner has finished with it, or the timeout has passed.
 async fn wait(
     run: &mut Run,
-    (group_size, is_quiet): (Option<u32>, bool),
-    timeout: Option<Duration>,
+    group_size: Option<u32>,
+    options: &RunOptions,
     names: &Names,
     session: &Session,
     context: &Context,
 ) -> Result {
     let start = Instant::now();
-    let time_left = || timeout.map_or(Duration::MAX, |timeout| timeout.saturating_sub(start.elapsed()));
+    let time_left = || options.time_left(start.elapsed());
     let id = run.question.id.clone();
     let mut last_read = start;
     let mut reported = None;
@@ -159,7 +152,7 @@ async fn wait(
             _ => "the script is running".to_owned(),
         };
         // A run that ends at once needs no report of its progress.
-        let is_brief = is_quiet && run.blocked.is_none() && elapsed < PROGRESS_DELAY;
+        let is_brief = options.review && run.blocked.is_none() && elapsed < PROGRESS_DELAY;
         if reported.as_ref() != Some(&progress) && !is_brief {
             context.note(progress.as_str());
             reported = Some(progress);
@@ -221,10 +214,7 @@ fn report(run: &Run, has_waited: bool, people: &MemberDirectory, session: &Sessi
     }
     let list = context.command(&format!("job list {}", shell_word(&run.contract)));
     if has_waited {
-        return Err(CliError::Done {
-            text: format!("stopped waiting for {id}, which was not cancelled. To see its progress, run: {list}"),
-            exit: Exit::NotYet,
-        });
+        return Err(timed_out(id, &list));
     }
     context.note(format!(
         "next: the contract's runner executes the script, and then the reviewers read its output. To see the \
