@@ -22,21 +22,27 @@ pub(super) fn is_valid_name(kind: TextKind, name: &str, service: &Service) -> bo
 }
 
 /// Suggests an unused name, based on the title if it can be transliterated to Latin letters and on today's date
-/// otherwise.
-pub(crate) async fn suggest_name(kind: TextKind, title: &str, text: &str, service: &Service) -> client::Result<String> {
+/// otherwise. The name starts with `prefix`.
+pub(crate) async fn suggest_name(
+    kind: TextKind,
+    prefix: &str,
+    title: &str,
+    text: &str,
+    service: &Service,
+) -> client::Result<String> {
     let neutral = || {
         let day = jiff::Timestamp::from_second(client::now()).map(|now| now.strftime("%Y-%m-%d").to_string());
         format!("{}-{}", kind.noun(), day.unwrap_or_default())
     };
     let mut name = name_from_title(title, text).unwrap_or_else(neutral);
     for _ in 0..MAX_TRIES {
-        match kind.read(service, &name).await {
+        match kind.read(service, &format!("{prefix}{name}")).await {
             Err(ClientError::Refused { status: 404, .. }) => break,
             Err(ClientError::Refused { .. }) | Ok(_) => name = next_name(&name),
             Err(other) => return Err(other),
         }
     }
-    Ok(name)
+    Ok(format!("{prefix}{name}"))
 }
 
 /// Converts a title to a name such as `vertrag-mueller`. Returns `None` for titles without letters, and for scripts

@@ -131,7 +131,7 @@ impl NewDraftForm {
         // Names are public, so never derive one from the title of sealed text.
         let title = title(data).filter(|_| !is_sealed).unwrap_or_default();
         let source = if typed.is_empty() { title } else { typed };
-        self.id = suggest_name(self.kind(), source, &self.text, service).await?;
+        self.id = suggest_name(self.kind(), "", source, &self.text, service).await?;
         let why = if typed.is_empty() {
             "The draft needs a name.".to_owned()
         } else {

@@ -58,6 +58,7 @@ impl Founder {
             require_tee: false,
         };
         let written = node.write_founding(&founder, ServiceKind::Standard, Some([&certificate, encryption_key]));
+        let written = written.and_then(|_| operations::file_store::enable(&directory));
         let started = written.map_err(|why| why.to_string()).and_then(|_| start(&directory, &own_addresses(listen)));
         // The directory is new, and would otherwise look like that of the service that a later attempt starts.
         let service_certificate = started.inspect_err(|_| drop(fs::remove_dir_all(&directory)))?;

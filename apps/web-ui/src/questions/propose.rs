@@ -129,7 +129,7 @@ async fn check(visit: &PageContext, contract: &str, form: &AnalysisForm) -> Resu
         (id, Some(state))
     } else {
         try_out(visit, contract, &analysis).await?;
-        (free_name(TextKind::UserDocument, &title, &title, service).await?, None)
+        (free_name(TextKind::UserDocument, &format!("{contract}."), &title, &title, service).await?, None)
     };
     Ok(NewAnalysis {
         contract: contract.to_owned(),
