@@ -185,7 +185,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
         names,
         ..AuditInput::new(&directory, service)
     };
-    let mut line = ProgressLine::for_directory(&directory);
+    let line = ProgressLine::for_directory(&directory);
     let report = ::audit::audit(&input, &pool, &mut |bytes| {
         line.show(bytes, "of signatures and decisions checked");
     });

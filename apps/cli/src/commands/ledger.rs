@@ -149,7 +149,7 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
         incomplete_tail: !args.strict,
     };
     let others: Vec<&Path> = args.snapshots.iter().chain(&beside).map(PathBuf::as_path).collect();
-    let mut line = ProgressLine::for_directory(&directory);
+    let line = ProgressLine::for_directory(&directory);
     let mut show = |progress: Progress| {
         let at = format_args!("verified (transaction {} in {})", progress.seqno, progress.file);
         line.show(progress.bytes, at);

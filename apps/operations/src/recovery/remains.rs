@@ -52,7 +52,7 @@ impl RecoverableState {
     pub fn read(files: RecoveryFiles<'_>, snapshots: &Path, expected: Option<(&Path, &Certificate)>) -> Result<Self> {
         let directory = files.ledger;
         let options = Options { incomplete_tail: true, ..Options::default() };
-        let mut line = ProgressLine::for_directory(directory);
+        let line = ProgressLine::for_directory(directory);
         let others = if snapshots.exists() { vec![snapshots] } else { Vec::new() };
         let report = verify_directories(directory, &others, options, &mut |progress| {
             line.show(progress.bytes, format_args!("verified (transaction {})", progress.seqno));

@@ -1,6 +1,8 @@
 //! Breaks text into lines that fit a terminal.
 
+use itertools::Itertools as _;
 use text_diff::{indent_continuation_lines, one_line, visible};
+use textwrap::{Options, WordSplitter};
 use unicode_width::UnicodeWidthStr;
 
 /// The width of wrapped output. It is fixed, so that everybody who reads a text sees the same lines.
@@ -13,21 +15,8 @@ pub fn width(text: &str) -> usize {
 
 /// Replaces spaces with line breaks, so that only a single word can exceed `limit` columns.
 pub fn wrap(text: &str, limit: usize) -> String {
-    let mut lines: Vec<String> = Vec::new();
-    for original in text.lines() {
-        let mut words = original.split(' ');
-        let mut line = words.next().unwrap_or_default().to_owned();
-        for word in words {
-            if line.width() + 1 + word.width() > limit {
-                lines.push(std::mem::take(&mut line));
-            } else {
-                line.push(' ');
-            }
-            line += word;
-        }
-        lines.push(line);
-    }
-    lines.join("\n")
+    let options = Options::new(limit).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    text.lines().map(|line| textwrap::fill(line, &options)).join("\n")
 }
 
 /// Wraps sentences to the [`PAGE_WIDTH`]. Further lines are indented, so that another party's text cannot imitate the
@@ -44,6 +33,7 @@ mod tests {
     #[test]
     fn wrapping_keeps_indentation_and_long_words() {
         assert_eq!(wrap("  a  b 銀行 c\n\nunbreakable d", 6), "  a  b\n銀行 c\n\nunbreakable\nd");
+        assert_eq!(wrap("use --dry-run", 10), "use\n--dry-run");
     }
 
     #[test]

@@ -58,7 +58,7 @@ pub(crate) async fn run(args: &BackupArgs, context: &Context) -> Result {
                             before.end();
                         }
                     }
-                    if let Some((file, line)) = &mut shown {
+                    if let Some((file, line)) = &shown {
                         line.show(progress.done, format_args!("of {file} downloaded"));
                     }
                 })

@@ -205,7 +205,7 @@ pub(crate) async fn download_archive(
 ) -> Result<Option<File>> {
     let size = encrypted_length(stored.size);
     let OutputStore::Owner { location, .. } = store else {
-        let mut line = ProgressLine::for_bytes(size);
+        let line = ProgressLine::for_bytes(size);
         let fetched = Box::pin(fetch_output(session, contract, stored, |done| line.show_bytes(done))).await;
         line.end();
         return fetched.map_err(output_error);

@@ -201,7 +201,7 @@ impl Route {
 }
 
 async fn upload(contract: &str, file: &DeliveredFile, path: &Path, owner: &Owner<'_>) -> Result {
-    let mut line = ProgressLine::for_bytes(file.size);
+    let line = ProgressLine::for_bytes(file.size);
     let progress = |sent| line.show(sent, "uploaded");
     let uploaded = Box::pin(owner.service.connection().upload_file(contract, file, path, progress)).await;
     line.end();

@@ -109,7 +109,7 @@ pub(super) async fn send(
     parts_folder: &str,
     journal: &mut Journal,
 ) -> Result<(Vec<Part>, PartCounts)> {
-    let mut line = ProgressLine::for_bytes(source.size());
+    let line = ProgressLine::for_bytes(source.size());
     let salt = journal.salt();
     let source = Arc::new(source);
     let scanned = Arc::clone(&source);

@@ -11,7 +11,6 @@ use crypto::{
     age::{Decryptor, Encryptor, Identity, Recipient},
     dataset::{DataLabel, DataVersion, VersionHasher},
 };
-use locks::Mutex;
 use toolkit::{
     error::{CliError, Result, usage},
     new_file::{InterruptibleWork, directory, make_directory},
@@ -82,14 +81,14 @@ impl Upload<'_> {
         })
         .await?;
         if staging.is_some() {
-            let line = Mutex::new(ProgressLine::for_bytes(length));
+            let line = ProgressLine::for_bytes(length);
             let progress = |sent| {
                 if self.shows_progress {
-                    line.lock().show(sent, "uploaded")
+                    line.show(sent, "uploaded")
                 }
             };
             let uploaded = self.store.upload(self.object, &path, progress).await;
-            line.into_inner().end();
+            line.end();
             uploaded.map_err(|why| usage!("the encrypted file did not reach {}: {why}", self.store))?;
         }
         Ok(uploaded)
