@@ -5,9 +5,8 @@ mod online;
 use std::{
     collections::{BTreeSet, VecDeque},
     fs,
-    io::{self, Read, Write},
+    io::{self, Read},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -17,6 +16,7 @@ use attestation::{
 };
 use crypto::{Certificate, certificates_from_pem};
 use locks::Mutex;
+use strict_input::text::Access;
 
 use crate::{EvidenceError, Result, http::Http};
 use online::ChainRequest;
@@ -426,21 +426,11 @@ pub(crate) fn read_bounded(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
 /// Replaces a file atomically, so that readers never see partial content. Several processes can safely do this
 /// concurrently.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    static NUMBER: AtomicU64 = AtomicU64::new(0);
     if fs::read(path).is_ok_and(|present| present == bytes) {
         return Ok(());
     }
-    let folder = path.parent().unwrap_or(Path::new("."));
-    fs::create_dir_all(folder)?;
-    let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-    let new = folder.join(format!(".new-{}-{number}", std::process::id()));
-    let written = fs::File::create_new(&new).and_then(|mut file| file.write_all(bytes));
-    let replaced = written.and_then(|()| fs::rename(&new, path));
-    if replaced.is_err() {
-        // Clean up the temporary file on a best-effort basis.
-        let _ = fs::remove_file(&new);
-    }
-    replaced
+    fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))?;
+    strict_input::text::replace(path, bytes, Access::Kept)
 }
 
 #[cfg(test)]

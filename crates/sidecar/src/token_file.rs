@@ -5,15 +5,16 @@
 
 use std::{
     convert::Infallible,
-    fs::{self, File, OpenOptions, Permissions},
+    fs::{self, Permissions},
     io::{self, Write as _},
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, fchown},
+    os::unix::fs::{PermissionsExt as _, fchown},
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use connection::RefusalCause;
 use crypto::{Digest, sha256};
+use tempfile::NamedTempFile;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{CleanRoom, Result, Secret, SidecarError, TokenAlgorithm, TokenOptions, TokenRequest};
@@ -106,9 +107,7 @@ impl TokenFile {
             );
             invalid_path(&self.path, &why)
         };
-        let fresh = temporary_path(&self.path);
-        drop(create(&fresh, self.group).map_err(refused)?);
-        fs::remove_file(&fresh).map_err(refused)?;
+        create_beside(&self.path, self.group).map_err(refused)?;
         Ok(self)
     }
 
@@ -194,42 +193,21 @@ fn directory(path: &Path) -> &Path {
     }
 }
 
-/// Returns the temporary path to which a token is written before being renamed into place.
-fn temporary_path(path: &Path) -> PathBuf {
-    let mut name = std::ffi::OsString::from(".");
-    name.push(path.file_name().unwrap_or_default());
-    name.push(format!(".{}", std::process::id()));
-    directory(path).join(name)
-}
-
-/// Creates a file that only its owner, and `group` if given, can read.
-fn create(fresh: &Path, group: Option<u32>) -> io::Result<File> {
-    // Remove any file left behind by a previous process with the same PID.
-    match fs::remove_file(fresh) {
-        Err(why) if why.kind() != io::ErrorKind::NotFound => return Err(why),
-        _ => {}
-    }
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(fresh)?;
+/// Creates a temporary file beside `path` that only its owner, and `group` if given, can read.
+fn create_beside(path: &Path, group: Option<u32>) -> io::Result<NamedTempFile> {
+    let file = NamedTempFile::new_in(directory(path))?;
     if group.is_some() {
-        let shared = fchown(&file, None, group).and_then(|()| file.set_permissions(Permissions::from_mode(0o640)));
-        if let Err(why) = shared {
-            // Ignore a cleanup failure, since the original error is more informative.
-            let _ = fs::remove_file(fresh);
-            return Err(why);
-        }
+        fchown(&file, None, group)?;
+        file.as_file().set_permissions(Permissions::from_mode(0o640))?;
     }
     Ok(file)
 }
 
 fn write(path: &Path, token: &Secret, group: Option<u32>) -> io::Result<()> {
-    let fresh = temporary_path(path);
-    let mut file = create(&fresh, group)?;
-    let written = file.write_all(token.as_bytes()).and_then(|()| fs::rename(&fresh, path));
-    if written.is_err() {
-        // Ignore a cleanup failure, since the original error is more informative.
-        let _ = fs::remove_file(&fresh);
-    }
-    written
+    let mut file = create_beside(path, group)?;
+    file.write_all(token.as_bytes())?;
+    file.persist(path)?;
+    Ok(())
 }
 
 fn invalid_path(path: &Path, why: &str) -> SidecarError {

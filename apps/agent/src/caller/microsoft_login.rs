@@ -310,8 +310,8 @@ mod tests {
     #[tokio::test]
     async fn renewed_token_is_used_when_cache_is_unwritable() {
         let (directory, login, requests) = signed_in(NOW, "first").await;
-        // Make writes to the cache fail by creating a directory at the path of its temporary file.
-        std::fs::create_dir_all(directory.path().join("token_cache.json.new/x")).unwrap();
+        // Make writes to the cache fail by creating a directory at the path of its lock file.
+        std::fs::create_dir_all(directory.path().join("token_cache.json.lockfile")).unwrap();
         for _ in 0..2 {
             assert_eq!(*login.id_token(NOW).await.unwrap(), token(NOW + 3900));
         }

@@ -8,7 +8,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File, OpenOptions},
-    io::{self, Read as _},
+    io::{self, Read as _, Write as _},
     os::unix::fs::{MetadataExt as _, chown},
     path::{Path, PathBuf},
     thread,
@@ -19,8 +19,7 @@ use base64::prelude::*;
 use crypto::Zeroizing;
 use serde::Deserialize;
 use serde_json::Value;
-
-use crate::private_files;
+use tempfile::NamedTempFile;
 
 const FILE: &str = "token_cache.json";
 /// Maximum size of the cache file, in bytes.
@@ -183,21 +182,15 @@ fn replace_secret(content: &mut Value, kind: &str, entry: &str, earlier: &str, s
 /// Atomically replaces the cache file with `content`, unless another program has changed the file since `version` was
 /// read. Returns whether the file was replaced.
 fn replace(path: &Path, content: &[u8], version: FileVersion) -> io::Result<bool> {
-    let new = path.with_extension("json.new");
-    // An interrupted process may have left the temporary file behind.
-    private_files::remove_file(&new)?;
-    let replaced = private_files::create_file(&new, content).and_then(|()| {
-        copy_owner_and_permissions(&new, path)?;
-        let is_same = FileVersion::from_path(path)? == version;
-        if is_same {
-            fs::rename(&new, path)?;
-        }
-        Ok(is_same)
-    });
-    if !matches!(replaced, Ok(true)) {
-        private_files::remove_file(&new)?;
+    let mut new = NamedTempFile::new_in(path.parent().unwrap_or(path))?;
+    new.write_all(content)?;
+    new.as_file().sync_all()?;
+    copy_owner_and_permissions(new.path(), path)?;
+    let is_same = FileVersion::from_path(path)? == version;
+    if is_same {
+        new.persist(path)?;
     }
-    replaced
+    Ok(is_same)
 }
 
 fn copy_owner_and_permissions(new: &Path, earlier: &Path) -> io::Result<()> {

@@ -1,7 +1,6 @@
 //! Atomic file replacement. Readers see either the old or the new content, even after a power failure.
 
 use std::{
-    ffi::OsStr,
     fs::{self, File, OpenOptions, Permissions},
     io::{
         self, ErrorKind,
@@ -9,19 +8,8 @@ use std::{
         Write as _,
     },
     os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
-    path::{Path, PathBuf},
-    process,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
-    time::Duration,
+    path::Path,
 };
-
-/// Maximum number of temporary file names to try. A name can already be taken by a file that a killed process left
-/// behind.
-const MAX_NAME_ATTEMPTS: usize = 100;
-
-/// Age after which a temporary file is assumed to have been left by a killed process. Writing a file takes only
-/// seconds.
-const MAX_AGE: Duration = Duration::from_secs(3600);
 
 /// The permissions to give a replaced file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,65 +47,20 @@ pub fn replace_with(path: &Path, access: Access, fill: impl FnOnce(&mut File) ->
     };
     let directory = target.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
-    remove_stale_temp_files(directory);
-    let (mut file, new) = create_temp_file(directory, access)?;
-    let write = || {
-        if let Some(present) = present {
-            let mode = present.permissions().mode() & 0o7777;
-            file.set_permissions(Permissions::from_mode(match access {
-                Access::Kept => mode,
-                Access::Owner => mode & 0o700,
-            }))?;
-        }
-        fill(&mut file)?;
-        file.sync_all()?;
-        fs::rename(&new, &target)?;
-        sync_directory(directory)
+    let (new_mode, kept_bits) = match access {
+        Access::Kept => (0o666, 0o7777),
+        Access::Owner => (0o600, 0o700),
     };
-    let written = write();
-    if written.is_err() {
-        // Ignore a cleanup failure, because the original error is more informative.
-        let _ = fs::remove_file(&new);
+    // Unlike `tempfile_in`, this keeps the temporary name out of error messages.
+    let create = |path: &Path| OpenOptions::new().write(true).create_new(true).mode(new_mode).open(path);
+    let mut new = tempfile::Builder::new().make_in(directory, create)?;
+    if let Some(present) = present {
+        new.as_file().set_permissions(Permissions::from_mode(present.permissions().mode() & kept_bits))?;
     }
-    written
-}
-
-/// Removes temporary files left by killed processes. Failures are ignored, so that they do not block the replacement.
-fn remove_stale_temp_files(directory: &Path) {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    for entry in entries.filter(|entry| is_temp_file_name(&entry.file_name())) {
-        let changed = entry.metadata().and_then(|metadata| metadata.modified());
-        let age = changed.ok().and_then(|changed| changed.elapsed().ok());
-        if age.is_some_and(|age| age > MAX_AGE) {
-            let _ = fs::remove_file(entry.path());
-        }
-    }
-}
-
-/// Returns whether `name` matches the pattern of the temporary files made by [`create_temp_file`].
-fn is_temp_file_name(name: &OsStr) -> bool {
-    let is_number = |part: &str| !part.is_empty() && part.bytes().all(|digit| digit.is_ascii_digit());
-    let numbers = name.to_str().and_then(|name| name.strip_prefix('.')?.strip_suffix(".new"));
-    let numbers = numbers.and_then(|numbers| numbers.split_once('-'));
-    numbers.is_some_and(|(process, number)| is_number(process) && is_number(number))
-}
-
-/// Creates a temporary file in the same directory as the file that it will replace.
-fn create_temp_file(directory: &Path, access: Access) -> io::Result<(File, PathBuf)> {
-    static NUMBER: AtomicU64 = AtomicU64::new(0);
-    let mode = match access {
-        Access::Kept => 0o666,
-        Access::Owner => 0o600,
-    };
-    let mut taken = io::Error::from(ErrorKind::AlreadyExists);
-    for _ in 0..MAX_NAME_ATTEMPTS {
-        let new = directory.join(format!(".{}-{}.new", process::id(), NUMBER.fetch_add(1, Relaxed)));
-        match OpenOptions::new().write(true).create_new(true).mode(mode).open(&new) {
-            Err(why) if why.kind() == ErrorKind::AlreadyExists => taken = why,
-            file => return Ok((file?, new)),
-        }
-    }
-    Err(taken)
+    fill(new.as_file_mut())?;
+    new.as_file().sync_all()?;
+    new.persist(&target)?;
+    sync_directory(directory)
 }
 
 /// Syncs a directory so that its new entries are durable. Succeeds without effect if the file system does not support
@@ -159,18 +102,14 @@ mod tests {
     }
 
     #[test]
-    fn stale_temp_files_are_removed() {
+    fn failed_write_keeps_the_old_content_and_leaves_no_other_file() {
         let folder = tempfile::tempdir().unwrap();
-        let [left, written, own] = [".7-0.new", ".8-0.new", ".notes-1.new"].map(|name| folder.path().join(name));
-        for file in [&left, &written, &own] {
-            fs::write(file, "secret").unwrap();
-        }
-        for old in [&left, &own] {
-            let time = std::time::SystemTime::now() - 2 * MAX_AGE;
-            File::options().write(true).open(old).unwrap().set_modified(time).unwrap();
-        }
-        replace(&folder.path().join("file"), b"", Access::Kept).unwrap();
-        assert_eq!([left, written, own].map(|file| file.exists()), [false, true, true]);
+        let file = folder.path().join("file");
+        fs::write(&file, "old").unwrap();
+        let fail = |new: &mut File| new.write_all(b"half").and(Err(ErrorKind::StorageFull.into()));
+        assert_eq!(replace_with(&file, Access::Kept, fail).unwrap_err().kind(), ErrorKind::StorageFull);
+        assert_eq!(fs::read(&file).unwrap(), b"old");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
     }
 
     #[test]
