@@ -34,18 +34,7 @@ pub(crate) struct PemBlock {
 
 /// Decodes a file as UTF-8, or as UTF-16 if its byte order mark says so. Returns `None` for binary data.
 pub(crate) fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
-    let units = |rest: &[u8], read: fn([u8; 2]) -> u16| {
-        let (units, []) = rest.as_chunks::<2>() else {
-            return None;
-        };
-        char::decode_utf16(units.iter().map(|unit| read(*unit))).collect::<Result<String, _>>().ok().map(Cow::Owned)
-    };
-    match bytes {
-        [0xef, 0xbb, 0xbf, rest @ ..] => std::str::from_utf8(rest).ok().map(Cow::Borrowed),
-        [0xff, 0xfe, rest @ ..] => units(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => units(rest, u16::from_be_bytes),
-        _ => std::str::from_utf8(bytes).ok().map(Cow::Borrowed),
-    }
+    strict_input::text::unicode(bytes).ok()
 }
 
 /// Parses all PEM blocks in `text`, in order.

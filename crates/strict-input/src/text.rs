@@ -10,7 +10,10 @@
 
 mod replace;
 
-use std::io::{self, Read};
+use std::{
+    borrow::Cow,
+    io::{self, Read},
+};
 
 pub use replace::{Access, replace, replace_with, sync_directory};
 
@@ -70,46 +73,51 @@ pub fn read(file: impl Read, max_bytes: u64) -> io::Result<String> {
 ///
 /// # Errors
 /// Returns [`NotText`] if the contents are not text.
-pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
+pub fn decode(mut bytes: Vec<u8>) -> Result<String, NotText> {
     if let Some((_, kind)) = DOCUMENTS.iter().find(|(beginning, _)| bytes.starts_with(beginning)) {
         return Err(NotText::Document(kind));
     }
     if bytes.starts_with(AGE_MAGIC) {
         return Err(NotText::Binary);
     }
-    let text = match utf16(&bytes) {
-        Some(text) => text?,
-        None => utf8(bytes)?,
+    let text = match unicode(&bytes)? {
+        Cow::Owned(text) => text,
+        // Keep the caller's buffer, because a copy would leave a passphrase behind in freed memory.
+        Cow::Borrowed(text) => {
+            bytes.drain(..bytes.len() - text.len());
+            String::from_utf8(bytes).map_err(|_| NotText::Binary)?
+        }
     };
     if text.contains('\0') { Err(NotText::Binary) } else { Ok(normalise_line_endings(text)) }
 }
 
-fn utf8(mut bytes: Vec<u8>) -> Result<String, NotText> {
-    if bytes.starts_with(b"\xef\xbb\xbf") {
-        bytes.drain(..3);
+/// Decodes UTF-8, or UTF-16 if a byte order mark says so, and removes the mark. UTF-8 is not copied.
+///
+/// # Errors
+/// Returns [`NotText`] if the bytes are not valid in that encoding.
+pub fn unicode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+    match bytes {
+        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes).map(Cow::Owned),
+        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes).map(Cow::Owned),
+        [0xef, 0xbb, 0xbf, text @ ..] | text => utf8(text).map(Cow::Borrowed),
     }
-    String::from_utf8(bytes).map_err(|why| {
-        let (good, rest) = why.as_bytes().split_at(why.utf8_error().valid_up_to());
+}
+
+fn utf8(bytes: &[u8]) -> Result<&str, NotText> {
+    str::from_utf8(bytes).map_err(|why| {
         // Control characters below tab do not occur in legacy text encodings, so they indicate a binary file.
-        if why.as_bytes().iter().any(|byte| *byte < b'\t') {
+        if bytes.iter().any(|byte| *byte < b'\t') {
             return NotText::Binary;
         }
+        let (good, rest) = bytes.split_at(why.valid_up_to());
         let line = 1 + good.iter().filter(|byte| **byte == b'\n').count();
         NotText::Encoding { line, byte: rest.first().copied().unwrap_or_default() }
     })
 }
 
-/// Decodes UTF-16, or returns `None` if the input lacks its byte order mark.
-fn utf16(bytes: &[u8]) -> Option<Result<String, NotText>> {
-    let (from_bytes, text): (fn([u8; 2]) -> u16, _) = match bytes {
-        [0xff, 0xfe, text @ ..] => (u16::from_le_bytes, text),
-        [0xfe, 0xff, text @ ..] => (u16::from_be_bytes, text),
-        _ => return None,
-    };
-    let (pairs, rest) = text.as_chunks::<2>();
-    let units: Vec<u16> = pairs.iter().copied().map(from_bytes).collect();
-    let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-    Some(text.ok_or(NotText::Utf16))
+fn utf16(bytes: &[u8], from_bytes: fn([u8; 2]) -> u16) -> Result<String, NotText> {
+    let (pairs, []) = bytes.as_chunks::<2>() else { return Err(NotText::Utf16) };
+    char::decode_utf16(pairs.iter().copied().map(from_bytes)).collect::<Result<_, _>>().map_err(|_| NotText::Utf16)
 }
 
 /// Converts Windows (CR LF) and classic Mac OS (CR) line endings to `\n`.
