@@ -1,23 +1,18 @@
 //! An HTTP client for the identity provider, with time and size limits and no redirects, and its error type.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use crypto::Certificate;
 use futures_util::future::BoxFuture;
-use http::{HeaderMap, HeaderValue, Method, header};
+use http::{HeaderValue, Method, header};
+use net::http::Limits;
 use oauth2::{AsyncHttpClient, HttpRequest, HttpResponse};
 use reqwest::Client;
-use rustls::{ClientConfig, crypto::aws_lc_rs};
-use rustls_pki_types::CertificateDer;
-use rustls_platform_verifier::Verifier;
 
 use crate::{PortalError, Result, config::is_trusted_url};
 
-/// Timeout for each request to the identity provider. Users wait for such a request before every signature.
-const TIMEOUT: Duration = Duration::from_secs(8);
-
-/// Maximum response size. The key sets of large providers are around 10 KiB.
-const MAX_RESPONSE_BYTES: usize = 1 << 20;
+/// Users wait for a request before every signature. The key sets of large providers are around 10 KiB.
+const LIMITS: Limits = Limits { timeout: Duration::from_secs(8), max_body_bytes: 1 << 20 };
 
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum ProviderError {
@@ -50,29 +45,15 @@ pub(crate) struct HttpClient(Client);
 impl HttpClient {
     /// Creates a client that trusts `authorities` in addition to the system roots.
     pub(crate) fn new(authorities: &[Certificate]) -> Result<Self> {
-        let failed = |why: &dyn ToString| PortalError::Setting(format!("failed to set up TLS: {}", why.to_string()));
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        let roots = authorities.iter().map(|authority| CertificateDer::from(authority.der().to_vec()));
-        let verifier = Verifier::new_with_extra_roots(roots.collect::<Vec<_>>(), provider.clone());
-        let verifier = verifier.map_err(|why| {
+        let tls = net::tls::trusting_system(authorities).map_err(|why| {
             let why = format!(
                 "{why}. Install the ca-certificates package, or specify a file that contains the identity provider's \
                  CA certificate"
             );
             PortalError::setting("provider.ca_file", why)
         })?;
-        let tls = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|why| failed(&why))?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier))
-            .with_no_client_auth();
-        let client = net::proxy::client_builder()
-            .tls_backend_preconfigured(tls)
-            .timeout(TIMEOUT)
-            .proxy(net::proxy::for_any_server())
-            .build();
-        client.map(Self).map_err(|why| failed(&why))
+        let client = net::http::builder(tls).build();
+        client.map(Self).map_err(|why| PortalError::Setting(format!("failed to set up TLS: {why}")))
     }
 
     /// Sends a GET request with an optional bearer token. Returns the status and body.
@@ -108,25 +89,10 @@ impl HttpClient {
                 "the identity provider specified a URL that does not use HTTPS: {url}"
             )));
         }
-        let unanswered = |why: reqwest::Error| ProviderError::Unanswered(format!("{url}: {}", describe_error(why)));
         let request = self.0.request(head.method.clone(), &url).headers(head.headers);
         let request = if head.method == Method::GET { request } else { request.body(body) };
-        let mut response = request.send().await.map_err(unanswered)?;
-        let status = response.status();
-        let headers: HeaderMap = response.headers().clone();
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(unanswered)? {
-            if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-                return Err(ProviderError::Unanswered(format!(
-                    "{url}: the response is larger than {MAX_RESPONSE_BYTES} bytes"
-                )));
-            }
-            body.extend_from_slice(&chunk);
-        }
-        let mut answer = HttpResponse::new(body);
-        *answer.status_mut() = status;
-        *answer.headers_mut() = headers;
-        Ok(answer)
+        let response = LIMITS.fetch(request).await.map_err(|why| ProviderError::Unanswered(format!("{url}: {why}")))?;
+        Ok(response.map(|body| body.to_vec()))
     }
 }
 
@@ -153,12 +119,4 @@ fn build_request(url: &str, body: Vec<u8>, authorization: Option<&str>) -> Provi
         request.headers_mut().insert(header::AUTHORIZATION, value);
     }
     Ok(request)
-}
-
-fn describe_error(error: reqwest::Error) -> String {
-    if error.is_timeout() {
-        format!("no response within {} seconds", TIMEOUT.as_secs())
-    } else {
-        net::proxy::root_cause(&error.without_url())
-    }
 }

@@ -460,9 +460,8 @@ fn http_client(
     route: &Route,
 ) -> Result<reqwest::Client> {
     route
-        .configure(net::proxy::client_builder())
+        .configure(net::http::builder(tls))
         .connector_layer(contact.layer())
-        .tls_backend_preconfigured(tls)
         .tls_info(true)
         .https_only(true)
         .connect_timeout(connect_timeout)

@@ -138,7 +138,7 @@ pub(crate) fn to_client_error(url: &str, error: &reqwest::Error) -> ClientError 
         }
         Some(why) => ClientError::Unreachable { url, why: format!("TLS: {why}") },
         None => {
-            let cause = net::proxy::root_cause(error);
+            let cause = net::http::root_cause(error);
             // Strip the documentation link that rustls appends to its message.
             let why = cause.split(": https://").next().unwrap_or_default().to_owned();
             ClientError::Unreachable { url, why }

@@ -2,12 +2,14 @@
 
 use std::{ops::RangeInclusive, path::Path, time::Duration};
 
-use net::proxy::Route;
+use net::{
+    http::{HttpError, Limits},
+    proxy::Route,
+};
 use reqwest::{
     Client, ClientBuilder, RequestBuilder, Response,
-    header::{ACCEPT, ACCEPT_ENCODING, HeaderMap, HeaderValue},
+    header::{ACCEPT, HeaderValue},
 };
-use rustls::crypto::aws_lc_rs;
 use strict_input::visible::shorten;
 
 use crate::{EvidenceError, Result};
@@ -16,7 +18,7 @@ use crate::{EvidenceError, Result};
 /// on slow hardware.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum response size, in bytes. Genuine responses are smaller than 40 KiB.
-pub(crate) const MAX_RESPONSE_BYTES: usize = 256 << 10;
+const MAX_RESPONSE_BYTES: usize = 256 << 10;
 /// Maximum number of characters of an error response's body to include in an error message.
 const MAX_SHOWN_CHARACTERS: usize = 300;
 /// Timeout for reading an error response's body.
@@ -35,7 +37,7 @@ pub struct Http {
     /// Whether this client talks only to attestation agents that run alongside this process, which must be reached
     /// without a proxy.
     is_beside: bool,
-    limit: Duration,
+    limits: Limits,
     /// Maximum number of retries after a temporary error status.
     retries: u32,
 }
@@ -87,8 +89,9 @@ impl Http {
 
     /// Creates a client that uses `builder` for direct connections.
     fn from_builder(builder: ClientBuilder, trust: Trust, is_beside: bool, limit: Duration) -> Result<Self> {
-        let client = builder.no_proxy().timeout(limit).build().map_err(client_build_error)?;
-        Ok(Self { client, trust, is_beside, limit, retries: 0 })
+        let client = builder.no_proxy().build().map_err(client_build_error)?;
+        let limits = Limits { timeout: limit, max_body_bytes: MAX_RESPONSE_BYTES };
+        Ok(Self { client, trust, is_beside, limits, retries: 0 })
     }
 
     /// Enables retries after a temporary error status, unless the server asks for a long delay. Intended for services
@@ -107,7 +110,7 @@ impl Http {
         if !route.has_proxy() {
             return Ok((self.client.clone(), None));
         }
-        let client = route.configure(self.trust.builder()?).timeout(self.limit).build().map_err(client_build_error)?;
+        let client = route.configure(self.trust.builder()?).build().map_err(client_build_error)?;
         Ok((client, Some(route)))
     }
 
@@ -191,7 +194,7 @@ impl Http {
         let mut refusals = 0;
         loop {
             let copy = request.try_clone().filter(|_| refusals < self.retries);
-            let mut response = request.send().await.map_err(|why| self.explain(url, &why, route.as_ref()))?;
+            let mut response = self.limits.send(request).await.map_err(|why| explain(url, why, route.as_ref()))?;
             if accepted.contains(&response.status().as_u16()) {
                 return Ok(response);
             }
@@ -207,47 +210,27 @@ impl Http {
     }
 
     async fn read(&self, url: &str, response: &mut Response) -> Result<Vec<u8>> {
-        let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|why| self.explain(url, &why, None))? {
-            if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-                return Err(EvidenceError::TooLarge { url: url.to_owned(), limit: MAX_RESPONSE_BYTES });
-            }
-            body.extend_from_slice(&chunk);
-        }
-        Ok(body)
-    }
-
-    fn explain(&self, url: &str, error: &reqwest::Error, route: Option<&Route>) -> EvidenceError {
-        let url = url.to_owned();
-        if error.is_timeout() {
-            return EvidenceError::Slow { url, limit: self.limit };
-        }
-        let why = net::proxy::root_cause(error);
-        let why = match route {
-            Some(route) => route.explain(why),
-            None => why,
-        };
-        EvidenceError::Unreachable { url, why }
+        let mut body = self.limits.read(response).await.map_err(|why| explain(url, why, None))?;
+        Ok(std::mem::take(&mut body))
     }
 }
 
 impl Trust {
     fn builder(self) -> Result<ClientBuilder> {
-        // Without an `Accept-Encoding` header, a server can choose any content encoding (RFC 9110 section 12.5.3).
-        let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
-        let builder = net::proxy::client_builder().default_headers(headers);
         match self {
-            Self::System => {
-                let tls = net::proxy::tls_for_public_servers().map_err(client_build_error)?;
-                Ok(builder.tls_backend_preconfigured(tls))
-            }
-            Self::Anybody => {
-                // `reqwest` needs a default rustls crypto provider to build its own TLS configuration. Installing one
-                // fails only if a provider is already installed, which works just as well.
-                let _ = aws_lc_rs::default_provider().install_default();
-                Ok(builder.tls_danger_accept_invalid_certs(true))
-            }
+            Self::System => net::tls::trusting_system(&[]).map(net::http::builder).map_err(client_build_error),
+            Self::Anybody => Ok(net::http::builder_trusting_anybody()),
         }
+    }
+}
+
+fn explain(url: &str, error: HttpError, route: Option<&Route>) -> EvidenceError {
+    let url = url.to_owned();
+    match (error, route) {
+        (HttpError::Timeout(limit), _) => EvidenceError::Slow { url, limit },
+        (HttpError::TooLarge(limit), _) => EvidenceError::TooLarge { url, limit },
+        (HttpError::Connection(why), Some(route)) => EvidenceError::Unreachable { url, why: route.explain(why) },
+        (HttpError::Connection(why), None) => EvidenceError::Unreachable { url, why },
     }
 }
 
@@ -255,7 +238,7 @@ impl Trust {
 /// because other responses could contain a secret.
 async fn status_error(url: &str, response: &mut Response) -> EvidenceError {
     let status = response.status();
-    let retry_after = net::proxy::retry_after(response.headers());
+    let retry_after = net::http::retry_after(response.headers());
     let mut said = Vec::new();
     if status.is_client_error() || status.is_server_error() {
         let read = async {

@@ -7,30 +7,14 @@
 mod connect;
 mod settings;
 
-use std::{
-    error::Error,
-    fmt,
-    time::{Duration, SystemTime},
-};
+use std::fmt;
 
 use crypto::Zeroizing;
-use reqwest::{
-    ClientBuilder,
-    header::{DATE, HeaderMap, RETRY_AFTER},
-    redirect::Policy,
-};
+use reqwest::ClientBuilder;
 
 use connect::Tunnel;
-pub use connect::tls_for_public_servers;
 pub use settings::bypass_proxy_for_loopback;
 use settings::{Target, proxy_for};
-
-/// Returns the base builder for every HTTP client. Redirects are disabled. Even if the caller enables them, no
-/// `Referer` header is sent, because it would leak the previous URL, including any token in its query, to another
-/// server.
-pub fn client_builder() -> ClientBuilder {
-    ClientBuilder::new().redirect(Policy::none()).referer(false)
-}
 
 /// An environment variable does not specify a usable proxy. The error message omits the variable's value, which may
 /// contain a password.
@@ -148,34 +132,9 @@ impl Route {
     }
 }
 
-/// Returns the innermost cause of a connection or request error. That cause is the most specific, whereas the outer
-/// errors only repeat the URL.
-pub fn root_cause(error: &dyn Error) -> String {
-    let mut cause = error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    cause.to_string()
-}
-
-/// Returns the delay requested by the `Retry-After` header, which is either a number of seconds or a date (RFC 9110
-/// section 10.2.3). A date is measured against the response's `Date` header, to tolerate clock skew between client and
-/// server.
-pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = |name| Some(headers.get(name)?.to_str().ok()?.trim());
-    let asked = text(RETRY_AFTER)?;
-    if let Ok(seconds) = asked.parse() {
-        return Some(Duration::from_secs(seconds));
-    }
-    let date = |text| httpdate::parse_http_date(text).ok();
-    let end = date(asked)?;
-    let now = text(DATE).and_then(date).unwrap_or_else(SystemTime::now);
-    Some(end.duration_since(now).unwrap_or_default())
-}
-
 /// Returns the proxy setting for an HTTP client that talks to several servers. The client verifies the proxy with the
 /// same TLS configuration as the servers. An environment variable that does not specify a usable proxy is ignored.
-pub fn for_any_server() -> reqwest::Proxy {
+pub(crate) fn for_any_server() -> reqwest::Proxy {
     reqwest::Proxy::custom(|url| {
         let proxy = proxy_for(&Target::parse(url.as_str())?, true).ok().flatten()?;
         let mut address = reqwest::Url::parse(&proxy.to_string()).ok()?;

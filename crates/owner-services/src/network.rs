@@ -13,10 +13,9 @@ use std::{
 use reqwest::{
     Client,
     dns::{Addrs, Name, Resolve, Resolving},
-    header::{ACCEPT_ENCODING, HeaderMap, HeaderValue},
     redirect::Policy,
 };
-use rustls::{ClientConfig, crypto::aws_lc_rs};
+use rustls::RootCertStore;
 
 use crate::{Endpoint, OwnerError, Result};
 
@@ -77,13 +76,8 @@ impl Network {
     pub(crate) fn skr_client() -> Result<Client> {
         let failed = |why: String| OwnerError::invalid(why, "Check the machine's TLS settings.");
         // `skr` does not use TLS, but a client cannot be built without a TLS configuration.
-        let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|why| failed(why.to_string()))?
-            .with_root_certificates(rustls::RootCertStore::empty())
-            .with_no_client_auth();
-        let builder = net::proxy::client_builder().tls_backend_preconfigured(tls);
-        builder.no_proxy().build().map_err(|why| failed(why.to_string()))
+        let tls = net::tls::trusting_only(RootCertStore::empty()).map_err(|why| failed(why.to_string()))?;
+        net::http::builder(tls).no_proxy().build().map_err(|why| failed(why.to_string()))
     }
 
     /// Returns an HTTP client that must be used only for `endpoint`'s server. It follows redirects only within that
@@ -99,11 +93,7 @@ impl Network {
             check_address(address, self.allows_loopback).map_err(|why| not_allowed(endpoint, &why))?;
         }
         let failed = |why: String| OwnerError::invalid(why, "Check the machine's TLS and proxy settings.");
-        let tls = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|why| failed(why.to_string()))?
-            .with_root_certificates(endpoint.roots()?)
-            .with_no_client_auth();
+        let tls = net::tls::trusting_only(endpoint.roots()?).map_err(|why| failed(why.to_string()))?;
         let origin = endpoint.url().origin();
         let redirects = Policy::custom(move |attempt| {
             if attempt.url().origin() == origin && attempt.previous().len() <= MAX_REDIRECTS {
@@ -113,14 +103,10 @@ impl Network {
             }
         });
         let resolver = CheckedResolver { host: host.to_owned(), allows_loopback: self.allows_loopback };
-        let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
-        net::proxy::client_builder()
-            .tls_backend_preconfigured(tls)
+        net::http::builder(tls)
             .https_only(true)
             .redirect(redirects)
             .dns_resolver(Arc::new(resolver))
-            .proxy(net::proxy::for_any_server())
-            .default_headers(headers)
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(self.read_timeout)
             .build()
@@ -235,7 +221,7 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://localhost:{}", listener.local_addr().unwrap().port());
         let refused = client(&url, false).unwrap().get(&url).send().await.unwrap_err();
-        assert!(net::proxy::root_cause(&refused).contains("loopback address"), "{refused:?}");
+        assert!(net::http::root_cause(&refused).contains("loopback address"), "{refused:?}");
         let endpoint = Endpoint::new(&url, None).unwrap();
         assert!(Network::for_clean_room(false).check(&endpoint).await.is_err());
         assert!(Network::for_owner().check(&endpoint).await.is_ok());

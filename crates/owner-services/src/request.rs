@@ -53,7 +53,7 @@ pub(crate) async fn send(
         let sent = timeout(STALL_LIMIT + Duration::from_secs(size as u64 / MIN_RATE), client.execute(request)).await;
         let (at_least, outcome) = match sent {
             Ok(Ok(response)) => {
-                let asked = net::proxy::retry_after(response.headers()).unwrap_or_default();
+                let asked = net::http::retry_after(response.headers()).unwrap_or_default();
                 let (response, outlook) = classify(step, server, response).await;
                 ((outlook != Outlook::Final).then_some(asked), Ok((response, outlook)))
             }
@@ -146,7 +146,7 @@ fn connection_error(step: Step, server: ServerName<'_>, why: &reqwest::Error) ->
     let (cause, fix) = permanent_cause(why).unwrap_or((Cause::Unavailable, UNREACHABLE_FIX));
     let unreached = why.url().filter(|_| why.is_connect() && cause == Cause::Unavailable);
     let route = unreached.and_then(|url| Route::to_other_machine(url.as_str()).ok());
-    let why = if why.is_timeout() { "it did not respond in time".to_owned() } else { net::proxy::root_cause(why) };
+    let why = if why.is_timeout() { "it did not respond in time".to_owned() } else { net::http::root_cause(why) };
     let detail = format!("the connection to {server} failed: {why}");
     match route.filter(Route::has_proxy) {
         Some(route) => {

@@ -8,18 +8,17 @@ use std::{
 use crypto::Zeroizing;
 use http::{
     StatusCode,
-    header::{ACCEPT, ACCEPT_ENCODING, HeaderMap, HeaderValue, WWW_AUTHENTICATE},
+    header::{ACCEPT, HeaderMap, HeaderValue, WWW_AUTHENTICATE},
 };
+use net::http::Limits;
 use reqwest::{Client, RequestBuilder};
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{Result, SignerError};
 
-/// Timeout for a single request.
-const TIMEOUT: Duration = Duration::from_secs(8);
-/// Maximum size of a response, in bytes. Certificates and tokens are much smaller.
-const MAX_RESPONSE_BYTES: usize = 1 << 18;
+/// The limits of a single request. Certificates and tokens are much smaller.
+const LIMITS: Limits = Limits { timeout: Duration::from_secs(8), max_body_bytes: 1 << 18 };
 /// Delay before the first retry when a service is overloaded. The delay doubles with each retry, as Azure Key Vault's
 /// throttling guidance recommends.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
@@ -35,16 +34,12 @@ static RUNTIME: LazyLock<Option<Runtime>> =
 /// Two HTTP clients: one for remote servers, and one without a proxy for loopback URLs.
 static CLIENTS: LazyLock<Result<[Client; 2], String>> = LazyLock::new(|| {
     let client = |uses_proxy| {
-        let tls = net::proxy::tls_for_public_servers().map_err(|why| why.to_string())?;
+        let tls = net::tls::trusting_system(&[]).map_err(|why| why.to_string())?;
         // Vaults require an explicit `Accept` type (see "Authentication, requests and responses" in the Azure Key Vault
-        // documentation). Without `Accept-Encoding`, a server can choose any encoding (RFC 9110 section 12.5.3).
-        let headers = HeaderMap::from_iter([
-            (ACCEPT, HeaderValue::from_static("application/json")),
-            (ACCEPT_ENCODING, HeaderValue::from_static("identity")),
-        ]);
-        let builder =
-            net::proxy::client_builder().tls_backend_preconfigured(tls).default_headers(headers).timeout(TIMEOUT);
-        let builder = if uses_proxy { builder.proxy(net::proxy::for_any_server()) } else { builder.no_proxy() };
+        // documentation).
+        let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
+        let builder = net::http::builder(tls).default_headers(headers);
+        let builder = if uses_proxy { builder } else { builder.no_proxy() };
         builder.build().map_err(|why| why.to_string())
     };
     Ok([client(true)?, client(false)?])
@@ -141,12 +136,12 @@ pub(crate) async fn send(
     let mut left = patience;
     let mut next = INITIAL_BACKOFF;
     loop {
-        let response = request(client).send().await.map_err(|why| unreachable(explain(&why)))?;
+        let response = LIMITS.fetch(request(client)).await.map_err(|why| unreachable(why.to_string()))?;
         let status = response.status();
         let challenge = response.headers().get(WWW_AUTHENTICATE);
         let challenge = challenge.and_then(|value| value.to_str().ok()).map(str::to_owned);
-        let asked = net::proxy::retry_after(response.headers());
-        let answer = BufferedResponse { status, challenge, body: read(response).await.map_err(unreachable)? };
+        let asked = net::http::retry_after(response.headers());
+        let answer = BufferedResponse { status, challenge, body: response.into_body() };
         if ![StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE].contains(&status) {
             return Ok(answer);
         }
@@ -167,23 +162,4 @@ pub(crate) async fn post_form(to: &str, url: &str, form: &str, patience: Duratio
         client.post(url).header("content-type", "application/x-www-form-urlencoded").body(form.to_owned())
     };
     send(to, url.starts_with("http://"), patience, request).await
-}
-
-async fn read(mut response: reqwest::Response) -> Result<Zeroizing<Vec<u8>>, String> {
-    let mut body = Zeroizing::new(Vec::new());
-    while let Some(chunk) = response.chunk().await.map_err(|why| explain(&why))? {
-        if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-            return Err(format!("the response is larger than {MAX_RESPONSE_BYTES} bytes"));
-        }
-        body.extend_from_slice(&chunk);
-    }
-    Ok(body)
-}
-
-fn explain(error: &reqwest::Error) -> String {
-    if error.is_timeout() {
-        format!("no response within {} seconds", TIMEOUT.as_secs())
-    } else {
-        net::proxy::root_cause(error)
-    }
 }

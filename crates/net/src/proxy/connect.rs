@@ -7,9 +7,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use base64::prelude::*;
 use crypto::Zeroizing;
-use rustls::{ClientConfig, crypto::aws_lc_rs};
 use rustls_pki_types::ServerName;
-use rustls_platform_verifier::BuilderVerifierExt as _;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
@@ -29,17 +27,6 @@ const MAX_HEAD_BYTES: usize = 8 << 10;
 
 /// Maximum number of characters from the proxy's response that are quoted in an error.
 const MAX_SHOWN_CHARS: usize = 60;
-
-/// Returns a TLS client configuration that trusts the operating system's root certificates.
-///
-/// # Errors
-/// Fails if the system has no usable root certificates.
-pub fn tls_for_public_servers() -> Result<ClientConfig, rustls::Error> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_platform_verifier()?;
-    Ok(builder.with_no_client_auth())
-}
 
 /// A connection through a proxy, over plain TCP or TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -86,7 +73,7 @@ impl Proxy {
 
     async fn start_tls(&self, tcp: TcpStream) -> Result<impl Stream + use<>, String> {
         let failed = |why: String| format!("failed to verify the proxy {self}: {why}");
-        let tls = tls_for_public_servers().map_err(|why| failed(why.to_string()))?;
+        let tls = crate::tls::trusting_system(&[]).map_err(|why| failed(why.to_string()))?;
         let name = ServerName::try_from(self.host.clone()).map_err(|why| failed(why.to_string()))?;
         TlsConnector::from(Arc::new(tls)).connect(name, tcp).await.map_err(|why| failed(why.to_string()))
     }

@@ -30,7 +30,7 @@ impl UploadTransport {
         let error: &(dyn std::error::Error + 'static) = error;
         let mut causes = std::iter::successors(Some(error), |error| error.source());
         causes.find_map(|cause| cause.downcast_ref().cloned()).unwrap_or_else(|| {
-            let why = request::redact(&net::proxy::root_cause(error), &self.credential.secrets());
+            let why = request::redact(&net::http::root_cause(error), &self.credential.secrets());
             let detail = format!("{} did not accept {}: {why}", self.access.store, self.name);
             let fix = "Check the storage's address, and upload the file again.";
             OwnerError::new(Step::Upload, crate::Cause::Refused, detail, fix)

@@ -80,7 +80,7 @@ impl FetchError {
 
     /// Reports only the root cause, because the full error message contains the URL.
     fn connection(why: &reqwest::Error) -> Self {
-        Self::Interrupted(net::proxy::root_cause(why))
+        Self::Interrupted(net::http::root_cause(why))
     }
 }
 

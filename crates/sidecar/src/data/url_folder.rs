@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::{
     HeaderMap,
-    header::{ACCEPT_ENCODING, HeaderName, HeaderValue},
+    header::{HeaderName, HeaderValue},
 };
 use owner_services::FILE_PLACEHOLDER;
 use reqwest::{Client, Url, redirect::Policy};
@@ -85,18 +85,11 @@ fn invalid(url: &str, why: &str) -> SidecarError {
 }
 
 fn client(is_secure: bool) -> Result<Client, String> {
-    let tls = net::proxy::tls_for_public_servers().map_err(|why| why.to_string())?;
-    let headers = HeaderMap::from_iter([
-        (ACCEPT_ENCODING, HeaderValue::from_static("identity")),
-        (STORAGE_REQUEST_HEADER, HeaderValue::from_static("1")),
-    ]);
-    net::proxy::client_builder()
-        .tls_backend_preconfigured(tls)
-        .default_headers(headers)
+    net::http::builder(net::tls::trusting_system(&[]).map_err(|why| why.to_string())?)
+        .default_headers(HeaderMap::from_iter([(STORAGE_REQUEST_HEADER, HeaderValue::from_static("1"))]))
         // Redirects are safe to follow, because the files are cryptographically authenticated.
         .redirect(Policy::limited(MAX_REDIRECTS))
         .https_only(is_secure)
-        .proxy(net::proxy::for_any_server())
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(READ_TIMEOUT)
         .build()

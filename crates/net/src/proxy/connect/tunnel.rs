@@ -1,4 +1,7 @@
 //! A tunnel to one server, exposed as a local socket that the HTTP client connects to.
+//!
+//! reqwest's own tunnel uses the server's TLS configuration for an `https://` proxy too. It would check the proxy against
+//! the pinned service certificate, and offer it the member's certificate.
 
 use std::{
     io,

@@ -11,8 +11,8 @@ use http::{Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
-use net::proxy::root_cause;
-use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::aws_lc_rs};
+use net::http::root_cause;
+use rustls::{ClientConfig, RootCertStore, client::Resumption};
 use rustls_pki_types::{CertificateDer, ServerName};
 use serde_json::Value;
 use tokio::{
@@ -79,10 +79,7 @@ impl Fetcher {
         if roots.is_empty() {
             return Err(wrong("it contains no certificates".into()));
         }
-        let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|why| wrong(why.to_string()))?;
-        let mut tls = builder.with_root_certificates(roots).with_no_client_auth();
+        let mut tls = net::tls::trusting_only(roots).map_err(|why| wrong(why.to_string()))?;
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         tls.resumption = Resumption::disabled();
         Ok(Self { tls: Arc::new(tls), timeout: FETCH_TIMEOUT })
@@ -138,7 +135,7 @@ async fn read(response: Response<Incoming>) -> Result<Bytes, Failure> {
         status => {
             return Err(Failure {
                 why: format!("status {status}"),
-                retry_after: net::proxy::retry_after(response.headers()),
+                retry_after: net::http::retry_after(response.headers()),
             });
         }
     }

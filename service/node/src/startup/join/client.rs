@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use kv::State;
-use net::proxy::root_cause;
+use net::http::root_cause;
 use net::tls_verifier::{PeerVerifier, PresentedServer};
 use protocol::{
     JsonFields,
