@@ -75,7 +75,7 @@ pub(crate) async fn exchange(
     server: ServerName<'_>,
     build: impl Fn() -> Result<RequestBuilder> + Send + Sync,
 ) -> Result<(StatusCode, Zeroizing<Vec<u8>>)> {
-    let mut backoff = Backoff::BRIEF;
+    let mut backoff = Backoff::brief();
     let (response, _) = send(step, server, &mut backoff, build).await?;
     Ok((response.status(), body(step, server, response).await?))
 }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use backon::{ExponentialBuilder, Retryable as _};
 use connection::{Body, pin::Pin};
 use http::Method;
 use percent_encoding::percent_decode_str;
@@ -10,10 +11,11 @@ use crate::{
     Credentials, Link, Result, SidecarError, path, pending_retries::UnansweredRequests, question_cache::QuestionCache,
 };
 
-/// Initial delay between attempts to prepare the clean room. The delay doubles up to `MAX_BACKOFF`.
-const MIN_BACKOFF: Duration = Duration::from_millis(250);
-
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// The delays between attempts to prepare the clean room.
+const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(250))
+    .with_max_delay(Duration::from_secs(5))
+    .without_max_times();
 
 /// A clean room's client for the service. It holds a key with its attestation evidence, and the service connection.
 /// Clones share both.
@@ -84,15 +86,9 @@ impl CleanRoom {
     /// Retries [`Self::prepare`] until it succeeds or fails permanently. After a permanent failure, later requests
     /// report the error.
     pub async fn until_answering(&self) {
-        let mut pause = MIN_BACKOFF;
-        while let Err(why) = self.prepare().await {
-            if !why.is_transient() {
-                tracing::warn!(%why, "requests will fail");
-                return;
-            }
-            tracing::warn!(%why, "not ready; retrying in {pause:?}");
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
+        let attempts = (|| self.prepare()).retry(BACKOFF).when(SidecarError::is_transient);
+        if let Err(why) = attempts.notify(|why, pause| tracing::warn!(%why, "not ready; retrying in {pause:?}")).await {
+            tracing::warn!(%why, "requests will fail");
         }
     }
 

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use connection::RefusalCause;
 use crypto::{Digest, sha256};
 use tempfile::NamedTempFile;
@@ -29,9 +30,10 @@ const MIN_LIFETIME: Duration = Duration::from_secs(60);
 /// The shortest token lifetime that works with all SDKs. Some, such as `azure-identity`, reread the file only every ten
 /// minutes, and a token is renewed after half its lifetime.
 const MIN_USEFUL_LIFETIME: Duration = Duration::from_secs(20 * 60);
-/// Retry delay after the first failure. It doubles after each further failure.
-const MIN_BACKOFF: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// The delays after consecutive failures.
+const BACKOFF: ExponentialBuilder =
+    ExponentialBuilder::new().with_min_delay(Duration::from_secs(2)).with_max_delay(MAX_BACKOFF).without_max_times();
 
 /// A file that is kept up to date with a valid ID token. Tokens are signed with RS256, which all clouds accept.
 ///
@@ -48,7 +50,7 @@ pub struct TokenFile {
     written: Option<Digest>,
     /// Time of the next renewal.
     due: Instant,
-    retry: Duration,
+    retry: ExponentialBackoff,
 }
 
 /// Renews the tokens in `files` forever.
@@ -82,7 +84,7 @@ impl TokenFile {
             lifetime: DEFAULT_LIFETIME,
             written: None,
             due: Instant::now(),
-            retry: MIN_BACKOFF,
+            retry: BACKOFF.build(),
         })
     }
 
@@ -119,27 +121,23 @@ impl TokenFile {
     /// Fetches a new token and writes it atomically. Errors are logged, and [`keep_fresh`] retries with backoff.
     pub async fn refresh(&mut self, room: &CleanRoom) {
         let outcome = self.write(room).await;
+        let delay = self.next_delay(&outcome);
         let file = self.path.display();
         match &outcome {
             Ok(lifetime) => tracing::debug!(%file, ?lifetime, "wrote a new token"),
-            Err(why) => {
-                tracing::warn!(%file, %why, "failed to renew the token file; retrying in {:?}", self.retry)
-            }
+            Err(why) => tracing::warn!(%file, %why, "failed to renew the token file; retrying in {delay:?}"),
         }
-        self.due = Instant::now() + self.next_delay(&outcome);
+        self.due = Instant::now() + delay;
     }
 
     /// Returns the delay until the next renewal: half the token's lifetime, or the current backoff after an error.
     fn next_delay(&mut self, outcome: &Result<Duration>) -> Duration {
         match outcome {
             Ok(lifetime) => {
-                self.retry = MIN_BACKOFF;
+                self.retry = BACKOFF.build();
                 *lifetime / 2
             }
-            Err(_) => {
-                let next = (self.retry * 2).min(MAX_BACKOFF);
-                std::mem::replace(&mut self.retry, next)
-            }
+            Err(_) => self.retry.next().unwrap_or(MAX_BACKOFF),
         }
     }
 

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use crypto::Zeroizing;
 use http::{
     StatusCode,
@@ -19,9 +20,9 @@ use crate::{Result, SignerError};
 
 /// The limits of a single request. Certificates and tokens are much smaller.
 const LIMITS: Limits = Limits { timeout: Duration::from_secs(8), max_body_bytes: 1 << 18 };
-/// Delay before the first retry when a service is overloaded. The delay doubles with each retry, as Azure Key Vault's
-/// throttling guidance recommends.
-const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+/// The delays while a service is overloaded. They double, as Azure Key Vault's throttling guidance recommends.
+const BACKOFF: ExponentialBuilder =
+    ExponentialBuilder::new().with_min_delay(Duration::from_secs(1)).without_max_times();
 /// Default limit on the total backoff, which allows delays of 1, 2, 4 and 8 seconds. Key Vault's rate limits use
 /// ten-second windows.
 pub(crate) const MAX_TOTAL_BACKOFF: Duration = Duration::from_secs(15);
@@ -134,7 +135,7 @@ pub(crate) async fn send(
     let [remote, local] = CLIENTS.as_ref().map_err(|why| unreachable(why.clone()))?;
     let client = if is_local { local } else { remote };
     let mut left = patience;
-    let mut next = INITIAL_BACKOFF;
+    let mut pauses = BACKOFF.build();
     loop {
         let response = LIMITS.fetch(request(client)).await.map_err(|why| unreachable(why.to_string()))?;
         let status = response.status();
@@ -145,14 +146,13 @@ pub(crate) async fn send(
         if ![StatusCode::TOO_MANY_REQUESTS, StatusCode::SERVICE_UNAVAILABLE].contains(&status) {
             return Ok(answer);
         }
-        let pause = next.max(asked.unwrap_or_default());
+        let pause = pauses.next().max(asked).unwrap_or_default();
         left = left.checked_sub(pause).ok_or_else(|| SignerError::Overloaded {
             key: to.to_owned(),
             why: answer.error(),
             seconds: pause.as_secs(),
         })?;
         tokio::time::sleep(pause).await;
-        next *= 2;
     }
 }
 

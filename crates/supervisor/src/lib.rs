@@ -10,10 +10,14 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use tokio::time::{Instant, sleep};
 
-/// Minimum and maximum delay before a task is restarted.
-const RESTART_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const MAX_DELAY: Duration = Duration::from_secs(60);
+
+/// The delays before a task is restarted.
+const BACKOFF: ExponentialBuilder =
+    ExponentialBuilder::new().with_min_delay(Duration::from_secs(1)).with_max_delay(MAX_DELAY).without_max_times();
 
 /// A task panicked. The panic hook has already logged the location and message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -40,19 +44,18 @@ pub async fn catch_panic<T>(work: impl Future<Output = T>) -> Result<T, TaskPani
 /// Runs `work` until it returns. If it panics, logs the failure and restarts it after a delay that grows with each
 /// consecutive panic.
 pub async fn restart_on_panic<T, F: Future<Output = T>>(name: &str, mut work: impl FnMut() -> F) -> T {
-    let (shortest, longest) = RESTART_DELAYS;
-    let mut pause = shortest;
+    let mut pauses = BACKOFF.build();
     loop {
         let started = Instant::now();
         if let Ok(output) = catch_panic(async { work().await }).await {
             return output;
         }
-        if started.elapsed() > longest {
-            pause = shortest;
+        if started.elapsed() > MAX_DELAY {
+            pauses = BACKOFF.build();
         }
+        let pause = pauses.next().unwrap_or(MAX_DELAY);
         tracing::error!(task = name, "a task exited unexpectedly and will restart in {pause:?}");
         sleep(pause).await;
-        pause = (pause * 2).min(longest);
     }
 }
 

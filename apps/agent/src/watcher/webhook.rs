@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use backon::{ExponentialBuilder, Retryable as _};
 use evidence::{EvidenceError, Http};
 use serde_json::Value;
 
@@ -10,7 +11,7 @@ use crate::{AgentError, error::Result};
 
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(10);
 
-const MAX_ATTEMPTS: u32 = 4;
+const MAX_RETRIES: usize = 3;
 
 /// Delay before the second attempt. Each further delay is four times as long.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
@@ -55,28 +56,23 @@ impl Webhook {
     /// Posts a payload, retrying transient failures a few times and honouring `Retry-After`. Returns whether the
     /// payload was accepted.
     async fn deliver(&self, document: &Value) -> bool {
-        let mut backoff = self.min_backoff;
-        for attempt in 1..=MAX_ATTEMPTS {
-            let mut delay = backoff;
-            match self.http.deliver(&self.url, document).await {
-                Ok(()) => return true,
-                // Do not log the error itself. It includes the URL, which may contain a secret.
-                Err(EvidenceError::Refused { status, retry_after, .. }) => {
-                    tracing::warn!(attempt, status, "the webhook did not accept the message");
-                    delay = delay.max(retry_after.unwrap_or_default());
-                    if is_permanent_failure(status) || delay > MAX_DELAY {
-                        return false;
-                    }
-                }
-                Err(_) => tracing::warn!(attempt, "the webhook did not respond"),
-            }
-            if attempt < MAX_ATTEMPTS {
-                tokio::time::sleep(delay).await;
-                backoff *= 4;
-            }
-        }
-        false
+        let backoff =
+            ExponentialBuilder::new().with_min_delay(self.min_backoff).with_factor(4.0).with_max_times(MAX_RETRIES);
+        let attempt = || self.http.deliver(&self.url, document);
+        attempt.retry(backoff).adjust(delay_after).await.is_ok()
     }
+}
+
+/// Logs a failure, and returns the delay before the next attempt, or `None` to give up. The error itself is not logged,
+/// because its URL may contain a secret.
+fn delay_after(failure: &EvidenceError, backoff: Option<Duration>) -> Option<Duration> {
+    let EvidenceError::Refused { status, retry_after, .. } = *failure else {
+        tracing::warn!("the webhook did not respond");
+        return backoff;
+    };
+    tracing::warn!(status, "the webhook did not accept the message");
+    let delay = backoff?.max(retry_after.unwrap_or_default());
+    (!is_permanent_failure(status) && delay <= MAX_DELAY).then_some(delay)
 }
 
 /// Returns `true` if retrying cannot help, because the message or webhook is invalid or the channel no longer exists.

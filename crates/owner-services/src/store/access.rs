@@ -42,9 +42,9 @@ impl StoreAccess {
         build: impl Fn() -> Result<RequestBuilder> + Send + Sync,
     ) -> Result<Response> {
         let mut backoff = match step {
-            _ if self.was_available.load(Ordering::Relaxed) => Backoff::TRANSFER,
-            Step::Upload => Backoff::UPLOAD_START,
-            _ => Backoff::BRIEF,
+            _ if self.was_available.load(Ordering::Relaxed) => Backoff::transfer(),
+            Step::Upload => Backoff::upload_start(),
+            _ => Backoff::brief(),
         };
         let outcome = request::send(step, &self.endpoint, &mut backoff, build).await;
         // After a failure, a caller's own retries must not multiply the long wait.

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use http::{
     HeaderMap, StatusCode,
     header::{CONTENT_RANGE, ETAG, HeaderValue, IF_MATCH, RANGE},
@@ -17,9 +18,9 @@ use tokio::{runtime::Handle, sync::mpsc, task::JoinHandle};
 
 use crate::{Result, SidecarError};
 
-/// Maximum number of consecutive attempts to resume after a lost connection without receiving any data.
-const MAX_RETRIES: u32 = 4;
-const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
+/// The delays between attempts to resume after a lost connection, if the first, immediate attempt receives no data.
+const BACKOFF: ExponentialBuilder =
+    ExponentialBuilder::new().with_min_delay(Duration::from_millis(400)).with_max_times(3);
 
 /// Number of bytes that a download collects before it wakes the decrypting thread. Waking the thread for each TLS record
 /// would cost about as much as decrypting the record.
@@ -280,7 +281,7 @@ impl RemoteReader {
         if self.file.length.is_some_and(|length| self.position >= length) {
             return Ok(Vec::new());
         }
-        let mut retries = 0;
+        let mut pauses = [Duration::ZERO].into_iter().chain(BACKOFF.build());
         loop {
             let why = match self.receive() {
                 Ok(Some(batch)) => return Ok(batch),
@@ -291,13 +292,10 @@ impl RemoteReader {
             };
             self.download = None;
             let can_resume = self.file.has_ranges || self.position == 0;
-            if !(matches!(why, FetchError::Interrupted(_)) && can_resume) || retries == MAX_RETRIES {
-                return Err(self.file.attribute(why));
+            match pauses.next().filter(|_| can_resume && matches!(why, FetchError::Interrupted(_))) {
+                Some(pause) => std::thread::sleep(pause),
+                None => return Err(self.file.attribute(why)),
             }
-            if retries > 0 {
-                std::thread::sleep(INITIAL_BACKOFF * (1 << retries));
-            }
-            retries += 1;
         }
     }
 }

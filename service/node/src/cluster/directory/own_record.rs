@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use replication::GroupRole;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -31,7 +32,8 @@ pub(crate) async fn maintain_own_record(service: &NodeService) -> String {
     let names = node_record::names(&service.node().config);
     let mut heard = Instant::now();
     let mut renews_from = Instant::now();
-    let mut retry_pause = INTERVAL;
+    let backoff = ExponentialBuilder::new().with_min_delay(INTERVAL).with_max_delay(RENEWAL_PAUSE).without_max_times();
+    let mut retry_pauses = backoff.build();
     let mut checks = interval(INTERVAL);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -46,12 +48,11 @@ pub(crate) async fn maintain_own_record(service: &NodeService) -> String {
                 continue;
             }
             match renew(service, &names).await {
-                Ok(false) => retry_pause = INTERVAL,
+                Ok(false) => retry_pauses = backoff.build(),
                 Ok(true) => renews_from = Instant::now() + RENEWAL_PAUSE,
                 Err(why) => {
                     tracing::warn!(why, "failed to update this node's record; retrying");
-                    renews_from = Instant::now() + retry_pause;
-                    retry_pause = (retry_pause * 2).min(RENEWAL_PAUSE);
+                    renews_from = Instant::now() + retry_pauses.next().unwrap_or(RENEWAL_PAUSE);
                 }
             }
         } else if heard.elapsed() > SILENT_AFTER
