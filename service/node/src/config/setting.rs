@@ -3,109 +3,76 @@
 //! A `null` value is treated as an absent field. Unknown fields are reported only if everything else is valid, because
 //! for a misspelt required setting the missing name is the more helpful error.
 
-use std::{cell::RefCell, fmt, vec};
+use std::fmt;
 
 use serde::{
     Deserializer,
-    de::{self, DeserializeOwned, DeserializeSeed, IntoDeserializer, MapAccess, SeqAccess, Visitor},
+    de::{
+        self, DeserializeOwned, IntoDeserializer, Visitor,
+        value::{MapDeserializer, SeqDeserializer},
+    },
     forward_to_deserialize_any,
 };
+use serde_ignored::Path;
 use serde_json::Value;
 
 use super::ConfigError;
 use crate::config::unsupported;
 
+/// The only section whose keys are chosen by the operator.
+const INTERFACES: &str = "network.rpc_interfaces";
+
 /// Deserialises a configuration, and returns it with warnings about fields that have no effect.
 pub(super) fn read<T: DeserializeOwned>(value: &Value) -> Result<(T, Vec<String>), ConfigError> {
-    let findings = RefCell::default();
-    let read = T::deserialize(SettingDeserializer::root(value, &findings)).map_err(|why| why.at(""));
-    let Findings { warnings, unknown, .. } = findings.take();
-    match (read, unknown) {
-        (Err(why), _) => Err(why.into()),
-        (Ok(_), Some(field)) => Err(ConfigError::Unknown { field }),
-        (Ok(config), None) => Ok((config, warnings)),
-    }
-}
-
-/// Returns the pattern of every setting and section that the sections in `value` can contain.
-#[cfg(test)]
-pub(super) fn known_settings<T: DeserializeOwned>(value: &Value) -> Vec<String> {
-    let findings = RefCell::default();
-    T::deserialize(SettingDeserializer::root(value, &findings)).unwrap();
-    findings.take().known
-}
-
-/// The warnings and unknown fields collected during deserialisation, for configuration fields that match no setting.
-#[derive(Default)]
-struct Findings {
-    warnings: Vec<String>,
-    /// The path of the first unknown field.
-    unknown: Option<String>,
-    #[cfg(test)]
-    known: Vec<String>,
-}
-
-/// A configuration value together with its path.
-struct SettingDeserializer<'de> {
-    /// The setting's full path, such as `network.rpc_interfaces.primary.bind_address`.
-    path: String,
-    /// The setting's path with `*` in place of interface names and array indices.
-    pattern: String,
-    value: &'de Value,
-    findings: &'de RefCell<Findings>,
-}
-
-impl<'de> SettingDeserializer<'de> {
-    fn root(value: &'de Value, findings: &'de RefCell<Findings>) -> Self {
-        Self { path: String::new(), pattern: String::new(), value, findings }
-    }
-
-    fn member(&self, name: &str, pattern: &str, value: &'de Value) -> Self {
-        Self { path: join(&self.path, name), pattern: join(&self.pattern, pattern), value, findings: self.findings }
-    }
-
-    fn element(&self, index: usize, value: &'de Value) -> Self {
-        Self {
-            path: format!("{}[{index}]", self.path),
-            pattern: format!("{}.*", self.pattern),
-            value,
-            findings: self.findings,
+    let mut unread = Vec::new();
+    let mut record = |path: Path<'_>| unread.push(Setting::root(value).at(&path));
+    let config = serde_path_to_error::deserialize(serde_ignored::Deserializer::new(Strict(value), &mut record));
+    let (mut warnings, mut unknown) = (Vec::new(), None);
+    for Setting { path, pattern, value } in unread {
+        let is_empty = value.is_null() || value.as_array().is_some_and(Vec::is_empty);
+        match (unsupported::why_refused(&pattern), unsupported::why_ignored(&pattern)) {
+            (Some(_), _) if is_empty => {}
+            (Some(why), _) => return Err(ConfigError::invalid_setting(&path, &format!("is not supported: {why}"))),
+            (_, Some(_)) if value.is_null() => {}
+            (_, Some(why)) => warnings.push(format!("{path} has no effect: {why}")),
+            (None, None) => unknown = unknown.or(Some(path)),
         }
     }
+    let config = config.map_err(locate)?;
+    unknown.map_or(Ok((config, warnings)), |field| Err(ConfigError::Unknown { field }))
+}
 
-    fn read<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, SettingError> {
-        let path = self.path.clone();
-        seed.deserialize(self).map_err(|why| why.at(&path))
+/// A setting or section of a configuration.
+pub(super) struct Setting<'a> {
+    /// The full path, such as `network.rpc_interfaces.primary.bind_address`.
+    pub(super) path: String,
+    /// The path with `*` in place of interface names and array indices.
+    pub(super) pattern: String,
+    pub(super) value: &'a Value,
+}
+
+impl<'a> Setting<'a> {
+    pub(super) fn root(value: &'a Value) -> Self {
+        Self { path: String::new(), pattern: String::new(), value }
     }
 
-    fn text(&self) -> Result<&'de str, SettingError> {
-        self.value.as_str().ok_or_else(|| SettingError::value("must be a string"))
+    pub(super) fn member(&self, name: &str) -> Self {
+        let pattern = join(&self.pattern, if self.pattern == INTERFACES { "*" } else { name });
+        Self { path: join(&self.path, name), pattern, value: self.value.get(name).unwrap_or(&Value::Null) }
     }
 
-    fn object(&self) -> Result<impl Iterator<Item = (&'de str, &'de Value)> + use<'de>, SettingError> {
-        let members = self.value.as_object().ok_or_else(|| SettingError::value("must be an object"))?;
-        Ok(members.iter().map(|(name, value)| (name.as_str(), value)))
+    pub(super) fn element(&self, index: usize) -> Self {
+        let value = self.value.get(index).unwrap_or(&Value::Null);
+        Self { path: format!("{}[{index}]", self.path), pattern: join(&self.pattern, "*"), value }
     }
 
-    /// Handles a configuration field that matches no cgs setting. An unsupported CCF setting is rejected or produces a
-    /// warning, and any other field is recorded as unknown.
-    fn skip(&self) -> Result<(), SettingError> {
-        let is_absent = self.value.is_null();
-        if let Some(why) = unsupported::why_refused(&self.pattern) {
-            let is_empty = is_absent || self.value.as_array().is_some_and(Vec::is_empty);
-            return if is_empty {
-                Ok(())
-            } else {
-                Err(SettingError::value(format!("is not supported: {why}")).at(&self.path))
-            };
+    fn at(self, path: &Path<'_>) -> Self {
+        match path {
+            Path::Root => self,
+            Path::Map { parent, key } => self.at(parent).member(key),
+            Path::Seq { parent, index } => self.at(parent).element(*index),
+            Path::Some { parent } | Path::NewtypeStruct { parent } | Path::NewtypeVariant { parent } => self.at(parent),
         }
-        let mut findings = self.findings.borrow_mut();
-        match unsupported::why_ignored(&self.pattern) {
-            Some(_) if is_absent => {}
-            Some(why) => findings.warnings.push(format!("{} has no effect: {why}", self.path)),
-            None => _ = findings.unknown.get_or_insert_with(|| self.path.clone()),
-        }
-        Ok(())
     }
 }
 
@@ -113,151 +80,90 @@ pub(super) fn join(path: &str, name: &str) -> String {
     if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
 }
 
-impl<'de> Deserializer<'de> for SettingDeserializer<'de> {
+/// Reads a value more strictly than serde_json, which also accepts a list for a section and an object for an enum. The
+/// rules for untrusted configurations assume that each setting has only one spelling.
+pub(super) struct Strict<'a>(pub(super) &'a Value);
+
+impl<'de> Strict<'de> {
+    fn text(&self) -> Result<&'de str, SettingError> {
+        self.0.as_str().ok_or_else(|| de::Error::custom("must be a string"))
+    }
+}
+
+impl<'de> IntoDeserializer<'de, SettingError> for Strict<'de> {
+    type Deserializer = Self;
+
+    fn into_deserializer(self) -> Self {
+        self
+    }
+}
+
+impl<'de> Deserializer<'de> for Strict<'de> {
     type Error = SettingError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
-        self.value.deserialize_any(visitor).map_err(|why| SettingError::value(why.to_string()))
+        self.0.deserialize_any(visitor).map_err(de::Error::custom)
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
-        visitor.visit_bool(self.value.as_bool().ok_or_else(|| SettingError::value("must be true or false"))?)
-    }
-
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
-        visitor.visit_borrowed_str(self.text()?)
+        visitor.visit_bool(self.0.as_bool().ok_or(SettingError::Value("must be true or false".into()))?)
     }
 
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
-        self.deserialize_str(visitor)
+        visitor.visit_borrowed_str(self.text()?)
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
         visitor.visit_some(self)
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        visitor: V,
-    ) -> Result<V::Value, SettingError> {
-        visitor.visit_newtype_struct(self)
-    }
-
-    fn deserialize_enum<V: Visitor<'de>>(
-        self,
-        _: &'static str,
-        _: &'static [&'static str],
-        visitor: V,
-    ) -> Result<V::Value, SettingError> {
+    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, SettingError> {
         visitor.visit_enum(self.text()?.into_deserializer())
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
-        let items = self.value.as_array().ok_or_else(|| SettingError::value("must be a list"))?;
-        let items: Vec<_> = items.iter().enumerate().map(|(index, value)| self.element(index, value)).collect();
-        visitor.visit_seq(Elements(items.into_iter()))
+        let items = self.0.as_array().ok_or(SettingError::Value("must be a list".into()))?;
+        visitor.visit_seq(SeqDeserializer::new(items.iter().map(Strict)))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, SettingError> {
-        let members: Vec<_> = self.object()?.map(|(name, value)| (name, self.member(name, "*", value))).collect();
-        visitor.visit_map(Members { members: members.into_iter(), value: None })
+        self.deserialize_struct("", &[], visitor)
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
+        _: &str,
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, SettingError> {
-        #[cfg(test)]
-        for field in fields {
-            self.findings.borrow_mut().known.push(join(&self.pattern, field));
-        }
-        let mut members = Vec::new();
-        for (name, value) in self.object()? {
-            let member = self.member(name, name, value);
-            match fields.contains(&name) {
-                true if value.is_null() => {}
-                true => members.push((name, member)),
-                false => member.skip()?,
-            }
-        }
-        visitor.visit_map(Members { members: members.into_iter(), value: None })
+        let members = self.0.as_object().ok_or(SettingError::NotAnObject {
+            #[cfg(test)]
+            fields,
+        })?;
+        let present = members.iter().filter(|(name, value)| !(value.is_null() && fields.contains(&name.as_str())));
+        visitor.visit_map(MapDeserializer::new(present.map(|(name, value)| (name.as_str(), Strict(value)))))
     }
 
     forward_to_deserialize_any! {
-        i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char bytes byte_buf unit unit_struct tuple tuple_struct identifier
-        ignored_any
+        i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str bytes byte_buf unit unit_struct newtype_struct tuple
+        tuple_struct identifier ignored_any
     }
 }
 
-struct Elements<'de>(vec::IntoIter<SettingDeserializer<'de>>);
-
-impl<'de> SeqAccess<'de> for Elements<'de> {
-    type Error = SettingError;
-
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, SettingError> {
-        self.0.next().map(|item| item.read(seed)).transpose()
-    }
-}
-
-struct Members<'de> {
-    members: vec::IntoIter<(&'de str, SettingDeserializer<'de>)>,
-    value: Option<SettingDeserializer<'de>>,
-}
-
-impl<'de> MapAccess<'de> for Members<'de> {
-    type Error = SettingError;
-
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, SettingError> {
-        let Some((name, value)) = self.members.next() else {
-            return Ok(None);
-        };
-        self.value = Some(value);
-        seed.deserialize(name.into_deserializer()).map(Some)
-    }
-
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, SettingError> {
-        self.value.take().ok_or_else(|| SettingError::value("has no value"))?.read(seed)
-    }
-}
-
-/// A deserialisation error. The setting's path is attached as the error propagates.
+/// What is wrong with a setting. The message continues a sentence that starts with the setting's path.
 #[derive(Debug, thiserror::Error)]
-enum SettingError {
+pub(super) enum SettingError {
     #[error("{0}")]
     Value(String),
-    #[error("{0} is missing")]
+    /// A section lacks the setting with this name.
+    #[error("is missing")]
     Missing(&'static str),
-    #[error("{0}")]
-    Located(ConfigError),
-}
-
-impl SettingError {
-    fn value(why: impl Into<String>) -> Self {
-        Self::Value(why.into())
-    }
-
-    /// Attaches the setting's full path, unless the error already has one.
-    fn at(self, path: &str) -> Self {
-        Self::Located(match self {
-            Self::Value(why) => {
-                ConfigError::invalid_setting(if path.is_empty() { "(the whole file)" } else { path }, &why)
-            }
-            Self::Missing(name) => ConfigError::invalid_setting(&join(path, name), "is missing"),
-            Self::Located(why) => why,
-        })
-    }
-}
-
-impl From<SettingError> for ConfigError {
-    fn from(why: SettingError) -> Self {
-        match why.at("") {
-            SettingError::Located(why) => why,
-            other => Self::invalid_setting("(the whole file)", &other.to_string()),
-        }
-    }
+    #[error("must be an object")]
+    NotAnObject {
+        /// The settings that the section can contain.
+        #[cfg(test)]
+        fields: &'static [&'static str],
+    },
 }
 
 impl de::Error for SettingError {
@@ -272,4 +178,13 @@ impl de::Error for SettingError {
     fn unknown_variant(found: &str, expected: &'static [&'static str]) -> Self {
         Self::Value(format!("is {found:?}, must be one of: {}", expected.join(", ")))
     }
+}
+
+fn locate(error: serde_path_to_error::Error<SettingError>) -> ConfigError {
+    let path = error.path().iter().next().map(|_| error.path().to_string());
+    let field = match error.inner() {
+        SettingError::Missing(name) => join(&path.unwrap_or_default(), name),
+        _ => path.unwrap_or_else(|| "(the whole file)".to_owned()),
+    };
+    ConfigError::invalid_setting(&field, &error.inner().to_string())
 }

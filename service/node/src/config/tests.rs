@@ -146,6 +146,8 @@ fn invalid_values_are_reported_with_full_path() {
         ),
         ("/idle_connection_timeout".into(), json!("0s"), "idle_connection_timeout must be".into()),
         ("/network/rpc_interfaces".into(), json!({}), "network.rpc_interfaces.NAME is missing".into()),
+        ("/ledger".into(), json!(["ledger"]), "ledger must be an object".into()),
+        (format!("{interface}/endorsement/authority"), json!({"Unsecured": null}), "authority must be a string".into()),
         ("/worker_threads".into(), json!(-1), "worker_threads must be an integer".into()),
     ] {
         let error = error_with(&path, value);

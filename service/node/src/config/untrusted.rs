@@ -8,7 +8,11 @@ use std::path::{Component, Path};
 
 use serde_json::Value;
 
-use super::{Config, ConfigError, setting::join, unsupported};
+use super::{
+    Config, ConfigError,
+    setting::{Setting, join},
+    unsupported,
+};
 
 /// The values that an allowed setting can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -116,9 +120,6 @@ const REFUSED: &[(&str, &str)] = &[
     ("file_store", "an attested node stores no files. Remove the setting"),
 ];
 
-/// The only section whose keys are chosen by the operator.
-const INTERFACES: &str = "network.rpc_interfaces";
-
 impl Config {
     /// Loads a configuration file that the host wrote. The file must be in the working directory.
     ///
@@ -132,32 +133,30 @@ impl Config {
 fn parse(text: &str) -> Result<Config, ConfigError> {
     let value = handler::from_unique_json(text.as_bytes())?;
     let config = Config::from_json(&value)?;
-    check("", "", &value)?;
+    check(&Setting::root(&value))?;
     Ok(config)
 }
 
-/// Checks the setting or section at `path`. `pattern` is that path with `*` in place of interface names and indices.
-fn check(path: &str, pattern: &str, value: &Value) -> Result<(), ConfigError> {
+fn check(setting: &Setting<'_>) -> Result<(), ConfigError> {
+    let Setting { path, pattern, value } = setting;
     if value.is_null() || unsupported::why_ignored(pattern).is_some() {
         return Ok(());
     }
     let refuse =
         |why: &str| ConfigError::invalid_setting(path, &format!("is not allowed with --untrusted-config: {why}"));
-    if let Some((_, rule)) = allowed().find(|(setting, _)| setting == pattern) {
+    if let Some((_, rule)) = allowed().find(|(allowed, _)| allowed == pattern) {
         return rule.check(value).map_err(|why| refuse(&why));
     }
-    if let Some((_, why)) = REFUSED.iter().find(|(setting, _)| *setting == pattern) {
+    if let Some((_, why)) = REFUSED.iter().find(|(refused, _)| refused == pattern) {
         return Err(refuse(why));
     }
     match value {
-        Value::Object(members) if is_section(pattern) => members.iter().try_for_each(|(name, member)| {
-            let key = if pattern == INTERFACES { "*" } else { name };
-            check(&join(path, name), &join(pattern, key), member)
-        }),
-        Value::Array(items) if is_section(pattern) => items
-            .iter()
-            .enumerate()
-            .try_for_each(|(index, item)| check(&format!("{path}[{index}]"), &join(pattern, "*"), item)),
+        Value::Object(members) if is_section(pattern) => {
+            members.keys().try_for_each(|name| check(&setting.member(name)))
+        }
+        Value::Array(items) if is_section(pattern) => {
+            (0..items.len()).try_for_each(|index| check(&setting.element(index)))
+        }
         _ => Err(refuse("it is not on the list of harmless settings. Remove the setting")),
     }
 }

@@ -1,9 +1,13 @@
 use std::collections::BTreeSet;
 
+use serde::Deserialize as _;
 use serde_json::json;
 
 use super::*;
-use crate::config::{ConfigFile, example, setting::known_settings};
+use crate::config::{
+    ConfigFile, example,
+    setting::{SettingError, Strict},
+};
 
 /// Returns a harmless configuration in which every section is present.
 fn harmless() -> Value {
@@ -45,6 +49,26 @@ fn refusal(pattern: &str, value: Value) -> (String, String) {
         }
         other => panic!("{pattern} was not refused: {other:?}"),
     }
+}
+
+/// Returns the pattern of every setting and section that the sections of [`harmless`] below `pointer` can contain. A section
+/// reveals them when it is given a value that is not an object.
+fn known_settings(setting: &Setting<'_>, pointer: &str) -> Vec<String> {
+    let mut known = Vec::new();
+    if let Some(members) = setting.value.as_object() {
+        let mut config = harmless();
+        *config.pointer_mut(pointer).unwrap() = json!(true);
+        if let Err(SettingError::NotAnObject { fields }) = ConfigFile::deserialize(Strict(&config)) {
+            known.extend(fields.iter().map(|field| join(&setting.pattern, field)));
+        }
+        known.extend(
+            members.keys().flat_map(|name| known_settings(&setting.member(name), &format!("{pointer}/{name}"))),
+        );
+    }
+    for index in 0..setting.value.as_array().map_or(0, Vec::len) {
+        known.extend(known_settings(&setting.element(index), &format!("{pointer}/{index}")));
+    }
+    known
 }
 
 #[test]
@@ -90,14 +114,14 @@ fn paths_cannot_leave_configuration_directory() {
 #[test]
 fn unlisted_setting_is_refused_even_if_parser_accepts_it() {
     for config in [json!({ "ledger": { "hook": "sh" } }), json!({ "ledger": { "hook": {} } })] {
-        let why = check("", "", &config).unwrap_err();
+        let why = check(&Setting::root(&config)).unwrap_err();
         assert!(matches!(&why, ConfigError::Field { field, .. } if field == "ledger.hook"), "{why}");
     }
 }
 
 #[test]
 fn every_setting_is_either_allowed_or_refused() {
-    let known = known_settings::<ConfigFile>(&harmless());
+    let known = known_settings(&Setting::root(&harmless()), "");
     for section in known.iter().filter(|setting| is_section(setting)) {
         let is_read = known.iter().any(|setting| setting.starts_with(&join(section, "")));
         let is_ignored = ["ledger_signatures", "consensus", "memory"].contains(&section.as_str());
