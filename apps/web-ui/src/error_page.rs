@@ -173,13 +173,12 @@ fn translate_error(code: &str, message: &str) -> String {
     if code == operations::data::provide::HOST_NOT_ALLOWED {
         return format!("{} To accept this, allow the trusted host in the form.", text_diff::sentence(text));
     }
-    if code != "ServiceResuming" {
-        return text_diff::sentence(text);
+    let status = text_diff::sentence(text);
+    if code == "ServiceResuming" {
+        format!("{status} Members can confirm the restart from their inbox.")
+    } else {
+        status
     }
-    // Drop the sentences that suggest a command, which are meant for command line users.
-    let sentences = text.split(". ").take_while(|part| !part.contains('`')).join(". ");
-    let status = text_diff::sentence(&sentences);
-    format!("{status} Members can confirm the restart from their inbox.")
 }
 
 /// Returns an error message with its script stack trace removed.
@@ -314,8 +313,7 @@ mod tests {
         let stranger =
             "m[2d] cannot propose it: only the parties of contract trial can (terms.parties), and it is none of them.";
         assert!(translate_error("NotParty", stranger).contains("you are not a party"));
-        let waits = "The service was restarted (1 of 2 confirmed). Members confirm by running `cgs member \
-             confirm-restart`, and GET /node/service/resume lists who must confirm.";
+        let waits = "The service was restarted (1 of 2 confirmed).";
         assert_eq!(
             translate_error("ServiceResuming", waits),
             "The service was restarted (1 of 2 confirmed). Members can confirm the restart from their inbox."

@@ -205,12 +205,12 @@ impl Analysis {
             return Err(ApiError::forbidden(codes::ANALYSIS_ENDED, message));
         }
         if self.job.is_some() && !has_question {
-            let message = "A job runs only at a party's request. To request a run, use `cgs job run`.";
+            let message = "A job runs only at a party's request. A party must request a run first.";
             return Err(ApiError::forbidden(codes::QUESTION_NEEDED, message));
         }
         if self.askers.is_some() && !has_question {
             let message = "This analysis can only run in response to a query from one of the members listed in its \
-                 askers field. To submit a query, run `cgs query run`.";
+                 askers field. One of them must submit a query first.";
             return Err(ApiError::forbidden(codes::QUESTION_NEEDED, message));
         }
         Ok(())

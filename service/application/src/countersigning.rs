@@ -87,7 +87,7 @@ pub(crate) fn nominate(
         Some(_) => {
             let message = format!(
                 "Nothing was stored, because another profile countersigns for you under contract '{contract}'. Provide \
-                 the data from that profile, or run `cgs consent successor` to take over from it."
+                 the data from that profile, or make this profile its successor."
             );
             return Err(ApiError::new(409, codes::COUNTERSIGNER_EXISTS, message));
         }
@@ -112,8 +112,8 @@ pub(crate) fn require_nomination(tx: &mut Tx, contract: &str, owner: &str) -> Re
         let listed = chain.current_id(tx, listed)?;
         if listed == chain.current_id(tx, owner)? && chain.signer_id(tx, &listed)?.is_none() {
             let message = format!(
-                "Contract '{latest}' requires the owner's countersignature. The owner must run `cgs data provide \
-                 --countersign`."
+                "Contract '{latest}' requires the owner's countersignature. The owner must provide its data with a \
+                 countersigning key."
             );
             return Err(ApiError::forbidden(protocol::consent::code::POLICY_NOT_APPROVED, message));
         }

@@ -120,7 +120,7 @@ pub(crate) fn check_custody(tx: &mut Tx, conditions: &DepositConditions) -> Resu
         Some(expected) if expected != tip.head => {
             let message = format!(
                 "Nothing was stored, because the custody chain ends at {}, but the request expects {expected}. Check \
-                 who can decrypt the ledger with `cgs service verify`, then try again.",
+                 who can decrypt the ledger, then try again.",
                 tip.head
             );
             Err(ApiError::new(412, code::CUSTODY_CHANGED, message))

@@ -246,8 +246,7 @@ impl BootTarget {
             Self::KeyService => format!("dstack-kms-mr-aggregated {}", sanitise_for_message(&info.mr_aggregated)),
         };
         format!(
-            "This {} needs a policy of kind {kind} with {values}. To propose one, run: cgs policy propose CONTRACT \
-             --file FILE --kind {kind}.",
+            "This {} needs a policy of kind {kind} with {values}. A party must propose that policy for the contract.",
             self.description()
         )
     }

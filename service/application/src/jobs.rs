@@ -110,7 +110,7 @@ pub(crate) fn check_no_budget(tx: &mut Tx, in_force: &EffectiveTerms) -> Result 
 pub(crate) fn check_terms(job: &Job, in_force: &EffectiveTerms) -> Result {
     if job.kind.is_spark() && !in_force.terms.spark {
         let message = "The contract does not allow jobs on Spark (terms.spark). Propose the job without Spark, or \
-             agree on a contract with --allow-spark.";
+             agree on a contract that allows Spark.";
         return Err(ApiError::forbidden(codes::SPARK_NOT_ALLOWED, message));
     }
     check_private_outputs(job, in_force)
@@ -125,7 +125,7 @@ pub(crate) fn check_terms(job: &Job, in_force: &EffectiveTerms) -> Result {
 fn check_private_outputs(job: &Job, in_force: &EffectiveTerms) -> Result {
     if !job.private_outputs.is_empty() && !in_force.terms.private_outputs {
         let message = "The contract does not allow outputs that only one party can read (terms.privateOutputs). \
-             Propose the job without private outputs, or agree on a contract with --allow-private-outputs.";
+             Propose the job without private outputs, or agree on a contract that allows them.";
         return Err(ApiError::forbidden(codes::PRIVATE_OUTPUTS_NOT_ALLOWED, message));
     }
     for (name, PrivateOutput { recipient, .. }) in &job.private_outputs {

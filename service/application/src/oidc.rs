@@ -237,8 +237,7 @@ const KEY: ServiceKey = ServiceKey {
     settings: "public:ccf.gov.oidc_issuer",
     table: Table::new("oidc_issuer.signing_keys"),
     not_enabled: (codes::OIDC_ISSUER_NOT_ENABLED, "Oidc issuer support has not been enabled."),
-    not_generated: "Propose enable_oidc_issuer and generate signing key before attempting to fetch it. Run `cgs oidc \
-         enable`, then `cgs oidc generate-key`.",
+    not_generated: "Propose enable_oidc_issuer and generate signing key before attempting to fetch it.",
 };
 
 /// Returns the request time in seconds since the Unix epoch.

@@ -76,7 +76,7 @@ pub(crate) fn require_table_approval(tx: &mut Tx, contract: &str, holder: &str, 
         if let Some(earlier) = descriptions.first().filter(|_| version != contract) {
             let message = format!(
                 "The table {earlier} has not been carried over to contract '{contract}', so its key is withheld. Its \
-                 owner can carry it over with `cgs review`, or provide the data again."
+                 owner can carry it over from its inbox, or provide the data again."
             );
             return Err(ApiError::forbidden(codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED, message));
         }

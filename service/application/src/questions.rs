@@ -346,7 +346,7 @@ fn require_open_to(
     }
     Err(trusted_host::not_allowed(format!(
         "A trusted host can answer queries for analysis {} only if it may receive the keys of all its tables or \
-         inputs. Each owner must grant the key with --allow-trusted-host.",
+         inputs. Each owner must allow the trusted host when it grants the key.",
         question.analysis
     )))
 }

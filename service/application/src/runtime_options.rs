@@ -159,10 +159,7 @@ fn check_terms(tx: &mut Tx, contract: &str, caller: &Caller) -> Result {
     match in_force.terms.has_party(&caller.id) {
         Some(false) => {
             let mut error = terms::not_party(&caller.id, contract, "give or withdraw consent");
-            error.message += &format!(
-                " To stop the release of a secret or grant that you stored, delete it with `cgs secret delete \
-                 {contract} NAME`."
-            );
+            error.message += " To stop the release of a secret or grant that you stored, delete it.";
             Err(error)
         }
         _ => Ok(()),

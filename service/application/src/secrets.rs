@@ -342,8 +342,7 @@ pub(crate) fn find(tx: &mut Tx, request: &AdmittedRequest, id: &str) -> Result<(
     if request.trusted_host_operator().is_some() && !Attributes::of(&record).allows_trusted_host {
         return Err(trusted_host::not_allowed(format!(
             "The owner of secret '{id}' has not allowed its release to a trusted host, where no hardware protects the \
-             data. To allow it, the owner must repeat `cgs data provide`, `cgs data grant` or `cgs secret put` with \
-             --allow-trusted-host."
+             data. To allow it, the owner must store the secret again, and allow the trusted host."
         )));
     }
     Ok((table, record))

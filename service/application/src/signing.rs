@@ -26,8 +26,7 @@ const KEY: ServiceKey = ServiceKey {
     settings: "public:ccf.gov.signing",
     table: Table::new("signing.signing_keys"),
     not_enabled: (codes::SIGNING_NOT_ENABLED, "Signing support has not been enabled."),
-    not_generated: "Propose enable_signing and generate signing key before attempting to sign. Run `cgs signing \
-         enable`, then `cgs signing generate-key`.",
+    not_generated: "Propose enable_signing and generate signing key before attempting to sign.",
 };
 
 /// `POST /app/signing/generateSigningKey`: generates the key that the members voted for, once per vote.

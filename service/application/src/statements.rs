@@ -353,7 +353,7 @@ fn check_not_own(tx: &mut Tx, message: &[u8]) -> Result {
     };
     if chain.iter().any(is_own) {
         let text = "Only this service can issue statements in its own name. To get a statement about a governance \
-             decision, run `cgs receipt get --format statement` or call POST /app/proposals/{proposalId}/statement.";
+             decision, call POST /app/proposals/{proposalId}/statement.";
         return Err(ApiError::forbidden(codes::STATEMENT_REFUSED, text));
     }
     Ok(())

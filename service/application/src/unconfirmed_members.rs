@@ -48,8 +48,7 @@ pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> boo
     if let Some(member) = absent_since_recovery(tx).into_iter().find(|member| belongs_to(member)) {
         let message = format!(
             "The service was recovered without member m[{member}], whose most recent requests may have been lost. \
-             {what} is blocked until that member confirms the service state by running `cgs service verify` and `cgs \
-             service acknowledge`."
+             {what} is blocked until that member verifies and acknowledges the service state."
         );
         return Ok(Some(ApiError::new(503, codes::RECOVERY_NOT_CONFIRMED, message)));
     }
@@ -101,7 +100,7 @@ pub(crate) fn check_foreign_subject(tx: &mut Tx, subject: &str) -> Result {
 fn not_confirmed(member: &str, what: &str) -> ApiError {
     let message = format!(
         "Member m[{member}] has not confirmed the last service restart. {what} is blocked until that member confirms \
-         the restart by running `cgs member confirm-restart`."
+         the restart."
     );
     ApiError::new(503, codes::SERVICE_RESUMING, message)
 }

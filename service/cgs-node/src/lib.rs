@@ -21,9 +21,18 @@ type Result<T = ()> = std::result::Result<T, CommandError>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
-    /// The configuration is invalid, or the node failed to start or stopped with an error.
+    /// The configuration is invalid or cannot be read.
     #[error("{0}")]
-    Node(String),
+    Config(String),
+    /// The configuration file does not exist.
+    #[error("{0} does not exist")]
+    NoConfig(PathBuf),
+    /// The node failed to start, or stopped with an error.
+    #[error(transparent)]
+    Node(Box<NodeError>),
+    /// A check found that the node would refuse to start.
+    #[error("{file}: the node would refuse to start: {why}")]
+    Check { file: PathBuf, why: Box<NodeError> },
     /// A system call failed.
     #[error(transparent)]
     Io(#[from] std::io::Error),
@@ -99,7 +108,7 @@ pub fn run(args: &RunArgs, open_file_store: Option<OpenFileStore>) -> Result {
     let file = args
         .config
         .as_deref()
-        .ok_or_else(|| CommandError::Node("no configuration file was given. Pass --config FILE".into()))?;
+        .ok_or_else(|| CommandError::Config("no configuration file was given. Pass --config FILE".into()))?;
     let confined = args.untrusted_config.then(|| confine_to_directory_of(file)).transpose()?;
     logging::detach();
     let loaded = confined.map_or_else(|| Config::load(file), load_from_host);
@@ -111,7 +120,7 @@ pub fn run(args: &RunArgs, open_file_store: Option<OpenFileStore>) -> Result {
     logging::start(format, logging::from_environment());
     let file_store = config.file_store.as_ref().zip(open_file_store).map(|(settings, open)| open(settings));
     if config.file_store.is_some() && file_store.is_none() {
-        tracing::warn!("file_store has no effect in cgs-node. To store files, run `cgs node`");
+        tracing::warn!("file_store has no effect in cgs-node. Only the full cgs binary stores files");
     }
     match node::run(config, THIS_PROGRAM.into(), file_store) {
         // Exit successfully, so that a service manager does not restart a removed node.
@@ -119,7 +128,7 @@ pub fn run(args: &RunArgs, open_file_store: Option<OpenFileStore>) -> Result {
             tracing::info!("{why}");
             Ok(())
         }
-        ended => ended.map_err(|error| CommandError::Node(error.to_string())),
+        ended => ended.map_err(|error| CommandError::Node(error.into())),
     }
 }
 
@@ -127,7 +136,7 @@ pub fn run(args: &RunArgs, open_file_store: Option<OpenFileStore>) -> Result {
 fn confine_to_directory_of(file: &Path) -> Result<&Path> {
     let name = enter_directory_of(file)?;
     host_directory::confine().map_err(|why| {
-        CommandError::Node(format!(
+        CommandError::Config(format!(
             "--untrusted-config: failed to disable symbolic links in the directory of {}: {why}. Mount the directory \
              with nosymfollow,nodev,noexec (Linux 5.10 or later), or give the node CAP_SYS_ADMIN so that it can do so",
             file.display()
@@ -151,19 +160,16 @@ fn load_from_host(file: &Path) -> std::result::Result<Config, ConfigError> {
 fn enter_directory_of(file: &Path) -> Result<&Path> {
     if let Some(directory) = file.parent().filter(|directory| !directory.as_os_str().is_empty()) {
         std::env::set_current_dir(directory)
-            .map_err(|why| CommandError::Node(format!("{}: {why}", directory.display())))?;
+            .map_err(|why| CommandError::Config(format!("{}: {why}", directory.display())))?;
     }
     Ok(file.file_name().map_or(file, Path::new))
 }
 
 fn load_error(file: &Path, error: ConfigError) -> CommandError {
     match error {
-        ConfigError::Read { why, .. } if why.kind() == ErrorKind::NotFound => CommandError::Node(format!(
-            "{} does not exist. To create a configuration, run `cgs node init my-service`",
-            file.display()
-        )),
-        ConfigError::Read { .. } => CommandError::Node(error.to_string()),
-        other => CommandError::Node(format!("{}: {other}", file.display())),
+        ConfigError::Read { why, .. } if why.kind() == ErrorKind::NotFound => CommandError::NoConfig(file.to_owned()),
+        ConfigError::Read { .. } => CommandError::Config(error.to_string()),
+        other => CommandError::Config(format!("{}: {other}", file.display())),
     }
 }
 
@@ -178,7 +184,7 @@ pub fn check(args: &CheckArgs, output: Printer) -> Result {
     let config = Config { new_service: args.new_service, ..loaded.map_err(|error| load_error(&args.config, error))? };
     let warnings: Vec<String> = config.warnings.iter().cloned().chain(config.unverifiable_addresses()).collect();
     let effect = node::check(config, THIS_PROGRAM.into())
-        .map_err(|why| CommandError::Node(format!("{file}: the node would refuse to start: {why}")))?;
+        .map_err(|why| CommandError::Check { file: args.config.clone(), why: why.into() })?;
     let (name, effect) = match effect {
         StartEffect::Create => ("create", "create a new service"),
         StartEffect::Resume => ("resume", "resume the service in these directories (their contents were not checked)"),

@@ -31,8 +31,8 @@ const OFFER: Table<Offer> = Table::sorted(HANDOVER);
 /// Maximum number of open proposals that a refusal lists.
 const MAX_LISTED: usize = 8;
 
-const NOT_REHEARSED: &str = "too few members have recently shown that they can decrypt their recovery shares. Each share \
-     holder must first run `cgs member rehearse` in its own profile";
+const NOT_REHEARSED: &str = "too few members have recently shown that they can decrypt their recovery shares. Each \
+     share holder must first run a recovery drill in its own profile";
 
 /// Handles `POST /gov/recovery/members/{memberId}:approve`, in which a voting member approves the key of a successor or
 /// of the latest recovery.
@@ -96,7 +96,7 @@ fn approval_obstacle(tx: &mut Tx, successor: &Origin) -> Result<Option<String>> 
     } else if let Some(member) = resume::missing(tx)?.first() {
         format!("member m[{member}] has not confirmed the last restart")
     } else if let Some(member) = find_duplicate_key(tx) {
-        format!("member m[{member}] has the same recovery key as another member. It must run `cgs member renew`")
+        format!("member m[{member}] has the same recovery key as another member. It must renew its keys")
     } else if !is_bound && !tx.is_empty(OPEN_PROPOSALS) {
         // Another program may have held the key, and may have forged the ballots.
         let mut ids = tx.text_keys(OPEN_PROPOSALS);

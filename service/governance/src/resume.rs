@@ -202,8 +202,7 @@ pub fn check(tx: &mut Tx) -> Result<(), ApiError> {
     let signed = signers(tx)?.len();
     let message = format!(
         "The service was restarted and cannot serve this request until its members confirm that no transaction is \
-         missing ({signed} of {} confirmed). Members confirm by running `cgs member confirm-restart`, and GET \
-         /node/service/resume lists who must confirm.",
+         missing ({signed} of {} confirmed). GET /node/service/resume lists who must confirm.",
         signed + awaited
     );
     Err(ApiError::new(503, codes::SERVICE_RESUMING, message).with_header("retry-after", "5"))
@@ -221,8 +220,8 @@ pub fn check_caller(tx: &mut Tx, caller: &str) -> Result<bool, ApiError> {
     }
     check(tx)?;
     if expected.iter().any(|member| member == caller) {
-        let message = "The service was restarted, and you have not confirmed that none of your transactions is missing. \
-             Run `cgs member confirm-restart`.";
+        let message = "The service was restarted, and you have not confirmed that none of your transactions is \
+             missing. Confirm the restart first.";
         return Err(ApiError::new(503, codes::SERVICE_RESUMING, message).with_header("retry-after", "5"));
     }
     Ok(true)

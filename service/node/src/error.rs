@@ -53,8 +53,9 @@ pub enum NodeError {
     #[error(
         "the configured service already has files in {found}, but relative paths are resolved against the working \
          directory, {here}, which does not contain a service. Nothing was changed. Start the node from the service's \
-         directory with `{next}` (systemd: WorkingDirectory={folder}). To create a separate service in {here} \
-         instead, run `{anew}`"
+         directory, with `--config {}` (systemd: WorkingDirectory={folder}). To create a separate service in {here} \
+         instead, add `--new-service`",
+        shell_path(config)
     )]
     OtherFolder {
         /// A directory that holds the existing service's files.
@@ -63,10 +64,8 @@ pub enum NodeError {
         folder: PathBuf,
         /// The current working directory.
         here: PathBuf,
-        /// The command that restarts the existing service.
-        next: String,
-        /// The command that creates a separate service in the current directory.
-        anew: String,
+        /// The path of the configuration file, as seen from `folder`.
+        config: PathBuf,
     },
     /// A previous service's certificate exists, but its ledger and keys are missing.
     #[error(
@@ -80,7 +79,7 @@ pub enum NodeError {
         ledger: PathBuf,
         state: PathBuf,
         /// How to create a new service.
-        anew: String,
+        anew: &'static str,
     },
     /// A previous service's snapshot exists, but its ledger and keys are missing.
     #[error(
@@ -96,7 +95,7 @@ pub enum NodeError {
     )]
     NotNew { state: PathBuf },
     /// The ledger on disk differs from the ledger that this node wrote.
-    #[error("{source}. To examine the ledger, run `cgs ledger verify {}`", shell_path(ledger))]
+    #[error("{source}. Verify the ledger in {ledger}")]
     Damaged {
         ledger: PathBuf,
         /// The first mismatch that was found.
@@ -154,9 +153,9 @@ pub enum NodeError {
     /// A new service key would admit machines below the firmware baseline.
     #[error(
         "no service key was created, because it would admit machines that are exposed to {found}. Update the host's \
-         firmware, or use another machine. To accept the risk instead, repeat `cgs service create` with `--accept \
-         {risk}`, which removes attestation.require_baseline from node.json. Then copy that file to the \
-         node's disk or file share, and start the node again"
+         firmware, or use another machine. To accept the risk instead, prepare the service again and accept {risk}, \
+         which removes attestation.require_baseline from node.json. Then copy that file to the node's disk or file \
+         share, and start the node again"
     )]
     BelowBaseline {
         /// The flaws, with what the evidence shows.
@@ -167,14 +166,15 @@ pub enum NodeError {
     /// The node's keys are sealed by an SEV-SNP processor that this process cannot reach.
     #[error(
         "the node's keys in {state} are sealed by an SEV-SNP processor (sealing_key.sealed), but {why}. Nothing was \
-         changed, and the node can unseal its keys again on the same machine once it can use /dev/sev-guest{next}"
+         changed, and the node can unseal its keys again on the same machine once it can use /dev/sev-guest{}",
+        if *is_recovery { ". To recover the service without the device instead, use a new directory" } else { "" }
     )]
     NoProcessor {
         state: PathBuf,
         /// Why the processor cannot be reached, and how to fix that.
         why: String,
-        /// Further advice for a node that is configured for a recovery. Otherwise empty.
-        next: &'static str,
+        /// Whether the node is configured for a recovery.
+        is_recovery: bool,
     },
     /// The service cannot restart, because its keys were sealed with a key that existed only in the memory of a
     /// previous SEV-SNP node.
@@ -205,42 +205,41 @@ pub enum NodeError {
     NoLedger { ledger: PathBuf },
     /// A recovery was requested, but another node of the service is still running.
     #[error(
-        "a node of this service is still running at {address}, so a recovery would create a second, competing \
-         service. Nothing was changed. To add this machine to the service as a new node, run `{join}`, which \
-         configures new directories. To abandon the running node and recover anyway, stop that node first"
+        "a node of this service is still running at {address}, so a recovery would create a second, competing service. \
+         Nothing was changed. This machine can join the service as a new node, with new directories. To abandon the \
+         running node and recover anyway, stop that node first"
     )]
     ServiceLives {
         /// The address of the running node.
         address: String,
-        /// The command that configures this machine to join as a new node.
-        join: String,
+        /// What this machine needs to join as a new node.
+        join: JoinDetails,
     },
     /// This node's keys or Raft log are lost, but the service is still running on other nodes.
     #[error(
-        "this node cannot start from its existing directories, but the service is still running at {address}. To add \
-         this machine to the service as a new node, run `{join}`, which configures new directories. Then remove the \
-         old node with `cgs node replace`. Cause: {why}"
+        "this node cannot start from its existing directories, but the service is still running at {address}. Let this \
+         machine join the service as a new node, with new directories, and then remove the old node. Cause: {why}"
     )]
     Replaceable {
         /// The address of a running node.
         address: String,
-        /// The command that configures this machine to join as a new node.
-        join: String,
+        /// What this machine needs to join as a new node.
+        join: JoinDetails,
         /// The error that prevented this node from restarting.
         why: Box<NodeError>,
     },
     /// The configured recovery has already been completed.
     #[error(
-        "`command.type` is Recover, but that recovery has already finished and is not repeated on restart. The \
-         service now has key {service}, and this machine has no usable keys for it. Nothing was changed. If other \
-         nodes are still running, add this machine to the service as a new node. To recover the service again with \
-         the members' recovery shares, run `{next}` and then restart the node"
+        "`command.type` is Recover, but that recovery has already finished and is not repeated on restart. The service \
+         now has key {service}, and this machine has no usable keys for it. Nothing was changed. If other nodes are \
+         still running, add this machine to the service as a new node. To recover the service again with the members' \
+         recovery shares, prepare another recovery and then restart the node"
     )]
     Recovered {
         /// The ID of the recovered service's key.
         service: String,
-        /// The command that prepares another recovery.
-        next: String,
+        /// The directory of the node's configuration file.
+        folder: PathBuf,
     },
     /// A recovery was requested while the service keys still exist, but the ledger cannot be opened with them.
     #[error(
@@ -258,9 +257,9 @@ pub enum NodeError {
     /// The node cannot restart on its own, because the service has other voting nodes.
     #[error(
         "this node cannot resume the service from its disk because the service has other voting nodes. Nothing was \
-         changed. If the service is running, rejoin it as a new node: use empty directories and set `command.type` \
-         to Join (`cgs node init --join` writes the configuration). If most nodes are lost, set `command.type` to \
-         Recover to recover the service with the members' recovery shares"
+         changed. If the service is running, rejoin it as a new node: use empty directories and set `command.type` to \
+         Join. If most nodes are lost, set `command.type` to Recover to recover the service with the members' recovery \
+         shares"
     )]
     OneOfSeveral,
     /// The members have removed this node.
@@ -314,13 +313,14 @@ pub enum NodeError {
     /// The ledger ends with a handover's final transaction.
     #[error(
         "this service has handed over to its successor at {url}, so this node cannot start again. If the successor \
-         failed before it opened, recover the service from this node's directory (see `cgs service recover --help`)"
+         failed before it opened, recover the service from this node's directory (see \"Back up and recover\" in the \
+         manual)"
     )]
     HandedOver { url: String },
     /// A successor stopped after the final transaction, but before it had opened the service.
     #[error(
         "this successor stopped before it opened the service, and cannot continue. No transaction is lost. Recover the \
-         service from an old node's directory (see `cgs service recover --help`)"
+         service from an old node's directory (see \"Back up and recover\" in the manual)"
     )]
     SuccessorInterrupted,
     /// The stored keys cannot be read or written.
@@ -374,6 +374,15 @@ pub enum NodeError {
     /// The async runtime cannot be started.
     #[error("cannot start: {0}")]
     Runtime(std::io::Error),
+}
+
+/// The settings with which a machine joins its running service as a new node.
+#[derive(Debug)]
+pub struct JoinDetails {
+    /// This node's published address, if it has one.
+    pub own_address: Option<String>,
+    /// The file that contains the service certificate.
+    pub service_certificate: PathBuf,
 }
 
 impl NodeError {

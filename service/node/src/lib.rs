@@ -88,7 +88,7 @@ pub mod server;
 mod startup;
 
 pub use api::{dispatcher::Dispatcher, node::file_store::FileStore};
-pub use error::{NodeError, Result};
+pub use error::{JoinDetails, NodeError, Result};
 pub use execute::{executor::TransactionOutput, service::NodeService};
 pub use keys::keystore::KeystoreError;
 pub use replication::{CommittedState, QueryError, ReplicationError};

@@ -2,6 +2,7 @@
 
 mod admin;
 mod configure;
+mod hints;
 pub(crate) mod init;
 pub(crate) mod list;
 mod replace;
@@ -69,8 +70,11 @@ fn block_on(work: impl Future<Output = Result>) -> Result {
 }
 
 fn node_error(error: cgs_node::CommandError) -> CliError {
-    match error {
-        cgs_node::CommandError::Node(message) => CliError::Node(message),
-        cgs_node::CommandError::Io(source) => CliError::Io(source),
-    }
+    let advice = match error {
+        cgs_node::CommandError::Io(source) => return CliError::Io(source),
+        cgs_node::CommandError::Config(_) => None,
+        cgs_node::CommandError::NoConfig(_) => Some("To create a configuration, run `cgs node init my-service`".into()),
+        cgs_node::CommandError::Node(ref why) | cgs_node::CommandError::Check { ref why, .. } => hints::advice(why),
+    };
+    CliError::Node(advice.map_or_else(|| error.to_string(), |advice| format!("{error}. {advice}")))
 }

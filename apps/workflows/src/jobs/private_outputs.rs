@@ -81,7 +81,7 @@ pub(super) async fn resolve(
     if !outputs.is_empty() && !terms.private_outputs {
         let why = format!(
             "the terms of the contract {contract} do not allow private outputs. The parties must accept a contract \
-             that was drafted with --allow-private-outputs"
+             that allows them"
         );
         return Err(refusal(403, "PrivateOutputsNotAllowed", &why));
     }

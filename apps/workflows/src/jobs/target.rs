@@ -80,8 +80,8 @@ impl Target {
 
     pub(super) fn choose(&self, job: &Requirements<'_>) -> client::Result<Choice> {
         if job.engine.is_spark() && !self.allows_spark {
-            let why = "the contract's terms do not allow Spark jobs. The parties must accept a contract that was \
-                       drafted with --allow-spark";
+            let why = "the contract's terms do not allow Spark jobs. The parties must accept a contract that allows \
+                       them";
             return Err(refusal(403, codes::SPARK_NOT_ALLOWED, why));
         }
         let runner = self.runner_for(job.engine);

@@ -128,7 +128,7 @@ fn node_with_damaged_log_waits_for_peer_and_rejoins() {
         assert!(!has_ended && begun.elapsed() < WAIT_TIMEOUT, "{}", second.log());
         std::thread::sleep(Duration::from_millis(20));
     }
-    assert!(second.log().contains("cgs service recover"), "{}", second.log());
+    assert!(second.log().contains("Back up and recover"), "{}", second.log());
     fs::remove_dir_all(&state).unwrap();
     fs::rename(intact, state).unwrap();
     first.start();

@@ -66,8 +66,8 @@ impl Job {
         }
         match self.inputs.iter().find(|(_, input)| input.format == "tar") {
             Some((name, _)) => Err(format!(
-                "input {name} is a tar archive, which Spark cannot read. Its owner must provide the directory with \
-                 `cgs data provide` (or `cgs dev --parts`)"
+                "input {name} is a tar archive, which Spark cannot read. Its owner must provide the directory as \
+                 separate files"
             )),
             None => Ok(()),
         }

@@ -78,7 +78,7 @@ function checkAsker(analysis: Fields, asker: string | undefined): void {
   if (askers !== undefined && asker === undefined) {
     const message =
       "This analysis can only run in response to a query from one of the members listed in its askers field. " +
-      "To submit a query, run `cgs query run`.";
+      "One of them must submit a query first.";
     throw new Refusal(403, "QuestionNeeded", message);
   }
 }

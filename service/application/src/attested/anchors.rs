@@ -188,8 +188,8 @@ fn leads_to_member(tx: &mut Tx, mut certificate: String, member: &str) -> Result
 
 fn refused(why: &str) -> ApiError {
     let message = format!(
-        "The clean room's anchor is refused, because {why}. Create a new anchor with `cgs service certificate \
-         --anchor`, and replace the clean room and its policy."
+        "The clean room's anchor is refused, because {why}. Create a new anchor, and replace the clean room and its \
+         policy."
     );
     ApiError::forbidden(codes::ANCHOR_REFUSED, message)
 }

@@ -216,7 +216,7 @@ impl SignedClaims {
             }
             (PolicyMismatch::ClaimsDiffer, None) if needs_release && !self.has_release => {
                 let text = "The policy requires software signed by its publisher. The clean room must present the \
-                     signed statement together with a ledger receipt (cgs sidecar --software-statement).";
+                     signed statement together with a ledger receipt.";
                 ApiError::bad_request(codes::SOFTWARE_NOT_PROVEN, text)
             }
             _ => verification_failed(message),

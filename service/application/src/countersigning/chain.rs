@@ -177,8 +177,8 @@ impl Chain {
         let late = self.countersigners.keys().filter(|member| self.signed_by(member) < count);
         let late: Vec<String> = late.map(|member| format!("m[{member}]")).collect();
         let message = format!(
-            "The request waits for the countersignature of {}. That owner's agent, open web UI or `cgs review` \
-             countersigns. Repeat the request, which is not counted again.",
+            "The request waits for the countersignature of {}. That owner's profile countersigns while its agent or \
+             web UI runs, or when the owner reviews its inbox. Repeat the request, which is not counted again.",
             late.join(" and ")
         );
         ApiError::new(503, codes::AWAITING_OWNER, message).with_header("retry-after", "1")

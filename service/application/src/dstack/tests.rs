@@ -98,9 +98,9 @@ fn refusal_identifies_missing_policy_or_mismatched_claim() {
     for contract in ["c", ""] {
         let of_service = reason(&mut tx, authorise_key_service, contract, &info());
         assert!(of_service.contains(&format!("dstack-kms-mr-aggregated {}", "aa".repeat(32))), "{of_service}");
-        assert!(of_service.contains("--kind dstack-kms"), "{of_service}");
+        assert!(of_service.contains("of kind dstack-kms"), "{of_service}");
         let of_application = reason(&mut tx, authorise_application, contract, &info());
-        assert!(of_application.contains("--kind dstack-app"), "{of_application}");
+        assert!(of_application.contains("of kind dstack-app"), "{of_application}");
     }
     let mut changed = info();
     changed["mrAggregated"] = "0f".repeat(32).into();

@@ -35,8 +35,8 @@ pub(super) fn require_current_versions(tx: &mut Tx, contract: &str, job: &Job) -
         let granted = secrets::granted_input(tx, contract, &input.secret_id())?;
         let Some(granted) = granted.filter(|granted| granted.version.is_some()) else {
             let message = format!(
-                "Input {name}: member m[{}] has not granted a file named {:?} to contract '{contract}'. The owner \
-                 must run `cgs data provide`.",
+                "Input {name}: member m[{}] has not granted a file named {:?} to contract '{contract}'. The owner must \
+                 provide that data.",
                 input.owner, input.data
             );
             return Err(ApiError::bad_request(codes::INPUT_NOT_GRANTED, message));
@@ -80,7 +80,7 @@ pub(crate) fn approval_obstacle(tx: &mut Tx, id: &str, accepted: &Value) -> Opti
     let (name, _) = inputs.iter().find(|(_, input)| drafted < removals.written(tx, &input.secret_id()))?;
     let message = format!(
         "The approval of {id} has ended, because the owner of input {name} has removed that data. Once the data is \
-         provided again, propose the job again with `cgs job propose`, and have its owners approve the new version."
+         provided again, propose the job again, and have its owners approve the new version."
     );
     Some(ApiError::forbidden(codes::INPUT_REPLACED, message))
 }

@@ -142,8 +142,7 @@ impl PodAuthority {
         Self::read(tx)?.ok_or_else(|| {
             ApiError::not_found(
                 codes::POD_AUTHORITY_MISSING,
-                "The service does not have a certificate authority for pods yet. A member can create one with `cgs \
-                 service pod-authority`.",
+                "The service does not have a certificate authority for pods yet. A member must create one.",
             )
         })
     }

@@ -203,8 +203,8 @@ fn non_party_hint(contract: &str, name: &str, others: &BTreeSet<String>) -> Stri
         shown.push("…");
     }
     format!(
-        " Secrets stored by non-parties are ignored: {}. Ask a party to store the secret (cgs secret put {contract} \
-         {name}), or specify its owner in the resource URI (kbs:///{contract}/OWNER/{name}).",
+        " Secrets stored by non-parties are ignored: {}. Ask a party to store the secret under contract {contract}, or \
+         specify its owner in the resource URI (kbs:///{contract}/OWNER/{name}).",
         shown.join(", ")
     )
 }

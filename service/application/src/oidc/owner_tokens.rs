@@ -188,7 +188,7 @@ impl OwnerServices {
         if purpose == AccessPurpose::Output && output_location(grant).is_none() {
             let message = format!(
                 "The grant '{id}' does not allow job outputs in its owner's storage. To allow them, the owner must \
-                 repeat `cgs data provide` or `cgs data grant` with --job-outputs."
+                 grant the data again, and allow job outputs."
             );
             return Err(ApiError::forbidden(code::OUTPUTS_NOT_ALLOWED, message));
         }
@@ -241,8 +241,8 @@ impl TokenSigner {
         }
         let pair = rotation::signing_key(tx, context)?;
         let issuer = voted_issuer(tx).ok_or_else(|| {
-            let message = "Tokens for an owner's services need an issuer URL that the members have voted for. Run \
-                 `cgs data setup CONTRACT` to see the missing steps.";
+            let message = "Tokens for an owner's services need an issuer URL that the members have voted for. A member \
+                 must propose one.";
             ApiError::new(405, codes::ISSUER_URL_NOT_SET, message)
         })?;
         let issued_at = now_seconds(context);

@@ -28,8 +28,7 @@ pub(super) fn check_requester(tx: &mut Tx, contract: &str, terms: &ResultTerms, 
     }
     let message = format!(
         "A requester reads its result last, but the terms of contract {contract} reserve that place for another \
-         reviewer. That reviewer must make the request, or become a first reviewer (cgs contract amend \
-         --first-reviewer)."
+         reviewer. That reviewer must make the request, or become a first reviewer through an amendment."
     );
     Err(ApiError::forbidden(codes::NOT_ASKER, message))
 }

@@ -120,8 +120,8 @@ pub(crate) fn require_unaffected(tx: &mut Tx, contract: &str, id: &str) -> Resul
 fn refusal(contract: &str, id: &str) -> ApiError {
     let (owner, name) = SecretId::parse(id).map_or(("", id), |id| (id.owner, id.name));
     let message = format!(
-        "Member m[{owner}] has paused {name} to decide whether to remove it. To remove the data or lift the pause, \
-         that member runs `cgs data remove {contract} {name}`."
+        "Member m[{owner}] has paused {name} to decide whether to remove it. That member must remove the data from \
+         contract '{contract}', or lift the pause."
     );
     ApiError::forbidden(codes::USER_DOCUMENT_RUNTIME_OPTION_DISABLED, message)
 }

@@ -62,8 +62,7 @@ impl Tie {
         if policy.digest() != digest {
             let message = format!(
                 "Nothing was stored, because the terms, policy or delegates of contract '{contract}' are not the ones \
-                 that you checked. Review them with `cgs contract show {contract}` and `cgs policy show {contract}`, \
-                 then try again."
+                 that you checked. Review them, then try again."
             );
             return Err(ApiError::new(412, code::POLICY_CHANGED, message));
         }
@@ -128,7 +127,7 @@ pub(crate) fn obstacle(tx: &mut Tx, release: TiedRelease<'_>) -> Result<Option<A
         "the terms in force"
     } else if !tie.claims.contains(&claims_digest(&policy.claims)) {
         match has_overtaken {
-            true => "the clean room policy in force, which may lack an earlier requirement (see `cgs policy replace`)",
+            true => "the clean room policy in force, which may lack an earlier requirement",
             false => "the clean room policy in force",
         }
     } else if is_widened {
@@ -136,15 +135,14 @@ pub(crate) fn obstacle(tx: &mut Tx, release: TiedRelease<'_>) -> Result<Option<A
     } else if release.is_delegated && !is_delegate_approved(tx, release, &tie, tied)? {
         "the delegate that this clean room matches"
     } else if ledgers::changed_without_owner(tx, release, &policy.claims, tied)? {
-        "a change of the transparency ledgers that vouch for software (`cgs software ledgers`)"
+        "a change of the transparency ledgers that vouch for software"
     } else {
         return Ok(None);
     };
     let message = format!(
         "Secret '{id}' is tied to the policy that its owner checked, and under contract '{contract}' the owner has not \
-         approved {cause}. To allow its release, the owner must review `cgs contract show {contract}` and `cgs policy \
-         show {contract}`, and then repeat `cgs data provide`, `cgs data grant` or `cgs secret put` under that \
-         contract."
+         approved {cause}. To allow its release, the owner must review the terms and the policy, and then store the \
+         secret again under that contract."
     );
     Ok(Some(ApiError::forbidden(code::POLICY_NOT_APPROVED, message)))
 }

@@ -178,5 +178,5 @@ fn non_party_is_told_how_to_stop_releases() {
     world.tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["accepted"]}}"#);
     let error = disable(&mut world, &Value::Null).unwrap_err();
     assert_eq!(error.code, "NotParty");
-    assert!(error.message.contains("`cgs secret delete c NAME`"), "{error}");
+    assert!(error.message.contains("that you stored, delete it"), "{error}");
 }

@@ -41,10 +41,9 @@ impl Lapse {
                  it requires the approval of all parties."
             ),
             Self::SignedAfterEnd { end, member, date } => format!(
-                "Contract '{contract}' is treated as expired because the last request signed by member m[{member}] \
-                 is dated {date}, and the contract expires at {end} (terms.validUntil). If the member's clock was \
-                 wrong, the member can resume the contract by running `cgs service verify` and `cgs service \
-                 acknowledge`."
+                "Contract '{contract}' is treated as expired because the last request signed by member m[{member}] is \
+                 dated {date}, and the contract expires at {end} (terms.validUntil). If the member's clock was wrong, \
+                 the member can resume the contract by verifying and acknowledging the service state."
             ),
             Self::PartyMissing { party } => format!(
                 "Nothing is released under contract '{contract}' because its party m[{party}] (terms.parties) is \
@@ -174,9 +173,8 @@ impl Lineage {
             ("allows software signed by its publisher", "any later software withdrawals were lost")
         };
         let message = format!(
-            "Contract '{}' {kind}, but the service was recovered up to transaction {}, so {lost}. Nothing is \
-             released until every party has acknowledged the recovered service by running `cgs service verify` and \
-             `cgs service acknowledge`. Missing: {}.",
+            "Contract '{}' {kind}, but the service was recovered up to transaction {}, so {lost}. Nothing is released \
+             until every party has verified and acknowledged the recovered service. Missing: {}.",
             self.contract,
             RecoveryRecord::new(&last).last_transaction_id.unwrap_or_default(),
             missing.join(", ")

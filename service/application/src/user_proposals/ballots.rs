@@ -107,8 +107,8 @@ pub fn submit_ballot(
 /// member under its former ID, but that key no longer speaks for it.
 fn check_job_approval(tx: &mut Tx, proposal: &Proposal, voter: &Principal, is_signed: bool) -> Result {
     if !is_signed {
-        let message = "The approval of a job must be signed. Approve the job with `cgs review`, or include the \
-             signed ballot in the request field.";
+        let message = "The approval of a job must be signed. Review the job with cgs, or include the signed ballot in \
+             the request field.";
         return Err(ApiError::bad_request(codes::BALLOT_NOT_SIGNED, message));
     }
     let contract = DocumentRecord::new(proposal.document()).contract_id.unwrap_or_default();
@@ -123,8 +123,8 @@ fn require_spark_warning(proposal: &Proposal, shown: Option<&Value>) -> Result {
     if is_shown || !data.pointer("/analysis/language").is_some_and(is_spark) {
         return Ok(());
     }
-    let message = "This job runs on Spark, whose reads and traffic can reveal rows to the hosts, so it cannot be approved \
-         as an ordinary document. Use `cgs review`, and upgrade cgs if it cannot show the job.";
+    let message = "This job runs on Spark, whose reads and traffic can reveal rows to the hosts, so it cannot be \
+         approved as an ordinary document. Review it as a job, and upgrade cgs if it cannot show the job.";
     Err(ApiError::bad_request(codes::SPARK_WARNING_NOT_SHOWN, message))
 }
 
@@ -136,8 +136,8 @@ fn require_no_private_output(proposal: &Proposal) -> Result {
     if outputs.is_none_or(serde_json::Map::is_empty) {
         return Ok(());
     }
-    let message = "This job has a private output, which your client cannot show or check. Upgrade cgs, and approve the \
-         job with `cgs review`.";
+    let message = "This job has a private output, which your client cannot show or check. Upgrade cgs, and review the \
+         job again.";
     Err(ApiError::bad_request(codes::OUTPUT_KEY_NOT_CHECKED, message))
 }
 

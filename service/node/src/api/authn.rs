@@ -156,7 +156,7 @@ fn member_for_certificate(certificate: &ClientCertificate, registry: &mut impl R
     member.ok_or_else(|| {
         if registry.has(member_keys::MEMBER_CERTIFICATES, &certificate.id) {
             "The member has replaced this certificate. If an attacker replaced it, regain control with the member's \
-             spare key: cgs member renew --spare-key FILE"
+             spare key"
                 .into()
         } else {
             "Could not find matching member certificate".into()

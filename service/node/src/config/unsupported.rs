@@ -40,7 +40,7 @@ const IGNORED: &[(&str, &str)] = &[
         "max_header_size limits the request line and headers together",
     ),
     ("node_to_node", "the size limit for node-to-node messages is fixed"),
-    ("pending_node_timeout", "pending nodes remain until an operator removes them (cgs node remove)"),
+    ("pending_node_timeout", "pending nodes remain until an operator removes them"),
     ("observability", "consensus is reported in the log and the metrics"),
     ("identity_history_fetch", NO_COUNTERPART),
     ("node_client_interface", NO_COUNTERPART),

@@ -77,7 +77,7 @@ pub(crate) fn check_proposal(tx: &mut Tx, proposal: &Value) -> Result {
 /// Checks a new member's certificate. The inner error is the message to show to the proposer.
 fn check_member(tx: &mut Tx, certificate: &Certificate, arguments: &Value) -> Result<Result<(), String>> {
     if let Err(why) = check_member_key(certificate) {
-        return Ok(Err(format!("{why}. To create a suitable key and certificate, run `cgs member keygen`")));
+        return Ok(Err(format!("{why}. Create a suitable key and certificate")));
     }
     if let Err(why) = check_client_certificate(certificate) {
         return Ok(Err(why));
@@ -85,8 +85,8 @@ fn check_member(tx: &mut Tx, certificate: &Certificate, arguments: &Value) -> Re
     let id = certificate.id();
     if let Some(owner) = member_keys::replaced_by(tx, &id)? {
         return Ok(Err(format!(
-            "member {owner} has replaced this certificate, possibly because its key was stolen. To get the current \
-             certificate, run `cgs member show {owner} --output json`"
+            "member {owner} has replaced this certificate, possibly because its key was stolen. Use the member's \
+             current certificate"
         )));
     }
     let id = member_keys::resolve_member_id(tx, &id);

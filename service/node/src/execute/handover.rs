@@ -54,7 +54,7 @@ impl NodeService {
         let is_listed = self.offers().renew(&offer, is_admitted);
         if !is_admitted || handover::approved(&mut tx)?.as_ref() != Some(&offer.key.origin) {
             return waiting(if is_listed {
-                "not every voting member has approved it with `cgs review`"
+                "not every voting member has approved it"
             } else {
                 "too many other successors are waiting"
             });

@@ -62,9 +62,7 @@ fn verify(tx: &mut Tx, host_data: &str, message: &[u8]) -> Result<(VerifiedState
     // Also require the statement to be registered in this ledger. A valid receipt is not enough, because it may be
     // signed with a service key from before a disaster recovery that has since been stolen.
     if !is_registered(tx, message).map_err(|why| why.message)? {
-        return Err(
-            "the statement is not registered with this service. Register it with `cgs software register`".into()
-        );
+        return Err("the statement is not registered with this service. A member must register it first".into());
     }
     let message = Sign1::from_bytes(message).map_err(|why| text(&why))?;
     if hex::encode(message.payload().unwrap_or_default()) != host_data {

@@ -100,14 +100,8 @@ pub(crate) fn check_processor_is_reachable(guest: Option<&Guest>, disk: &Arc<dyn
                    setting"
             .to_owned(),
     };
-    let next = match config.command.kind {
-        CommandKind::Recover(_) => {
-            ". To recover the service without the device instead, run `cgs service recover NEW_DIRECTORY --from \
-             THIS_NODE_DIRECTORY`"
-        }
-        _ => "",
-    };
-    Err(NodeError::NoProcessor { state: state.clone(), why, next })
+    let is_recovery = matches!(config.command.kind, CommandKind::Recover(_));
+    Err(NodeError::NoProcessor { state: state.clone(), why, is_recovery })
 }
 
 /// Opens the keystore that a previous start left on this machine.

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crypto::{Certificate, shell_path};
+use crypto::Certificate;
 use disk::Disk;
 use ledger::{LedgerError, chunk::Selection, entry, files, snapshot::SnapshotName, tables};
 use protocol::nodes::NodeRecord;
@@ -35,18 +35,8 @@ pub(crate) fn check_working_directory(disk: &dyn Disk, config: &Config, here: &P
         let found = is_only_there(&config.state_directory, &has_keys)
             .or_else(|| is_only_there(&config.ledger.directory, &has_ledger));
         if let Some(found) = found {
-            let next = format!(
-                "cd {} && cgs node --config {}",
-                shell_path(&folder),
-                shell_path(&path_from(&folder, &here.join(file)))
-            );
-            return Err(NodeError::OtherFolder {
-                found,
-                folder,
-                here: here.to_owned(),
-                next,
-                anew: new_service_command(config),
-            });
+            let config = path_from(&folder, &here.join(file));
+            return Err(NodeError::OtherFolder { found, folder, here: here.to_owned(), config });
         }
     }
     Ok(())
@@ -86,8 +76,8 @@ pub(crate) fn refuse_leftovers(disk: &dyn Disk, config: &Config) -> Result {
             state: absolute(state),
             // The operator cannot add an option to a measured command line.
             anew: match config.is_untrusted {
-                true => "delete that certificate".to_owned(),
-                false => format!("run `{}`", new_service_command(config)),
+                true => "delete that certificate",
+                false => "start the node with `--new-service`",
             },
         }),
     }
@@ -111,12 +101,6 @@ fn certificate(config: &Config) -> Option<PathBuf> {
     let files = [Some(file.clone()), folder.map(|folder| folder.join(file))];
     let is_certificate = |file: &PathBuf| read_text(file).is_ok_and(|text| Certificate::from_pem(&text).is_ok());
     files.into_iter().flatten().find(is_certificate)
-}
-
-/// Returns the command line that forces the creation of a new service.
-fn new_service_command(config: &Config) -> String {
-    let file = config.file.as_deref().unwrap_or(Path::new("node.json"));
-    format!("cgs node --config {} --new-service", shell_path(file))
 }
 
 // Search for a configuration's service outside the working directory.

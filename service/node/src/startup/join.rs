@@ -249,7 +249,8 @@ impl<'a> Applicant<'a> {
                 Ok(JoinResponse { network_info: Some(info), .. }) => return Ok(Some(info)),
                 Ok(JoinResponse { node_id, .. }) => {
                     let status = format!(
-                        "node {node_id} waits until the members or an operator admit it with `cgs node trust --vote`"
+                        "node {node_id} waits until the members or an operator admit it (see \"High availability\" in \
+                         the manual)"
                     );
                     is_waiting = true;
                     log.note(&status);

@@ -17,7 +17,6 @@ use std::{path::Path, sync::Arc};
 use crypto::{
     AesKey, Certificate, PublicKey, SigningKey,
     issue::{self, Validity},
-    shell_path,
 };
 use disk::{Disk, RealDisk};
 use governance::{
@@ -50,7 +49,7 @@ use super::{
     restart, write,
 };
 use crate::{
-    NodeError, Result,
+    JoinDetails, NodeError, Result,
     cluster::directory,
     config::{CommandKind, Config, Recover},
     keys::{
@@ -252,8 +251,8 @@ fn report_found(ledger: &RecoveredLedger, state: &State, identity: &Identity) ->
 fn report_next_steps() {
     tracing::info!(
         "the application remains closed until the members reopen the service. They must vote for \
-         transition_service_to_open with both certificates, and then submit their recovery shares. `cgs service \
-         recover` shows which members are needed, and `cgs member recover` guides each member through the steps"
+         transition_service_to_open with both certificates, and then submit their recovery shares (see \"Back up and \
+         recover\" in the manual)"
     );
 }
 
@@ -299,7 +298,8 @@ fn check_not_already_recovered(
 ) -> Result {
     let present = service_certificate(state)?;
     let recovered = recovered_keys(state)?;
-    let repeated = || NodeError::Recovered { service: present.id(), next: preparing_command(config) };
+    let folder = config.file.as_deref().map_or(Path::new("."), disk::parent);
+    let repeated = || NodeError::Recovered { service: present.id(), folder: folder.to_owned() };
     match earlier {
         Some(earlier) if earlier.spki_der() == present.spki_der() => Ok(()),
         Some(earlier) if recovered.contains(&earlier.public_key()?) => Err(repeated()),
@@ -333,12 +333,6 @@ pub(super) fn has_several_nodes(state: &State) -> bool {
     directory::trusted(state).nth(1).is_some()
 }
 
-/// Returns the command line that prepares another recovery.
-fn preparing_command(config: &Config) -> String {
-    let folder = config.file.as_deref().map_or(Path::new("."), disk::parent);
-    format!("cgs service recover {}", shell_path(folder))
-}
-
 /// Checks that no other node listed in the ledger is still responding with a certificate from the service.
 ///
 /// # Errors
@@ -352,8 +346,7 @@ async fn check_no_node_is_running(config: &Config, state: &State) -> Result {
 
 struct RunningServiceNode {
     address: String,
-    /// The command that configures this machine to join as a new node.
-    join: String,
+    join: JoinDetails,
 }
 
 impl RunningServiceNode {
@@ -367,11 +360,10 @@ impl RunningServiceNode {
             CommandKind::Recover(Recover { previous_service_identity_file: Some(named), .. }) => named,
             _ => written,
         };
-        let join = format!(
-            "cgs node init NEW_DIRECTORY --address {} --join {address} --service-cert {}",
-            config.network.rpc_interfaces.first().map_or("HOST:PORT", |own| own.address.published.as_str()),
-            shell_path(&absolute(certificate))
-        );
+        let join = JoinDetails {
+            own_address: config.network.rpc_interfaces.first().map(|own| own.address.published.clone()),
+            service_certificate: absolute(certificate),
+        };
         Ok(Some(Self { address, join }))
     }
 }
@@ -451,7 +443,7 @@ mod tests {
         let after = certificate();
         let state = recovered(&before, &after, 1);
         let why = checked(Some(&before), &state, true).unwrap_err();
-        assert!(why.contains("`cgs service recover 'my service'`") && why.contains(&after.id()), "{why}");
+        assert!(why.contains("prepare another recovery") && why.contains(&after.id()), "{why}");
         assert_eq!(checked(Some(&after), &state, true), Ok(()));
         let other = checked(Some(&certificate()), &state, true).unwrap_err();
         assert!(other.contains("belongs to the service with key"), "{other}");

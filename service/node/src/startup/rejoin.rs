@@ -253,10 +253,10 @@ impl ClusterRejoin<'_> {
         };
         match self.started.replica.returning() {
             Some(RejoinStatus { ahead: Some(ahead), has_leader: false, .. }) => format!(
-                "this node cannot resume because its disk is out of date. Node {} has committed transaction {}, \
-                 which no reachable voter has. Start this node from its most recent disk, or start another node that \
-                 was a voter. If those disks are permanently lost, stop all nodes and recover the service from the \
-                 directory of the node that has the transaction (see `cgs service recover --help`)",
+                "this node cannot resume because its disk is out of date. Node {} has committed transaction {}, which \
+                 no reachable voter has. Start this node from its most recent disk, or start another node that was a \
+                 voter. If those disks are permanently lost, stop all nodes and recover the service from the directory \
+                 of the node that has the transaction (see \"Back up and recover\" in the manual)",
                 address(&ahead.node),
                 ahead.last
             ),
@@ -267,8 +267,8 @@ impl ClusterRejoin<'_> {
                 let found = if found.is_empty() { "none".to_owned() } else { found.join("; ") };
                 let way_out = match self.started.node.resume != ResumeMode::Recovery {
                     true => {
-                        "If their disks are permanently lost, stop this node and recover the service (see `cgs \
-                         service recover --help`)"
+                        "If their disks are permanently lost, stop this node and recover the service (see \"Back up \
+                         and recover\" in the manual)"
                     }
                     false => {
                         "The service was created with `resume: recovery`, so the members must recover it after a \
@@ -289,7 +289,8 @@ impl ClusterRejoin<'_> {
                 format!(
                     "waiting for a majority of the nodes to start and elect a primary. This node's log ends at \
                      transaction {own}. Other nodes: {}. {IF_MOVED}. If a majority of the disks is permanently lost, \
-                     recover the service from the machine with the longest log (see `cgs service recover --help`)",
+                     recover the service from the machine with the longest log (see \"Back up and recover\" in the \
+                     manual)",
                     others.join("; ")
                 )
             }

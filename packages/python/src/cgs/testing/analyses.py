@@ -70,7 +70,7 @@ def check_asker(analysis: Mapping[str, Any], asker: str | None) -> None:
     if askers is not None and asker is None:
         message = (
             "This analysis can only run in response to a query from one of the members listed in its askers field. "
-            "To submit a query, run `cgs query run`."
+            "One of them must submit a query first."
         )
         raise RefusalError(403, "QuestionNeeded", message)
 

@@ -85,7 +85,7 @@ class Sidecar:
         self.contract.require_consent()
         message = (
             f"The grant '{self._id(request)}' does not allow job outputs in its owner's storage. To allow them, the "
-            "owner must repeat `cgs data provide` or `cgs data grant` with --job-outputs."
+            "owner must grant the data again, and allow job outputs."
         )
         raise RefusalError(403, "OutputsNotAllowed", message)
 

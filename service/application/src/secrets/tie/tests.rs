@@ -144,7 +144,7 @@ fn policy_change_without_the_owner_withholds_until_the_grant_is_repeated() {
         run_attested(&mut world.tx.clone(), |tx, context| access_grant(tx, &Caller::anonymous(), &input, context));
     assert_eq!(refused(access), (403, "PolicyNotApproved"));
     let listed = deposits::stored_by(&mut world.tx, OWNER, NOW).unwrap();
-    assert!(listed[0].withheld.as_ref().unwrap().message.contains("repeat `cgs data provide`"));
+    assert!(listed[0].withheld.as_ref().unwrap().message.contains("store the secret again"));
     world.put_tied("c");
     assert_eq!(release(&world, "c"), Ok(()));
 }

@@ -22,8 +22,7 @@ pub(super) fn pending_reply(outcome: Result<TransactionOutput>, nonce: &str) -> 
         }
         Err(why) => return Err(why),
     };
-    let message =
-        format!("{effect} The members have yet to confirm the service's restart with `cgs member confirm-restart`.");
+    let message = format!("{effect} The members have yet to confirm the service's restart.");
     let withdrawal = json!({ "restartNonce": nonce, "refusal": refusal });
     let error = json!({ "code": codes::SERVICE_RESUMING, "message": message, "withdrawal": withdrawal });
     let mut output = Output::json(&json!({ "error": error })).with_header("retry-after", "5");

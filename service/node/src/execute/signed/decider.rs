@@ -316,8 +316,7 @@ pub(super) fn admit(
         let features = features(tx, signed, scripts)?.unwrap_or_default();
         if features.get(member_keys::RENEWED_MEMBERS) != Some(&true.into()) {
             let message = "This member has renewed its certificate, and the service's constitution would treat the new \
-                 certificate as a second member. First adopt the constitution from this cgs version by running `cgs \
-                 constitution propose`.";
+                 certificate as a second member. First adopt the constitution from this cgs version.";
             return Err(ApiError::bad_request(codes::PROPOSAL_FAILED_TO_VALIDATE, message));
         }
     }

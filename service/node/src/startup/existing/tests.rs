@@ -46,11 +46,7 @@ fn wrong_working_directory_for_existing_service_is_rejected() {
         let machine = Machine::new(left);
         let why = machine.check("other", "../s/node.json", |_, _| ()).unwrap_err();
         let folder = machine.path("s").display().to_string();
-        for part in [
-            format!("`cd {folder} && cgs node --config node.json`"),
-            format!("WorkingDirectory={folder}"),
-            "`cgs node --config ../s/node.json --new-service`".into(),
-        ] {
+        for part in ["`--config node.json`".into(), format!("WorkingDirectory={folder}"), "`--new-service`".into()] {
             assert!(why.contains(&part), "{part} is not in: {why}");
         }
         let absolute = machine.path("s/node.json");
@@ -86,9 +82,9 @@ fn first_start_allowed_from_any_directory() {
 }
 
 #[test]
-fn directory_with_space_is_quoted_in_suggested_command() {
+fn directory_with_space_is_reported() {
     let machine = Machine::new(KEYS);
     fs::rename(machine.path("s"), machine.path("my service")).unwrap();
     let why = machine.check("other", "../my service/node.json", |_, _| ()).unwrap_err();
-    assert!(why.contains(&format!("`cd '{}' && cgs node", machine.path("my service").display())), "{why}");
+    assert!(why.contains(&format!("WorkingDirectory={})", machine.path("my service").display())), "{why}");
 }

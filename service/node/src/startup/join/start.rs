@@ -80,7 +80,7 @@ async fn wait_for_other(applicant: &Applicant<'_>, why: NodeError) -> Result<Str
     let others: Vec<String> = addresses_of_others(config, &state).into_iter().collect();
     let status = format!(
         "waiting for one of these nodes to admit this node: {}. If their disks are permanently lost, stop this node \
-         and recover the service (see `cgs service recover --help`)",
+         and recover the service (see \"Back up and recover\" in the manual)",
         others.join(", ")
     );
     let mut log = ProgressLog::default();

@@ -83,7 +83,7 @@ async fn service_next_to_configured_files_is_detected() {
         check_working_directory(&RealDisk, &config, here).map_err(|why| why.to_string())
     };
     let why = check(&config, Path::new("/")).unwrap_err();
-    let next = format!("`cd {} && cgs node --config {}`", fixture.root.path().display(), file.display());
+    let next = format!("`--config {}` (systemd: WorkingDirectory={})", file.display(), fixture.root.path().display());
     assert!(why.contains(&next), "{why}");
     check(&config, fixture.root.path()).unwrap();
     check(&config, elsewhere.path()).unwrap();
