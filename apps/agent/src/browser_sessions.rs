@@ -16,7 +16,7 @@ use axum::{
     response::{Html, IntoResponse as _},
 };
 use crypto::{Digest, Zeroizing, random_bytes, sha256};
-use locks::Mutex;
+use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// Path of one-time login links. A browser that arrives from another site, and therefore without its `SameSite=Strict`

@@ -11,7 +11,7 @@
 use std::time::{Duration, Instant};
 
 use client::{InboxItem, InboxKind, Service};
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use crate::caller::Member;
 

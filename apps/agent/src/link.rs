@@ -7,7 +7,7 @@ use client::{
     ServiceSource, TRUST_INTERVAL, Token, TrustWatch as _, pin::Pin, trust_on_first_use,
 };
 use http::Method;
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::{discovery::Discovery, reply::Failure};

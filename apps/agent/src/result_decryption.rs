@@ -9,7 +9,7 @@ use std::{
 
 use client::Service;
 use crypto::{Zeroizing, streaming_aead::Decryption};
-use locks::Mutex;
+use parking_lot::Mutex;
 use workflows::results::UnlockedResult;
 
 use crate::reply::Failure;

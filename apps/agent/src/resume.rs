@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::{ClientError, Service, pin::Fork, resume::Checked};
-use locks::Mutex;
+use parking_lot::Mutex;
 use workflows::restart::{self, RestartOutcome};
 
 use crate::{

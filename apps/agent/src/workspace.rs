@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use client::{Connection, Profile, Profiles};
 use crypto::Certificate;
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use crate::{
     AgentError,

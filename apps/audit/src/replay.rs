@@ -10,7 +10,7 @@ use crypto::{Certificate, certificates_from_pem, issue::Validity};
 use governance::{Issuer, PlaceholderIssuer, proposals::ProposalInfo};
 use handler::is_truthy;
 use ledger::{ballots, entry::Entry, tables};
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::api::{ProposalState, ScriptFailure};
 use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
 use serde_json::Value;

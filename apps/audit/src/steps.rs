@@ -20,7 +20,7 @@ use ledger::{
     tables,
     verify::EntrySeen,
 };
-use locks::Mutex;
+use parking_lot::Mutex;
 use sandbox::Engine;
 
 use crate::{

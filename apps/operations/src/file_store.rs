@@ -16,8 +16,8 @@ use application::delivery::{FileRequest, is_named};
 use crypto::Hasher;
 use handler::{ApiError, Body, CallerPolicy, Output, Result};
 use kv::{State, Tx};
-use locks::Mutex;
 use node::{FileStore, config::FileStoreSettings};
+use parking_lot::Mutex;
 use protocol::{
     codes,
     delivery::{CHUNK_BYTES, DeliveredFile},

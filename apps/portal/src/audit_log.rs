@@ -24,7 +24,7 @@ use std::{
 use agent::Agent;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Curve, SigningKey, sha256_hex};
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use web_ui::FormPermission;
 

@@ -16,7 +16,7 @@ use agent::{Failure, SigningGuard};
 use client::{ClientError, RequestFilter, TxId};
 use futures_util::future::BoxFuture;
 use http::Method;
-use locks::Mutex;
+use parking_lot::Mutex;
 use web_ui::{ApprovalView, FormPermission};
 
 use crate::{

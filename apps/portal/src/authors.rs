@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use locks::Mutex;
+use parking_lot::Mutex;
 use web_ui::{AuthorLookup, AuthorNames};
 
 use crate::audit_log::{AuditEntry, AuditEvent, AuditLog, LineReader, parse_entry};

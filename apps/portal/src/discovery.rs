@@ -7,7 +7,7 @@ use std::{
 };
 
 use jsonwebtoken::jwk::Jwk;
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 

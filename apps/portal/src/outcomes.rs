@@ -2,7 +2,7 @@
 
 use std::{io, path::PathBuf};
 
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use strict_input::text::Access;
 

@@ -5,12 +5,11 @@ use std::{
     collections::BTreeSet,
     io,
     path::PathBuf,
-    sync::MutexGuard,
     time::{Duration, Instant},
 };
 
 use crypto::sha256_hex;
-use locks::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use strict_input::text::Access;
 use web_ui::FormPermission;

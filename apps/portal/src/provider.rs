@@ -13,7 +13,6 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::Zeroizing;
-use locks::Mutex;
 use oauth2::{
     AccessToken, AuthType, AuthUrl, AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointNotSet, EndpointSet,
     ExtraTokenFields, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, RefreshToken, RequestTokenError, Scope,
@@ -24,6 +23,7 @@ use oauth2::{
     },
     url::form_urlencoded::byte_serialize,
 };
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -3,11 +3,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::MutexGuard,
     time::{Duration, Instant},
 };
 
-use locks::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::pending_approvals::Fields;
 

@@ -12,7 +12,7 @@ use std::{
 
 use crypto::{Digest, Zeroizing, hmac_sha256, random_bytes, sha256};
 use http::{HeaderMap, HeaderValue, header};
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::Notify, time::timeout};
 

@@ -11,7 +11,7 @@ use std::{
 use agent::{Agent, Failure};
 use axum::response::Response;
 use http::{HeaderValue, StatusCode, header};
-use locks::Mutex;
+use parking_lot::Mutex;
 use web_ui::{FormPermission, Tools};
 
 use crate::{

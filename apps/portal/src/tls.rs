@@ -8,7 +8,7 @@ use std::{
 };
 
 use crypto::{Certificate, Zeroizing};
-use locks::RwLock;
+use parking_lot::RwLock;
 use rustls::{
     ServerConfig,
     client::verify_server_name,

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::{

@@ -16,7 +16,7 @@ use crypto::{
     Certificate, KeyFile, KeyFileError, SigningKey, Zeroizing, encrypt_private_key,
     issue::{Validity, member_certificate},
 };
-use locks::Mutex;
+use parking_lot::Mutex;
 use process::input::key_files;
 use signer::{ExternalKey, KeyReference, SignerError};
 

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 use process::signals::stop_requested;
 use rustix::{
     fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with, syncfs},

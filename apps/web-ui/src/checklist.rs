@@ -7,7 +7,7 @@ use std::{
 
 use askama::{Template, filters::Safe};
 use client::TxId;
-use locks::Mutex;
+use parking_lot::Mutex;
 use workflows::{
     TextKind,
     decisions::CarriedKind,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use agent::Agent;
 use client::{ClientError, DraftId, EarlierDraft, Service, TxId, sealed_commitment};
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use workflows::{
     TextKind,

@@ -10,7 +10,7 @@ use std::{
 use agent::{Agent, Failure, Session, SigningGuard};
 use client::{AccessWithdrawal, Service, SpareKey, assessment::assess_protection, protection::Protection};
 use crypto::Zeroizing;
-use locks::Mutex;
+use parking_lot::Mutex;
 use workflows::answers::Answer;
 
 use crate::{

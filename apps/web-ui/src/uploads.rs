@@ -15,8 +15,8 @@ use axum::extract::{Multipart, multipart::MultipartError};
 use client::Precondition;
 use crypto::age::Decryptor;
 use http::StatusCode;
-use locks::Mutex;
 use operations::data::{Original, TableEncoding};
+use parking_lot::Mutex;
 use tabular::{ContractKey, ConversionSummary, FileError, Guess, HiddenChoice, Source};
 
 use self::sealed::{PREFIX, SealedContent, SealedFile, SealedPart};

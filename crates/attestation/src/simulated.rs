@@ -17,7 +17,7 @@ mod verifier;
 
 use crypto::{Certificate, sha256_hex};
 #[cfg(feature = "simulated-roots")]
-use locks::RwLock;
+use parking_lot::RwLock;
 
 #[cfg(feature = "simulated-roots")]
 pub use gpu::Gpu;

@@ -13,7 +13,7 @@ use std::{
 
 use connection::{Connected, recovery::Recovered};
 use kv::TxId;
-use ledger::receipt::{self, Components, ReceiptError};
+use ledger::receipt::{self, Components, Receipt, ReceiptError};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
@@ -116,7 +116,7 @@ impl Service {
         &self.examined_proposals
     }
 
-    pub(crate) fn countersigned_withdrawals(&self) -> std::sync::MutexGuard<'_, Vec<crate::AccessWithdrawal>> {
+    pub(crate) fn countersigned_withdrawals(&self) -> parking_lot::MutexGuard<'_, Vec<crate::AccessWithdrawal>> {
         self.countersigned_withdrawals.lock()
     }
 

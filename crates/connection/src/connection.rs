@@ -17,7 +17,7 @@ use bytes::Bytes;
 use crypto::Certificate;
 use http::Method;
 use kv::TxId;
-use locks::Mutex;
+use parking_lot::Mutex;
 use reqwest::Response;
 
 use crate::{

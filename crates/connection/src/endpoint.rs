@@ -14,8 +14,8 @@ use bytes::{Bytes, BytesMut};
 use crypto::{Certificate, PublicKey};
 use http::{HeaderMap, Method};
 use kv::TxId;
-use locks::Mutex;
 use net::proxy::Route;
+use parking_lot::Mutex;
 use protocol::{
     api::Quote,
     custody::{self, CustodyHead},

@@ -19,7 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 
 pub use nodes::NODES_INTERVAL;
 

@@ -15,7 +15,7 @@ use attestation::{
 use base64::prelude::*;
 use crypto::{Certificate, PublicKey};
 use key_origin::baseline::is_milan;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::api::Quote;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kv::TxId;
-use locks::Mutex;
+use parking_lot::Mutex;
 
 /// Maximum number of Raft views to track. A view change triggers a check of the previous views, so there are rarely
 /// more than two.

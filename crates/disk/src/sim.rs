@@ -11,7 +11,7 @@ use std::{
 };
 
 use fastrand::Rng;
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use crate::{Disk, DiskError, DiskFile, Lock, Result, parent};
 pub use faults::DiskFault;

@@ -15,7 +15,7 @@ use attestation::{
     snp::{self, ChainCache, ChipKey, Family, Report, Tcb},
 };
 use crypto::{Certificate, certificates_from_pem};
-use locks::Mutex;
+use parking_lot::Mutex;
 use strict_input::text::Access;
 
 use crate::{EvidenceError, Result, http::Http};

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use crate::Result;
 

@@ -6,7 +6,7 @@
 use std::{ops::Bound, ptr, sync::Arc};
 
 use imbl::OrdMap;
-use locks::RwLock;
+use parking_lot::RwLock;
 
 use crate::{Versioned, entries::MapEntries};
 

@@ -23,7 +23,7 @@ use std::{
     },
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limit {

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use locks::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex};
 use serde_json::json;
 use time::{OffsetDateTime, macros::format_description};
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
@@ -200,7 +200,7 @@ impl Queue {
         waiting.is_writing = false;
         self.changed.notify_all();
         while waiting.text.is_empty() && waiting.dropped == 0 {
-            waiting = self.changed.wait(waiting);
+            self.changed.wait(&mut waiting);
         }
         waiting.is_writing = true;
         (std::mem::take(&mut waiting.text), std::mem::take(&mut waiting.dropped))
@@ -220,7 +220,7 @@ impl Queue {
     /// Waits up to `limit` for all queued lines to be written.
     fn flush(&self, limit: Duration) {
         let is_busy = |waiting: &mut QueueState| waiting.is_writing || !waiting.text.is_empty() || waiting.dropped > 0;
-        drop(self.changed.wait_timeout_while(self.waiting.lock(), limit, is_busy));
+        self.changed.wait_while_for(&mut self.waiting.lock(), is_busy, limit);
     }
 }
 

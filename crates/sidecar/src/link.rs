@@ -24,7 +24,7 @@ use connection::{
 use crypto::Certificate;
 use futures_util::future::BoxFuture;
 use http::Method;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::{codes::NONCE_UNKNOWN, consent::code::CUSTODY_CHANGED, custody::CustodyHead};
 use tokio::sync::Notify;
 

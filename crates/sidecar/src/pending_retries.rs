@@ -6,7 +6,7 @@ use std::{
 };
 
 use connection::ClientError;
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use crate::{Result, SidecarError};
 

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::api::Question;
 
 use crate::Committed;

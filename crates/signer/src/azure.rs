@@ -17,7 +17,7 @@ use std::{
 };
 
 use crypto::Zeroizing;
-use locks::Mutex;
+use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 

@@ -16,7 +16,7 @@ use cryptoki::{
     object::{Attribute, AttributeType, KeyType, ObjectClass, ObjectHandle},
     session::{Session, UserType},
 };
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use crate::{AskPin, ExternalKey, KeyReference, OpenKey, Result, SignerError, TokenReference};
 use module::Access;

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use base64::prelude::*;
 use crypto::{Certificate, Curve, PublicKey, Zeroizing};
 use http::{Method, StatusCode};
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::{ExternalKey, KeyReference, OpenKey, Result, SignerError, VaultReference, azure, http as client};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::{JsonFields, api::ScriptFailure, codes};
 use sandbox::{
     Budget, Call, CertificateRequest, Context, Engine, RuntimeLimits, ScriptError, ScriptOutcome, TableWrite, Tables,

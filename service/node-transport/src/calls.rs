@@ -5,7 +5,7 @@ use crypto::{Certificate, SigningKey};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
-use locks::Mutex;
+use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     time::{Instant, timeout_at},

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 /// Environment variable that holds the service manager's socket path.
 const NOTIFY_SOCKET_VAR: &str = "NOTIFY_SOCKET";
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);

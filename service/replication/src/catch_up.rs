@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 use crypto::Certificate;
 use kv::TxId;
 use ledger::LedgerError;
-use locks::Mutex;
+use parking_lot::Mutex;
 use tokio::{task::JoinHandle, time::timeout};
 
 use crate::{

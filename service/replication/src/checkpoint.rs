@@ -12,8 +12,8 @@ use ledger::{
     chunk::{CHUNK_HEADER_LEN, ChunkName},
     entry,
 };
-use locks::Mutex;
 use openraft::{BasicNode, LogId, StoredMembership};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{

@@ -14,7 +14,7 @@ use ledger::{
     signature::{NodeSignature, cose_bytes},
     tables,
 };
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::api::TransactionStatus;
 
 use crate::{

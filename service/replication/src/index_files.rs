@@ -23,7 +23,7 @@ use std::{
 use crypto::AesKey;
 use disk::{Disk, DiskError};
 use ledger::{LedgerError, chunk::ChunkName, entry, merkle::Tree, signature::NodeSignature, tables};
-use locks::Mutex;
+use parking_lot::Mutex;
 use supervisor::TaskPanicError;
 
 use crate::{

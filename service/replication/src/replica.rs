@@ -4,8 +4,8 @@ use bytes::Bytes;
 use crypto::AesKey;
 use kv::{State, TxId};
 use ledger::{continuity::Continuity, receipt::Receipt, secrets::LedgerSecrets};
-use locks::Mutex;
 use openraft::Raft;
+use parking_lot::Mutex;
 use protocol::api::TransactionStatus;
 use tokio::sync::{mpsc, oneshot, watch};
 

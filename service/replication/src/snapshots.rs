@@ -53,7 +53,7 @@ use crypto::Certificate;
 use disk::Disk;
 use kv::{State, UNIT_KEY};
 use ledger::{snapshot::parse_evidence, tables};
-use locks::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::mpsc::WeakSender;
 
 use crate::{Background, ReplicationError, failpoints, history_queries::HistoryReader, transaction::SequencerRequest};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use client::{Action, Service};
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::terms::{Terms, TermsDocument};
 
 use super::pending::PendingItem;

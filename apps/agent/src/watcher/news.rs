@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

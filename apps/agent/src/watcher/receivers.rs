@@ -9,7 +9,7 @@ use std::{
 use client::{InboxItem, Names, Service};
 use crypto::sha256_parts;
 use lettre::message::Mailbox;
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use workflows::Phrase;
 

@@ -7,7 +7,7 @@ use client::{
     ClientError,
     custody::{Acceptance, Concern, Refusal, Risk, RiskFinding, RiskOwner},
 };
-use locks::Mutex;
+use parking_lot::Mutex;
 use toolkit::{
     error::{CliError, Result},
     output::{Printer, confirmation, one_line},

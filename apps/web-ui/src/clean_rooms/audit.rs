@@ -10,7 +10,7 @@ use axum::{
     extract::{Path, Query, State},
 };
 use client::backup::{Backup, ledger_in};
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use crate::{
     auditor::{AuditReport, AuditVerdict, Auditor},

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use client::{Change, ChangeKind, Service};
 use futures_util::future::join_all;
-use locks::Mutex;
+use parking_lot::Mutex;
 use workflows::{TextKind, jobs::is_job, title};
 
 use crate::{context::MAX_CONCURRENT_FETCHES, questions::catalog::is_for_questions};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use client::{ContractState, Service, TxId};
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use crate::state::Site;
 

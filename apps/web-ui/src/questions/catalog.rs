@@ -8,7 +8,7 @@ use std::{
 
 use client::{ChangeKind, ContractState, QuestionState, Service, UserBallot, UserDocument};
 use futures_util::future::join_all;
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde_json::Value;
 pub(crate) use workflows::analyses::{DescribedTable, as_pinned};
 use workflows::{

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
 pub(super) use workflows::analyses::{AnalysisMistake, DryRun};

@@ -7,7 +7,7 @@ use client::{
     ChangeKind, Service,
     assessment::{Finding, TrustedVerifiers},
 };
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use crate::text;
 

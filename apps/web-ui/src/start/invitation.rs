@@ -12,7 +12,7 @@ use client::{
     protection::{Protection, TrustedPrograms},
 };
 use http::StatusCode;
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use locks::Mutex;
 use outside_samples::Origin;
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::{Caci, Check, Cvm, EvidenceKind, ParsedEvidence, Proven, Rejection, Trail, Verifier};

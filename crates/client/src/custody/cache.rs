@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use connection::finding::RiskFinding;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::custody::{CustodyChain, CustodyHead};
 use serde::{Deserialize, Serialize};
 

@@ -1,12 +1,13 @@
 //! The profile whose acceptances apply to a connection.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use super::{
     cache::{GateCache, GateContext},
     state::GateState,
 };
 use crate::{Connection, Identity, Profiles, Result, Service};
+use parking_lot::MutexGuard;
 
 impl Service {
     /// Applies a profile's acceptances and trusted programs to a service that was not opened from it.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use connection::{TrustChange, TrustWatch};
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use super::{Profile, Profiles};
 use crate::Result;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use connection::recovery::{CandidateService, check_ended, fetch_recoveries};
 use crypto::Certificate;
-use locks::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{Connection, Profiles, Result};

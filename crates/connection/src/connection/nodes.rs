@@ -6,7 +6,7 @@
 
 use std::sync::{Arc, OnceLock, atomic::Ordering::Relaxed};
 
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use super::{Connection, MAX_ADDRESSES};
 use crate::{

@@ -4,7 +4,7 @@ use std::{fmt::Debug, sync::Arc};
 
 use http::Method;
 use kv::TxId;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::custody::CustodyHead;
 
 use super::{Connection, shared_reads::SharedReads};

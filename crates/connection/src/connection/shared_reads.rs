@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use crate::{Answer, Result};

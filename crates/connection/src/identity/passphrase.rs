@@ -11,7 +11,7 @@ use std::{
 };
 
 use crypto::Zeroizing;
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use super::{PASSPHRASE, PASSPHRASE_FILE};
 use crate::Result;

@@ -10,7 +10,7 @@ use std::{
 
 use crypto::{Digest, MlDsaKey, PublicKey};
 use kv::TxId;
-use locks::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex};
 
 use super::VerifyError;
 use crate::{
@@ -194,7 +194,7 @@ impl SharedCheckQueue {
             } else if state.is_complete {
                 return;
             } else {
-                state = self.changed.wait(state);
+                self.changed.wait(&mut state);
             }
         }
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use ::evidence::Source;
 use attestation::{ParsedEvidence, Trail, Verifier};
 use base64::prelude::*;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::JsonFields;
 
 use super::BodyFields;

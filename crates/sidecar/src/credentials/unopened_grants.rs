@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use locks::Mutex;
+use parking_lot::Mutex;
 
 /// Maximum number of grants to remember. Beyond this, a retry counts as another key release.
 const MAX_GRANTS: usize = 256;

@@ -12,8 +12,8 @@ use std::{
 use connection::ClientError;
 use crypto::Zeroizing;
 use futures_util::future::BoxFuture;
-use locks::Mutex;
 use owner_services::{Cause, Grant, IdTokenSource, OwnerError, Step};
+use parking_lot::Mutex;
 use protocol::owner_access::{AccessPurpose, code};
 use serde::Deserialize;
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use crypto::dataset::ChunkCache;
-use locks::Mutex;
+use parking_lot::Mutex;
 
 /// Limits for all files together. A larger chunk is kept alone, and is shared with the reader that holds it anyway.
 const MAX_BYTES: u64 = 16 << 20;

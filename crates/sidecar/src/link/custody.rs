@@ -4,7 +4,7 @@
 //! withdrawals. Every copy has its own custody chain, so a response is used only if its chain extends the chain that the
 //! clean room knew when it sent the request.
 
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::custody::{CustodyHead, CustodyPage};
 
 use crate::Result;

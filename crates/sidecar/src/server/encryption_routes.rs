@@ -15,7 +15,7 @@ use axum::{
 use crypto::age::{Encryptor, Recipient, encrypted_length};
 use futures_util::{StreamExt as _, stream::try_unfold};
 use limiter::{Limit, Limiter, Permit};
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::Deserialize;
 
 use super::{Params, REQUEST_TIMEOUT, Reply, refuse};

@@ -12,7 +12,7 @@ use cryptoki::{
     session::{Session, SessionState, UserType},
     slot::{Slot, TokenInfo},
 };
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use super::{Pin, explain, pin_error};
 use crate::{AskPin, Result, SignerError, TokenReference};

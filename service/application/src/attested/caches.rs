@@ -12,7 +12,7 @@ use std::{
 
 use attestation::{EvidenceKind, Proven, Rejection, statement::VerifiedStatement};
 use crypto::{CryptoError, Digest, Hasher, RsaKey, sha256};
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::api::CleanRoomEvidence;
 use serde_json::Value;
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use handler::{ApiError, Result};
 use kv::{Tx, UNIT_KEY, lossy};
 use ledger::tables;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::{
     actions_in,
     api::{ProposalState, ScriptFailure},

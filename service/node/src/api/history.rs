@@ -11,7 +11,7 @@ use http::HeaderMap;
 use http_body_util::BodyExt;
 use kv::Tx;
 use limiter::{Limit, Limiter, Permit};
-use locks::Mutex;
+use parking_lot::Mutex;
 use replication::{
     HistoricalTransaction, HistoricalWrite, HistoryRange, IndexProgress, QueryError, Replica, ScanOrder,
     TransactionQuery,

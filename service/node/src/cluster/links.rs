@@ -10,8 +10,8 @@ use std::{
 use bytes::Bytes;
 use kv::TxId;
 use limiter::{Limit, Limiter};
-use locks::Mutex;
 use node_transport::{Call, CallLimits, PeerError, Peers, PendingResponse, Refusal, Service};
+use parking_lot::Mutex;
 use replication::{MAX_MESSAGE, Replica, ResponseFuture, Transport, Unreachable};
 use serde::{Deserialize, Serialize};
 use tokio::{net::TcpListener, sync::watch};

@@ -7,8 +7,8 @@
 use std::{collections::BTreeMap, future::pending, time::Duration};
 
 use bytes::Bytes;
-use locks::Mutex;
 use node_transport::PeerError;
+use parking_lot::Mutex;
 use replication::{GroupView, Replica};
 use tokio::{task::JoinSet, time::sleep};
 

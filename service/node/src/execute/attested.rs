@@ -19,7 +19,7 @@ use evidence::{Certificates, IntelService};
 use handler::{ApiError, Output, Result};
 use kv::Tx;
 use limiter::{Limit, Limiter};
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::{codes, countersigning::CHECKPOINTS};
 use replication::{PendingTransaction, SlotPurpose};
 use tokio::sync::{Semaphore, SemaphorePermit};

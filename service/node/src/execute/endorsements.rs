@@ -12,7 +12,7 @@ use governance::recovery::RECOVERIES;
 use handler::{ApiError, Result, Table};
 use kv::{State, TxId};
 use limiter::{Limit, Limiter};
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::oneshot;
 

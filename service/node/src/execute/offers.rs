@@ -7,7 +7,7 @@ use std::{
 };
 
 use governance::join::MAX_PENDING;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::handover::Offer;
 
 /// Time after which an offer is forgotten unless the successor is heard from.

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, time::Instant};
 
 use crypto::Digest;
-use locks::Mutex;
+use parking_lot::Mutex;
 
 /// Maximum number of callers that are tracked. When the limit is reached, every caller's bucket is reset to a full
 /// burst.

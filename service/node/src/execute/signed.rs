@@ -39,7 +39,7 @@ use governance::envelope::{CONTENT_TYPE, MAX_CREATED_AT, MessageType, Policy, Si
 use handler::{ApiError, Input, Result};
 use kv::{State, Tx};
 use limiter::{Limit, LimitExceeded, Limiter, Permit};
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::codes;
 use replication::SlotPurpose;
 use serde_json::Value;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use super::keystore::{EncryptionKeyPair, Keystore, KeystoreError};
 

@@ -10,7 +10,7 @@ use ledger::{
     secrets::{HistoricalSecret, LedgerSecrets, Secret, encrypted_for_node},
     tables,
 };
-use locks::Mutex;
+use parking_lot::Mutex;
 use replication::{PreparedSecret, Replica, SecretOpener};
 
 use super::{

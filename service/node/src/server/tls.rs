@@ -12,8 +12,8 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use crypto::{Certificate, SigningKey, Zeroizing};
-use locks::Mutex;
 use net::tls_verifier::PeerVerifier;
+use parking_lot::Mutex;
 use rustls::{
     Error, ServerConfig,
     crypto::aws_lc_rs,

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use kv::TxId;
-use locks::Mutex;
+use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     sync::{Mutex as AsyncMutex, watch},

@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
-use locks::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{

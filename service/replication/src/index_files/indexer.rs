@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crypto::Digest;
 use disk::DiskError;
 use ledger::{LedgerError, chunk::ChunkName, merkle::Tree};
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use super::{IndexFiles, IndexOptions};
 use crate::{

@@ -63,7 +63,7 @@ use std::{
 
 use crypto::Zeroizing;
 use disk::Disk;
-use locks::RwLock;
+use parking_lot::RwLock;
 
 use append_thread::AppendThread;
 pub use error::LogError;

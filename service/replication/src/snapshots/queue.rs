@@ -11,7 +11,7 @@ use std::{
 use crypto::Digest;
 use kv::TxId;
 use ledger::{secrets::LedgerSecrets, snapshot::SnapshotName};
-use locks::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::watch;
 
 use crate::CommittedState;
@@ -138,7 +138,7 @@ impl SnapshotQueue {
                 waiting.is_working = true;
                 return Some(job);
             }
-            waiting = self.wake.wait(waiting);
+            self.wake.wait(&mut waiting);
         }
     }
 

@@ -9,7 +9,7 @@ use ledger::{
     chunk::{self, CHUNK_HEADER_LEN, ChunkName, ChunkReader},
     entry::{HEADER_LEN, Header},
 };
-use locks::RwLock;
+use parking_lot::RwLock;
 
 use crate::ReplicationError;
 

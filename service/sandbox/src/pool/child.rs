@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use super::{
     PoolOptions,

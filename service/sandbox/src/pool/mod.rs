@@ -10,7 +10,7 @@ use std::{ffi::OsString, path::PathBuf, sync::Arc, time::Duration};
 
 use crate::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables, limits};
 use child::ScriptHost;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::{PrefetchHints, ProtocolError};
 use queue::Queue;
 use watchdog::Watchdog;

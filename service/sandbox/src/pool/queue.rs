@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use locks::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex};
 
 use super::PoolOptions;
 use crate::ScriptError;
@@ -72,7 +72,7 @@ impl Queue {
                 state.cancel(caller, id);
                 return Err(ScriptError::Busy { limit: self.max_queued });
             }
-            state = self.changed.wait_timeout(state, left);
+            self.changed.wait_for(&mut state, left);
         }
         Ok(Permit { queue: self, caller: caller.to_owned() })
     }

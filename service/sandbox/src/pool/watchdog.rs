@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use locks::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex};
 
 use super::cpu_time::{CpuClock, TICK};
 use crate::ScriptError;
@@ -164,10 +164,10 @@ impl WatchdogHandle {
             state.killed.retain(is_running);
             let pause = state.next_wakeup(now);
             state.wakeup = pause.map(|pause| now + pause);
-            state = match pause {
-                Some(pause) => self.changed.wait_timeout(state, pause),
-                None => self.changed.wait(state),
-            };
+            match pause {
+                Some(pause) => _ = self.changed.wait_for(&mut state, pause),
+                None => self.changed.wait(&mut state),
+            }
         }
         for process in std::mem::take(&mut state.killed) {
             // Ignore the result, because `wait` fails only if the process has already been reaped.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use client::{Answer, Body};
 use http::Method;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::{env, path::PathBuf};
 
 use crypto::{Certificate, RsaKey, Zeroizing};
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use signer::{AccessToken, Application, ApplicationCredential, ServiceAccount};
 

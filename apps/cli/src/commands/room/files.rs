@@ -16,7 +16,7 @@ use std::{
 use client::{Connection, QuestionState, Service};
 use crypto::{SigningKey, Zeroizing};
 use futures_util::future::BoxFuture;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::{
     codes,
     delivery::{DeliveredFile, FileList},

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use toolkit::error::{CliError, Result};
 use workflows::owner_store::ProfileStore;

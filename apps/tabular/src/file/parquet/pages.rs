@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use locks::Mutex;
+use parking_lot::Mutex;
 use parquet::{
     basic::{Compression, Encoding},
     column::page::{Page, PageMetadata, PageReader},

@@ -9,7 +9,7 @@ use std::{
 
 use connection::files;
 use crypto::{Curve, Digest, SigningKey, Zeroizing};
-use locks::Mutex;
+use parking_lot::Mutex;
 
 use super::StateFile;
 use crate::{ClientError, Result, key_files::read_key_file, passphrase_for};

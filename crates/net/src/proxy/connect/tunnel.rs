@@ -9,7 +9,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use locks::Mutex;
+use parking_lot::Mutex;
 use tokio::{
     io::copy_bidirectional,
     net::{UnixListener, UnixStream},

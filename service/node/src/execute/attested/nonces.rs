@@ -6,7 +6,7 @@ use std::{
 use attestation::Bound;
 use crypto::{Zeroizing, hmac_sha256};
 use handler::{ApiError, Result};
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::codes;
 
 /// Lifetime of a nonce (D28).

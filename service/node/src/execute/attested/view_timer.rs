@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use locks::Mutex;
+use parking_lot::Mutex;
 
 /// The latest view in which this process has handled an attested request, and the time of the first such request.
 #[derive(Default)]

@@ -9,7 +9,7 @@ use std::{
 use crypto::AesKey;
 use governance::service;
 use kv::{State, Tx};
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::api::ServiceStatus;
 use replication::{PrivateTables, ReplicationError};
 use tokio::{

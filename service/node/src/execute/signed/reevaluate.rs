@@ -10,7 +10,7 @@ use governance::{proposals, running_time};
 use handler::{Body, Output, Result};
 use kv::{ReadSet, State, Tx, Versioned, lossy};
 use ledger::tables;
-use locks::Mutex;
+use parking_lot::Mutex;
 use protocol::JsonFields;
 use serde_json::Value;
 

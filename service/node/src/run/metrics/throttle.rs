@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use application::terms::BlockedContracts;
-use locks::Mutex;
+use parking_lot::Mutex;
 
 /// A count is reused for this multiple of the time that it took, so counting uses at most 5% of one core.
 const REUSE_FACTOR: u32 = 20;

@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use limiter::Permit;
-use locks::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::{HttpInterface, SMALL_RESPONSE};

@@ -67,7 +67,7 @@ pub(super) async fn follow(plan: Plan<'_>, machine: Machine, keys: Keys, build_d
 /// Returns a callback that logs the progress of fetching the ledger, at most once every few seconds.
 fn log_progress() -> impl Fn(FetchProgress) + Send + Sync {
     const INTERVAL: Duration = Duration::from_secs(5);
-    let logged = locks::Mutex::new(Instant::now());
+    let logged = parking_lot::Mutex::new(Instant::now());
     move |FetchProgress { fetched, total }| {
         let mut logged = logged.lock();
         if logged.elapsed() >= INTERVAL {
