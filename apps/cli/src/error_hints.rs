@@ -25,16 +25,31 @@ pub(crate) fn advice_for_error(error: &ClientError) -> Option<String> {
         ClientError::NoProfile { name, .. } => {
             return Some(format!(". To create it, run `cgs login {name} --url … --service-cert …`"));
         }
-        ClientError::Refused { code, .. } => error.cause().map_or_else(|| advice_for_code(code), advice_for_cause),
+        ClientError::Refused { code, message, .. } => advice_for_refusal(code, message),
         _ => return None,
     };
     Some(step.to_owned())
 }
 
-/// Returns advice for a service error code whose message does not already suggest a next step.
+/// Appends advice to a reason that the service reports in a status, where a refusal with this code would get it too.
+pub(crate) fn with_advice(code: &str, message: &str) -> String {
+    match advice_for_refusal(code, message) {
+        "" => message.to_owned(),
+        advice => format!("{}. {advice}", message.trim_end_matches('.')),
+    }
+}
+
+fn advice_for_refusal(code: &str, message: &str) -> &'static str {
+    RefusalCause::of(code, message).map_or_else(|| advice_for_code(code), advice_for_cause)
+}
+
+/// Returns advice that holds for every cause of an error code. The service's messages never mention a command, because
+/// renaming the command would then change the node's measurement.
 fn advice_for_code(code: &str) -> &'static str {
     match code {
-        "ServiceResuming" => "Run `cgs status` to see which members still need to confirm.",
+        "ServiceResuming" => {
+            "Members confirm with `cgs member confirm-restart`. Run `cgs status` to see who still needs to."
+        }
         "ServiceNotResuming" => "Run `cgs status` to see the service's state.",
         "ResumeMismatch" => "The service has restarted again. Retry the command.",
         "FrontendNotOpen" => "Members must vote to open the service with `cgs service open`.",
@@ -54,6 +69,38 @@ fn advice_for_code(code: &str) -> &'static str {
         "ProposalNotFound" => "Run `cgs proposal list` to see all proposals.",
         "ProposalNotOpen" => "Run `cgs proposal show` to see the outcome.",
         "StateDigestMismatch" => "The service state changed after you read it. Run `cgs member activate` again.",
+        "QuestionNeeded" => "Use `cgs job run` for a job, or `cgs query run` for a query.",
+        "AnchorRefused" => "To create a new anchor, run `cgs service certificate --anchor`.",
+        "SoftwareNotProven" => "A clean room presents its statement with `cgs sidecar --software-statement`.",
+        "CountersignerExists" => "To take over, run `cgs consent successor`.",
+        "PolicyNotApproved" => {
+            "The owner reviews `cgs contract show` and `cgs policy show`, and then repeats `cgs data provide`, `cgs \
+             data grant` or `cgs secret put`. If the terms require it to countersign, it runs `cgs data provide \
+             --countersign`."
+        }
+        "PolicyChanged" => "Run `cgs contract show` and `cgs policy show`.",
+        "CustodyChanged" => "Run `cgs service verify`.",
+        "AwaitingOwner" => "`cgs review` also countersigns.",
+        "SparkNotAllowed" => "The option for that term is --allow-spark.",
+        "PrivateOutputsNotAllowed" => "The option for that term is --allow-private-outputs.",
+        "InputNotGranted" => "The owner provides data with `cgs data provide`.",
+        "InputReplaced" => "To propose a new version, run `cgs job propose`.",
+        "OutputsNotAllowed" => "The owner repeats `cgs data provide` or `cgs data grant` with --job-outputs.",
+        "TrustedHostNotAllowed" => {
+            "An owner allows a trusted host by repeating `cgs data provide`, `cgs data grant` or `cgs secret put` \
+             with --allow-trusted-host."
+        }
+        "PodAuthorityMissing" => "Run `cgs service pod-authority`.",
+        "SigningKeyNotAvailable" => {
+            "If there is no key yet, run `cgs oidc enable` and `cgs oidc generate-key` for tokens, or `cgs signing \
+             enable` and `cgs signing generate-key` for payloads."
+        }
+        "IssuerUrlNotSet" => "For an owner's own services, `cgs data setup CONTRACT` lists the missing steps.",
+        "RecoveryNotConfirmed" => {
+            "A member acknowledges a recovery with `cgs service verify` and `cgs service acknowledge`, and confirms \
+             its consents after a rollback with `cgs member review`."
+        }
+        "BallotNotSigned" | "SparkWarningNotShown" | "OutputKeyNotChecked" => "Run `cgs review`.",
         "VoteAlreadyExists" => "You can resubmit the same vote, but you cannot change it.",
         "ProposalCreatedTooLongAgo" | "InvalidCreatedAt" => "Check that this machine's clock is correct.",
         _ => "",
@@ -85,7 +132,7 @@ fn advice_for_cause(cause: RefusalCause) -> &'static str {
         RefusalCause::TokenMissing => "This request requires a user token. Provide one with `cgs login --token-file`.",
         RefusalCause::CertificateReplaced => {
             "If you replaced the certificate, update this profile by running `cgs login` with the new --member-cert \
-             and --member-key."
+             and --member-key. If an attacker replaced it, run `cgs member renew --spare-key FILE`."
         }
         RefusalCause::MemberNotActive => {
             "You have been accepted as a member, but are not active yet. Run `cgs member activate`."

@@ -26,7 +26,7 @@ mod runtime_options;
 mod sealed;
 mod secrets;
 mod software;
-mod stale_keys;
+pub(crate) mod stale_keys;
 mod statements;
 mod terms;
 mod user_ballots;

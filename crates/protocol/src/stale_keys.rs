@@ -65,31 +65,6 @@ impl StaleKey {
     pub fn is_relevant_to(&self, contract: &str) -> bool {
         self.contract.as_deref().is_none_or(|own| own == contract) || self.related.iter().any(|other| other == contract)
     }
-
-    /// Returns a sentence that tells members how to replace the keys.
-    pub fn remedy(&self) -> String {
-        let contract = self.contract.as_deref().unwrap_or("CONTRACT");
-        match self.kind {
-            StaleKeyKind::TokenKey => "Propose `cgs oidc rotate --compromised`, run `cgs oidc generate-key` after \
-                 the vote, and update every copy of the key set."
-                .to_owned(),
-            StaleKeyKind::SigningKey => {
-                "Propose `cgs signing rotate`, and run `cgs signing generate-key` after the vote.".to_owned()
-            }
-            StaleKeyKind::EventKey => "Continue under a replacement contract, which gets its own event key.".to_owned(),
-            StaleKeyKind::ContractCa => format!(
-                "Propose `cgs ca rotate {contract} --compromised`, and run `cgs ca generate-key {contract}` after \
-                 the vote."
-            ),
-            StaleKeyKind::PodCa => "Propose `cgs service rotate-pod-authority`, run `cgs service pod-authority` after \
-                 the vote, and put the new certificate in the pods' init data."
-                .to_owned(),
-            StaleKeyKind::CleanRoomSecret => {
-                "Have a clean room store new values, or use a new contract that does not replace this one.".to_owned()
-            }
-            StaleKeyKind::Unknown => "Upgrade cgs to see how to replace it.".to_owned(),
-        }
-    }
 }
 
 /// Formats a noun phrase, such as "the event key of contract study".

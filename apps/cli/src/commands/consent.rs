@@ -14,6 +14,7 @@ use toolkit::{
 use crate::{
     commands::user_document,
     context::{Context, Session},
+    error_hints::with_advice,
     support::guarantee,
 };
 
@@ -200,6 +201,8 @@ fn text(item: &str, status: &Status) -> String {
     match (status.status, &status.reason) {
         (Switch::Enabled, _) => format!("all parties consent, so clean rooms may use {item}"),
         (Switch::Disabled, None) => format!("clean rooms are not allowed to use {item}"),
-        (Switch::Disabled, Some(reason)) => format!("clean rooms are not allowed to use {item}: {}", reason.message),
+        (Switch::Disabled, Some(reason)) => {
+            format!("clean rooms are not allowed to use {item}: {}", with_advice(&reason.code, &reason.message))
+        }
     }
 }

@@ -9,6 +9,7 @@ use toolkit::{
 
 use crate::{
     context::{Context, Session},
+    error_hints::with_advice,
     support::{
         gate::AcceptArgs,
         voting::{self, ProposeOptions},
@@ -133,7 +134,7 @@ async fn set(change: &OptionChange, to: Switch, session: &Session, context: &Con
 fn text(option: &str, status: &Status) -> String {
     let mut text = format!("{option} is {}", status.status);
     if let Some(reason) = &status.reason {
-        text += &format!(": {}", reason.message);
+        text += &format!(": {}", with_advice(&reason.code, &reason.message));
     }
     for id in &status.proposal_ids {
         text += &format!("\nproposed: cgs proposal show {}", short(id));

@@ -9,7 +9,7 @@ use toolkit::{
 };
 use workflows::terms::comparison::overview;
 
-use crate::context::Context;
+use crate::{context::Context, error_hints::with_advice};
 pub(crate) use workflows::format_moment;
 
 /// Extracts the terms from a contract's JSON, or returns `None` if they are missing or empty.
@@ -40,7 +40,13 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
 /// Adds a row explaining why key releases to the contract's clean rooms are blocked, if they are.
 pub(crate) fn describe_obstacle(table: &mut Table, status: &TermsStatus, people: &MemberDirectory) {
     if let Some(reason) = &status.reason {
-        table.pair("status", format!("key releases are blocked: {}", people.replace_ids_with_names(&reason.message)));
+        table.pair(
+            "status",
+            format!(
+                "key releases are blocked: {}",
+                people.replace_ids_with_names(&with_advice(&reason.code, &reason.message))
+            ),
+        );
     }
 }
 

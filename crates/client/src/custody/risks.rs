@@ -15,7 +15,7 @@ use super::{
     state::{GateState, Verification},
     survey::Survey,
 };
-use crate::{Names, REMOVAL_DAYS};
+use crate::{Names, REMOVAL_DAYS, application::stale_keys};
 
 /// The cause of the keys that become stale when the caller receives its first share. An invited member can accept it
 /// before the service reports these keys.
@@ -133,7 +133,7 @@ impl Survey {
     fn describe_stale_key(key: &StaleKey) -> RiskFinding {
         let text = format!(
             "{key} is stale: a group that is no longer a recovery quorum could read it. {}",
-            key.remedy().trim_end_matches('.')
+            stale_keys::remedy(key).trim_end_matches('.')
         );
         RiskFinding::caused_by(Concern::StaleKey, text, [stale_key_cause(key)])
     }

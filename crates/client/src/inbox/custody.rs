@@ -10,7 +10,10 @@ use protocol::{
 use serde_json::json;
 
 use super::{InboxItem, InboxKind};
-use crate::{ClientError, Member, Names, OutdatedTokenKeys, Result, Service, custody::Custody, recovery::Upgrade};
+use crate::{
+    ClientError, Member, Names, OutdatedTokenKeys, Result, Service, application::stale_keys, custody::Custody,
+    recovery::Upgrade,
+};
 
 const REPLACE_DEPOSIT: &str = "A rekey cannot protect it, because old copies of the ledger stay readable. If the \
      contract no longer needs it, delete it with `cgs secret delete`. If it is a password or similar secret, store a \
@@ -179,7 +182,7 @@ fn stale_item(key: &StaleKey) -> InboxItem {
     let summary = format!("{key}, which a group that is no longer a recovery quorum could read");
     InboxItem {
         contract: key.contract.clone(),
-        advice: Some(key.remedy()),
+        advice: Some(stale_keys::remedy(key)),
         ..InboxItem::new(InboxKind::StaleKey, id, summary)
     }
 }

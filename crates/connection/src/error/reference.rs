@@ -49,7 +49,7 @@ use RefusalCause as Cause;
 const INVALID_CREDENTIALS: &str = "InvalidAuthenticationInfo";
 
 /// Maps an error code and a message fragment to a cause. The first match wins.
-const CAUSE_PATTERNS: [(&str, &str, Cause); 18] = [
+const CAUSE_PATTERNS: &[(&str, &str, Cause)] = &[
     // From `validate.js` in CCF's default constitution.
     ("ProposalFailedToValidate", "no such action", Cause::UnknownAction),
     // From `policy.js` in the default constitution of cgs.

@@ -15,6 +15,7 @@ use super::{options::JobName, text};
 use crate::{
     commands::review,
     context::{Context, Session},
+    error_hints::with_advice,
     support::{
         countersigning::OwnerWatch,
         outage::despite_outage,
@@ -146,7 +147,9 @@ async fn wait(
         let elapsed = start.elapsed();
         let is_waiting = run.stage == RunStage::Waiting && run.blocked.is_none() && run.progress.is_none();
         let progress = match (&run.blocked, &run.progress) {
-            (Some(why), _) => format!("the run is blocked: {}", one_line(&why.describe(names))),
+            (Some(why), _) => {
+                format!("the run is blocked: {}", one_line(&with_advice(&why.code, &why.describe(names))))
+            }
             (None, Some(progress)) => format!("waiting: {}", one_line(progress)),
             _ if is_waiting => "waiting for a runner".to_owned(),
             _ => "the script is running".to_owned(),

@@ -15,6 +15,7 @@ use workflows::decisions::digest;
 use crate::{
     commands::member::rehearse,
     context::{Context, Session},
+    error_hints::with_advice,
     support::expected_programs::ProgramArgs,
 };
 
@@ -110,7 +111,8 @@ impl WaitingUpgrade {
             lines.push(self.effect_on_anchors(session).await?);
         }
         if let Some(why) = &successor.obstacle {
-            let why = session.people().await?.replace_ids_in_refusal(why);
+            let why =
+                session.people().await?.replace_ids_in_refusal(&with_advice(protocol::codes::HANDOVER_REFUSED, why));
             lines.push(format!("the upgrade cannot be approved yet, because {}", one_line(&why)));
         }
         let checked = session.check_upgrade(&self.upgrade, &self.given).await;
