@@ -17,15 +17,20 @@
 //!   different member.
 
 #![warn(missing_docs)]
+#![cfg_attr(not(feature = "key-stores"), expect(dead_code, reason = "only the key stores read a reference's parts"))]
 
 mod assertion;
 mod azure;
 mod google;
 mod http;
+#[cfg(feature = "key-stores")]
+mod key_stores;
 mod reference;
 
 mod error;
+#[cfg(feature = "key-stores")]
 mod token;
+#[cfg(feature = "key-stores")]
 mod vault;
 
 use std::{fmt::Debug, sync::Arc, time::Duration};
@@ -38,6 +43,8 @@ pub use azure::{
     RenewedSignIn, azure_token, azure_token_in_tenant, sign_in_server,
 };
 pub use google::ServiceAccount;
+#[cfg(feature = "key-stores")]
+pub use key_stores::{AskPin, certificate, generate, open, resolve, versions};
 pub use reference::{KeyReference, TokenReference, VaultReference, is_vault_name, vault_scope};
 
 /// An ECDSA key that can sign without exposing the private key.
@@ -68,10 +75,6 @@ pub trait ExternalKey: Send + Sync + Debug {
     }
 }
 
-/// A callback that returns a PKCS#11 token's PIN, or the reason why no PIN is available. It is called only if the token
-/// requires a PIN and the key reference does not specify a PIN file.
-pub type AskPin<'a> = &'a dyn Fn() -> Result<Zeroizing<String>, String>;
-
 /// An opened external key that is ready to sign.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -82,53 +85,4 @@ pub struct OpenKey {
     pub certificate: Option<Certificate>,
     /// A stable reference that always identifies this key. For a vault key, it includes the version.
     pub reference: KeyReference,
-}
-
-/// Opens an external key. Blocks until the token or vault responds.
-pub fn open(reference: &KeyReference, pin: AskPin<'_>) -> Result<OpenKey> {
-    match reference {
-        KeyReference::Token(reference) => token::open(reference, pin),
-        KeyReference::Vault(reference) => vault::open(reference),
-    }
-}
-
-/// Generates a non-exportable P-384 key in a token or vault.
-///
-/// # Errors
-/// See [`SignerError`]. Returns [`SignerError::Unsuitable`] if the key already exists, because existing keys are never
-/// replaced.
-pub fn generate(reference: &KeyReference, pin: AskPin<'_>) -> Result<OpenKey> {
-    match reference {
-        KeyReference::Token(reference) => token::generate(reference, pin),
-        KeyReference::Vault(reference) => vault::generate(reference),
-    }
-}
-
-/// Reads a certificate from a token or vault. Does not require a PIN.
-pub fn certificate(reference: &KeyReference) -> Result<Certificate> {
-    match reference {
-        KeyReference::Token(reference) => token::certificate(reference),
-        KeyReference::Vault(reference) => vault::certificate(reference),
-    }
-}
-
-/// Returns a stable reference that always identifies the same key or certificate. A vault reference without a version
-/// means the latest version, and vaults create new versions automatically, for example when a certificate expires. Does
-/// not require a PIN.
-pub fn resolve(reference: &KeyReference) -> Result<KeyReference> {
-    match reference {
-        KeyReference::Token(_) => Ok(reference.clone()),
-        KeyReference::Vault(reference) => Ok(KeyReference::Vault(vault::resolve(reference)?)),
-    }
-}
-
-/// Lists up to 16 versions of a key or certificate in a vault, newest first. Returns an empty list for a PKCS#11 token,
-/// which has no versions.
-pub fn versions(reference: &KeyReference) -> Result<Vec<KeyReference>> {
-    match reference {
-        KeyReference::Token(_) => Ok(Vec::new()),
-        KeyReference::Vault(reference) => {
-            Ok(vault::versions(reference)?.into_iter().map(KeyReference::Vault).collect())
-        }
-    }
 }
