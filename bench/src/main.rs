@@ -14,10 +14,10 @@ mod nodes;
 mod options;
 mod pages;
 mod proofs;
-mod questions;
 mod recovery;
 mod restart;
 mod rooms;
+mod runs;
 mod service;
 mod statistics;
 mod steady;
@@ -70,7 +70,7 @@ async fn measure(bench: &Bench, results: &mut Vec<(Step, Rows)>) -> Result<()> {
             Step::Steady => steady::measure(bench).await,
             Step::Decisions => decisions::measure(bench).await,
             Step::Pages => pages::measure(bench.options.transactions),
-            Step::Questions => questions::measure(bench).await,
+            Step::Questions => runs::measure(bench).await,
             Step::Storage => storage::measure(bench).await,
             Step::Proofs => proofs::measure(bench).await,
             Step::Evidence => evidence::measure(),

@@ -6,7 +6,7 @@ mod msal_cache;
 use std::{path::PathBuf, sync::Arc};
 
 use base64::prelude::*;
-use client::{ KeyReference, Token};
+use client::{KeyReference, Token};
 use crypto::Zeroizing;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

@@ -8,7 +8,7 @@ mod governance_reads;
 mod jobs;
 mod members;
 mod proposals;
-mod questions;
+mod query_runs;
 mod relay;
 mod results;
 mod runs;
@@ -32,7 +32,7 @@ fn all() -> impl Iterator<Item = &'static Route> {
         contracts::ROUTES,
         secrets::SECRET_ROUTES,
         events::ROUTES,
-        questions::ROUTES,
+        query_runs::ROUTES,
         results::ROUTES,
         jobs::ROUTES,
         runs::ROUTES,

@@ -26,12 +26,11 @@ use crate::{
     formatting::{display_time, format_diff, quoted, readable, readable_bytes, utc},
     groups,
     narrative::Members,
-    questions,
     records::{
         AUTHORS, AuditScope, DELEGATES, DOCUMENTS, EVENTS, contract_of, digest, is_active, json, json_or_null, text,
     },
     report::{Detail, Fact, Kind},
-    result_steps, resumes, statements,
+    result_steps, resumes, runs, statements,
     timeline::Description,
 };
 
@@ -49,11 +48,11 @@ pub(crate) fn describe(
         let of_questions = scope.contract_in(table, QUESTIONS);
         for (key, value) in writes {
             if let Some(contract) = of_questions {
-                descriptions.push(questions::describe(base, entry, members, contract, (key, value.as_ref())));
+                descriptions.push(runs::describe(base, entry, members, contract, (key, value.as_ref())));
                 continue;
             }
             if let Some(contract) = scope.contract_in(table, LEASES) {
-                descriptions.extend(questions::describe_lease(base, entry, contract, (key, value.as_ref())));
+                descriptions.extend(runs::describe_lease(base, entry, contract, (key, value.as_ref())));
                 continue;
             }
             if let Some(contract) = scope.contract_in(table, DELEGATES) {
@@ -71,7 +70,7 @@ pub(crate) fn describe(
     let mut concerned: BTreeSet<String> = charged.map(|contract| key_text(contract)).collect();
     concerned.extend(entry.public.maps().filter_map(|(table, _)| table.strip_prefix(RESULTS).map(str::to_owned)));
     for contract in concerned.iter().filter(|contract| scope.has(contract)) {
-        descriptions.extend(questions::check_orphaned_records(base, entry, contract));
+        descriptions.extend(runs::check_orphaned_records(base, entry, contract));
     }
     descriptions
 }

@@ -227,7 +227,7 @@ impl<'a> FactCollector<'a> {
     ) -> ChecklistEvidence {
         let released = release_findings(&self.released, members);
         let reported = event_findings(&self.admitted, &self.reported);
-        let questions = question_findings(self.answered, self.uncharged, self.runs);
+        let questions = run_findings(self.answered, self.uncharged, self.runs);
         let mut found = BTreeMap::new();
         let protection = self.protection;
         for (fact, findings) in [
@@ -320,7 +320,7 @@ fn share_holders(state: &State, members: &Members) -> Vec<ShareHolder> {
 
 /// Summarises the answered questions. The ledger orders a charge and an answer, but a workload that already holds the
 /// data key can read the data at any time.
-fn question_findings(answered: TransactionTally, uncharged: TransactionTally, runs: TransactionTally) -> FindingList {
+fn run_findings(answered: TransactionTally, uncharged: TransactionTally, runs: TransactionTally) -> FindingList {
     let mut findings = FindingList::default();
     if runs.count > 0 {
         let text = format!(

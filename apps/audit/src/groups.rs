@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use application::{GROUPS, RELEASES, SEATS, questions::audit::group_inconsistency};
+use application::{GROUPS, RELEASES, SEATS, runs::audit::group_inconsistency};
 use ledger::entry::Entry;
 
 use crate::{

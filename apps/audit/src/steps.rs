@@ -83,7 +83,7 @@ pub(crate) struct ReplayState<'a> {
 
 impl<'a> ReplayState<'a> {
     pub(crate) fn new(scope: AuditScope<'a>) -> Self {
-        application::questions::register_indexes();
+        application::runs::register_indexes();
         let tree = Tree::new();
         Self { scope, state: State::default(), root: tree.root(), tree }
     }

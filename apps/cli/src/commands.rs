@@ -2,7 +2,6 @@
 
 #[cfg(feature = "web")]
 pub(crate) mod agent;
-pub(crate) mod analysis;
 pub(crate) mod attestation;
 pub(crate) mod audit;
 pub(crate) mod ca;
@@ -35,7 +34,8 @@ pub(crate) mod policy;
 pub(crate) mod profile;
 pub(crate) mod proposal;
 pub(crate) mod query;
-pub(crate) mod question;
+pub(crate) mod query_proposal;
+pub(crate) mod query_run;
 pub(crate) mod receipt;
 pub(crate) mod reference;
 pub(crate) mod result;

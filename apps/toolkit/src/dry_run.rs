@@ -22,7 +22,7 @@ use crate::{
     reporter::Reporter,
     sql_translator::SqlTranslator,
 };
-pub use error::AnalysisDryRunError;
+pub use error::QueryDryRunError;
 
 /// Timeout for a test run, which processes only a few synthetic rows.
 const TEST_RUN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ const MAX_ERROR_CHARS: usize = 500;
 ///
 /// Runs `python3 -m answers try` and `python3 -m answers accuracy`. The web UI limits how many run at the same time.
 #[derive(Debug, Default)]
-pub struct AnalysisDryRun {
+pub struct QueryDryRun {
     for_trials: Mutex<Option<PythonWorkload>>,
     /// The query engine used for computing margins of error. It is cached apart from the engine for test runs, because
     /// it needs no third-party Python libraries.
@@ -48,7 +48,7 @@ pub struct AnalysisDryRun {
     installation: BackgroundInstallation,
 }
 
-impl AnalysisDryRun {
+impl QueryDryRun {
     /// Creates a runner that uses an already installed engine.
     pub fn from_engine(answers: PythonWorkload) -> Self {
         Self {
@@ -70,7 +70,7 @@ impl AnalysisDryRun {
     ///
     /// # Errors
     /// Fails if the program produces no response.
-    pub fn answer(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
+    pub fn answer(&self, request: &Value) -> Result<Value, QueryDryRunError> {
         run(&cached_or_find(&self.for_trials, python_with_duckdb)?, "try", request, TEST_RUN_TIMEOUT)
     }
 
@@ -82,22 +82,22 @@ impl AnalysisDryRun {
     ///
     /// # Errors
     /// Fails if the program produces no response.
-    pub fn accuracy(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
+    pub fn accuracy(&self, request: &Value) -> Result<Value, QueryDryRunError> {
         run(&cached_or_find(&self.for_accuracy, any_python)?, "accuracy", request, ACCURACY_TIMEOUT)
     }
 
-    /// Sends a request from [`workflows::analyses::SqlQuery::request`] to the translator. This call blocks.
+    /// Sends a request from [`workflows::queries::SqlQuery::request`] to the translator. This call blocks.
     ///
     /// # Errors
     /// Fails if the translator is not installed, or produces no response.
-    pub fn translate(&self, request: &Value) -> Result<Value, AnalysisDryRunError> {
+    pub fn translate(&self, request: &Value) -> Result<Value, QueryDryRunError> {
         let translator = {
             let mut known = self.translator.lock();
             if !known.as_ref().is_some_and(SqlTranslator::is_complete) {
-                let unavailable = |why| AnalysisDryRunError::Unavailable(format!("SQL cannot be translated: {why}."));
+                let unavailable = |why| QueryDryRunError::Unavailable(format!("SQL cannot be translated: {why}."));
                 *known = SqlTranslator::find().map_err(unavailable)?;
             }
-            known.clone().ok_or(AnalysisDryRunError::LibrariesMissing)?
+            known.clone().ok_or(QueryDryRunError::LibrariesMissing)?
         };
         exchange(&mut translator.command(), &translator.engine, request, TEST_RUN_TIMEOUT)
     }
@@ -107,9 +107,9 @@ impl AnalysisDryRun {
         &self,
         request: &Value,
         reporter: &Reporter,
-    ) -> crate::error::Result<Result<Value, AnalysisDryRunError>> {
+    ) -> crate::error::Result<Result<Value, QueryDryRunError>> {
         let response = self.translate(request);
-        if response != Err(AnalysisDryRunError::LibrariesMissing) {
+        if response != Err(QueryDryRunError::LibrariesMissing) {
             return Ok(response);
         }
         SqlTranslator::install(reporter).await?;
@@ -128,8 +128,8 @@ impl AnalysisDryRun {
 /// Returns the cached engine. If none is cached or its sources were deleted, sets it up for the Python that `find` returns.
 fn cached_or_find(
     known: &Mutex<Option<PythonWorkload>>,
-    find: fn() -> Result<PathBuf, AnalysisDryRunError>,
-) -> Result<PythonWorkload, AnalysisDryRunError> {
+    find: fn() -> Result<PathBuf, QueryDryRunError>,
+) -> Result<PythonWorkload, QueryDryRunError> {
     let mut program = known.lock();
     Ok(match &*program {
         Some(answers) if answers.is_complete() => answers.clone(),
@@ -137,26 +137,21 @@ fn cached_or_find(
     })
 }
 
-fn any_python() -> Result<PathBuf, AnalysisDryRunError> {
+fn any_python() -> Result<PathBuf, QueryDryRunError> {
     let python = QUERY_ENGINE.libraries.base_python();
     python.map_err(|_| unavailable("Python 3.10 or later must be installed on this machine as python3."))
 }
 
 /// A test run adds no noise, so it needs no other library.
-fn python_with_duckdb() -> Result<PathBuf, AnalysisDryRunError> {
-    analyst::find_duckdb(OLDEST_FOR_QUERIES).map_err(unavailable)?.ok_or(AnalysisDryRunError::LibrariesMissing)
+fn python_with_duckdb() -> Result<PathBuf, QueryDryRunError> {
+    analyst::find_duckdb(OLDEST_FOR_QUERIES).map_err(unavailable)?.ok_or(QueryDryRunError::LibrariesMissing)
 }
 
-fn unavailable(why: impl std::fmt::Display) -> AnalysisDryRunError {
-    AnalysisDryRunError::Unavailable(why.to_string())
+fn unavailable(why: impl std::fmt::Display) -> QueryDryRunError {
+    QueryDryRunError::Unavailable(why.to_string())
 }
 
-fn run(
-    answers: &PythonWorkload,
-    command: &str,
-    request: &Value,
-    timeout: Duration,
-) -> Result<Value, AnalysisDryRunError> {
+fn run(answers: &PythonWorkload, command: &str, request: &Value, timeout: Duration) -> Result<Value, QueryDryRunError> {
     let [python, arguments @ ..] = answers.command_line();
     exchange(crate::program::tool(python).args(arguments).arg(command), answers, request, timeout)
 }
@@ -167,9 +162,9 @@ fn exchange(
     answers: &PythonWorkload,
     request: &Value,
     timeout: Duration,
-) -> Result<Value, AnalysisDryRunError> {
+) -> Result<Value, QueryDryRunError> {
     let failed =
-        |why: std::io::Error| AnalysisDryRunError::Unavailable(format!("The analysis could not be tested: {why}."));
+        |why: std::io::Error| QueryDryRunError::Unavailable(format!("The analysis could not be tested: {why}."));
     let child = program
         .envs(answers.variables())
         // Run in the engine's source directory. Python before 3.11 ignores `PYTHONSAFEPATH`, and would otherwise prefer
@@ -193,7 +188,7 @@ fn exchange(
     let deadline = Instant::now() + timeout;
     while child.0.try_wait().map_err(failed)?.is_none() {
         if Instant::now() > deadline {
-            return Err(AnalysisDryRunError::TimedOut(timeout));
+            return Err(QueryDryRunError::TimedOut(timeout));
         }
         thread::sleep(POLL_INTERVAL);
     }
@@ -204,7 +199,7 @@ fn exchange(
         let errors = text(errors);
         let errors = String::from_utf8_lossy(&errors);
         let last: String = errors.lines().last().unwrap_or_default().chars().take(MAX_ERROR_CHARS).collect();
-        AnalysisDryRunError::Failed(last)
+        QueryDryRunError::Failed(last)
     })
 }
 

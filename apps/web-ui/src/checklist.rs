@@ -19,7 +19,7 @@ use crate::{
     contract_tabs::Tab,
     error_page::Result,
     page::render_part,
-    questions::catalog::{self, PendingAnalysis},
+    queries::catalog::{self, PendingQuery},
     rich_text::RichText,
     tables::table_url,
     text::{segment, short},
@@ -84,7 +84,7 @@ async fn html(
     own.sort_by_key(|task| !task.awaits(me));
     let has_approvals = own.iter().any(|task| matches!(task.action, TaskAction::Approve { .. }));
     let analyses = match has_approvals {
-        true => catalog::open_analyses(context.service(), contract).await.unwrap_or_default(),
+        true => catalog::open_queries(context.service(), contract).await.unwrap_or_default(),
         false => Vec::new(),
     };
     // The inbox does not list these, so they must not be cut off.
@@ -108,7 +108,7 @@ async fn html(
 }
 
 /// Describes the tasks. All reviews share one row, and an analysis is called by its title.
-fn task_rows(tasks: &[&Task], analyses: &[PendingAnalysis], contract: &str) -> Vec<TaskRow> {
+fn task_rows(tasks: &[&Task], analyses: &[PendingQuery], contract: &str) -> Vec<TaskRow> {
     let is_review = |task: &Task| matches!(task.action, TaskAction::Review { .. });
     let (reviews, others): (Vec<&Task>, Vec<&Task>) = tasks.iter().partition(|task| is_review(task));
     let is_vote = |task: &&&Task| matches!(task.action, TaskAction::Vote { .. });

@@ -1,7 +1,6 @@
 //! The contract list, and each contract's workspace, which has a module for each tab.
 
 mod agreement;
-mod analyses;
 mod annexes;
 mod contents;
 mod data;
@@ -14,6 +13,7 @@ mod keys;
 mod overview;
 mod policy_notice;
 mod print;
+mod queries;
 mod results;
 mod secrets;
 mod software;
@@ -55,7 +55,7 @@ pub(crate) fn routes() -> Routes {
         .page("/ui/static/print.css", print::style)
         .page("/ui/contracts/{id}", tabs::first)
         .page("/ui/contracts/{id}/data", tabs::data)
-        .page("/ui/contracts/{id}/analyses", tabs::analyses)
+        .page("/ui/contracts/{id}/analyses", tabs::queries)
         .page("/ui/contracts/{id}/results", tabs::results)
         .page("/ui/contracts/{id}/agreement", tabs::agreement)
         .page("/ui/contracts/{id}/secrets", secrets::show)

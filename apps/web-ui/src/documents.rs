@@ -22,7 +22,7 @@ use crate::{
     form::{Form, check_seen, seen},
     jobs,
     page::{PageLayout, Section, page, redirect_to},
-    questions::{self, AnalysisSections},
+    queries::{self, QuerySections},
     rich_text::RichText,
     routes::Routes,
     search::{Search, SearchResults},
@@ -93,7 +93,7 @@ struct DocumentPage<'a> {
     draft: Option<&'a EarlierDraft>,
     author: Option<String>,
     /// A readable description of the query, if the document is an analysis.
-    analysis: Option<AnalysisSections>,
+    analysis: Option<QuerySections>,
     whole: DocumentView,
     /// Names of the approvers whose ballots have no signature, as HTML. Empty if there are none.
     unsigned: Safe<String>,
@@ -197,7 +197,7 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
         frame: visit.frame(Section::Contracts),
         draft: draft.as_ref(),
         author,
-        analysis: questions::document(&visit, &now).await?,
+        analysis: queries::document(&visit, &now).await?,
         whole: read.render_text(&now, &ClauseAnnotations::default(), &signatures),
         unsigned: first_names(&unsigned, "/ui/members"),
         ended: read.ended,

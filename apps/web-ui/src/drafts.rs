@@ -15,7 +15,7 @@ mod marked;
 mod merge;
 mod naming;
 mod new;
-mod questions;
+mod queries;
 mod readers;
 mod removed;
 mod terms;
@@ -58,7 +58,7 @@ const NOT_PARTY: &str = "Only a party to the contract can edit or propose it, an
 pub(crate) fn routes() -> Routes {
     let new = Routes::new()
         .page("/ui/drafts/new", new::form)
-        .page("/ui/drafts/budget", questions::explain)
+        .page("/ui/drafts/budget", queries::explain)
         .form("/ui/drafts/new", FormPermission::Draft, async |visit: PageContext, Form(form)| {
             new::save(visit, form, Disclosure::Asked).await
         })

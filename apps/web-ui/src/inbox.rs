@@ -33,7 +33,7 @@ use crate::{
         show::headline,
         vote_form::{VoteDraft, VoteForm},
     },
-    questions,
+    queries,
     risks::VoteRisks,
     routes::Routes,
     text::{escape, list, name, phrase, segment},
@@ -292,7 +292,7 @@ async fn rows(items: &[&InboxItem], context: &PartContext) -> Vec<InboxRow> {
     let names = &context.names;
     let requests = items.iter().map(|item| describe_proposal(item, service, names));
     let (requests, sentences) =
-        tokio::join!(join_all(requests.collect::<Vec<_>>()), questions::sentences(service, items));
+        tokio::join!(join_all(requests.collect::<Vec<_>>()), queries::sentences(service, items));
     let rows = items.iter().zip(requests.into_iter().zip(sentences));
     rows.map(|(item, (request, sentence))| InboxRow {
         answer_by: context.site.agent.answer_by(item),

@@ -70,7 +70,7 @@ mod policy;
 mod polling;
 mod proposals;
 mod provide;
-mod questions;
+mod queries;
 mod read_marks;
 mod removal;
 mod restart;
@@ -98,7 +98,7 @@ use std::sync::Arc;
 
 use agent::Agent;
 use axum::{Router, middleware, response::Redirect, routing::get};
-pub use toolkit::dry_run::{AnalysisDryRun, AnalysisDryRunError};
+pub use toolkit::dry_run::{QueryDryRun, QueryDryRunError};
 
 pub use crate::auditor::{AuditReport, AuditVerdict, Auditor};
 pub use crate::colleagues::{AuthorLookup, AuthorNames};
@@ -106,9 +106,9 @@ pub use crate::contract_tabs::form_page_path;
 pub use crate::founder::{FoundedService, Founder};
 pub use crate::page::render_in_layout;
 pub use crate::polling::stop_polling;
-pub use crate::questions::prefilled_question_url;
+pub use crate::queries::prefilled_run_url;
 pub use crate::saved_input::{is_long_text, long_texts, long_texts_of, text_fields};
-pub use crate::simulation::{SampleAnalysis, SimulatedParty, Simulation};
+pub use crate::simulation::{SampleQuery, SimulatedParty, Simulation};
 pub use crate::text::{Html, csv_field, exact, moment};
 pub use crate::tools::Tools;
 pub use crate::user::{
@@ -198,7 +198,7 @@ fn routes() -> Routes {
         members::routes(),
         proposals::routes(),
         proposals::create::routes(),
-        questions::routes(),
+        queries::routes(),
         restart::routes(),
         results::routes(),
         risks::routes(),

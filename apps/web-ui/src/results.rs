@@ -21,7 +21,7 @@ use crate::{
     error_page::Result,
     page::render_part,
     polling::{self, PollQuery},
-    questions::result_titles,
+    queries::result_titles,
     rich_text::RichText,
     routes::Routes,
     text::{first_names, segment},

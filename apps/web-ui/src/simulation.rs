@@ -5,7 +5,7 @@ use client::{InboxItem, InboxKind, Service};
 use futures_util::future::join_all;
 
 use crate::{
-    questions::{ask_url, question_url},
+    queries::{ask_url, query_run_url},
     text::segment,
 };
 
@@ -16,7 +16,7 @@ pub struct Simulation {
     /// All parties, including the one that this web UI acts for.
     pub parties: Vec<SimulatedParty>,
     /// The analysis that is ready to be asked. Without one, pages do not say who acts next.
-    pub sample: Option<SampleAnalysis>,
+    pub sample: Option<SampleQuery>,
 }
 
 #[derive(Debug, Clone)]
@@ -29,7 +29,7 @@ pub struct SimulatedParty {
 
 /// An approved analysis over synthetic tables.
 #[derive(Debug, Clone)]
-pub struct SampleAnalysis {
+pub struct SampleQuery {
     pub contract: String,
     /// The ID of the analysis document.
     pub document: String,
@@ -38,7 +38,7 @@ pub struct SampleAnalysis {
     pub reviewer: String,
 }
 
-impl SampleAnalysis {
+impl SampleQuery {
     /// Returns the path of the page on which the analysis can be asked.
     pub fn path(&self) -> String {
         ask_url(&self.contract, &self.document)
@@ -110,14 +110,14 @@ impl Simulation {
     }
 
     /// Returns the next step of the sample while no party has anything to decide.
-    async fn sample_step(&self, sample: &SampleAnalysis, service: &Service) -> Option<Step<'_>> {
-        let SampleAnalysis { asker, reviewer, .. } = sample;
-        let newest = service.newest_questions(&sample.contract, 1, None).await.ok()?;
+    async fn sample_step(&self, sample: &SampleQuery, service: &Service) -> Option<Step<'_>> {
+        let SampleQuery { asker, reviewer, .. } = sample;
+        let newest = service.newest_runs(&sample.contract, 1, None).await.ok()?;
         let (name, sentence, path) = match newest.items.first() {
             Some(question) if question.is_open() => (
                 reviewer,
                 format!("the clean room computes the answer, and then {reviewer} reviews it."),
-                question_url(&sample.contract, &question.id),
+                query_run_url(&sample.contract, &question.id),
             ),
             Some(_) => return None,
             None => (

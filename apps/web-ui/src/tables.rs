@@ -36,7 +36,7 @@ use crate::{
     error_page::{Refusal, Result},
     file_download::download_file,
     page::{PageLayout, Section},
-    questions::catalog::{self, DescribedTable},
+    queries::catalog::{self, DescribedTable},
     routes::Routes,
     text::segment,
     text_pages::TextPages as _,

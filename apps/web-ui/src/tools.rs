@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{AnalysisDryRun, Auditor, Founder, Simulation};
+use crate::{Auditor, Founder, QueryDryRun, Simulation};
 
 /// Optional tools that the web UI runs for the user. If a tool is absent, its page or section is omitted.
 #[derive(Debug, Clone, Default)]
@@ -12,7 +12,7 @@ pub struct Tools {
     /// Starts a new service for its founding member.
     pub founder: Option<Arc<Founder>>,
     /// Runs analyses on synthetic data.
-    pub trial: Option<Arc<AnalysisDryRun>>,
+    pub trial: Option<Arc<QueryDryRun>>,
     /// The local simulation that the web UI is part of.
     pub simulation: Option<Arc<Simulation>>,
 }

@@ -36,7 +36,7 @@ pub use report::{
 };
 pub use rounding::{CellText, Detail, ROUNDING_NOTE};
 pub(crate) use text::after_quoted_text;
-pub use text::{AnalysisText, Language, MAX_TEXT_BYTES};
+pub use text::{Language, MAX_TEXT_BYTES, QueryText};
 
 /// The content of a clean room's answer to a question.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -78,13 +78,13 @@ impl Answer {
 
 /// Fetches the accepted descriptions of the tables that an analysis can read, keyed by table name, in the versions
 /// that it pins. `data` is the content of the analysis document.
-pub async fn tables_of_analysis(
+pub async fn tables_of_query(
     service: &Service,
     contract: &str,
     data: &Value,
 ) -> client::Result<BTreeMap<String, Table>> {
     let mut tables = BTreeMap::new();
-    let Some(text) = AnalysisText::from_document(data) else {
+    let Some(text) = QueryText::from_document(data) else {
         return Ok(tables);
     };
     let names = text.possible_tables().into_iter().filter(|name| tabular::is_name(name));
@@ -117,7 +117,7 @@ pub async fn tables_of_analysis(
 
 /// Returns the labelled warnings that must be shown to the approvers of an analysis document.
 pub fn warnings_for_approvers(data: &Value) -> Vec<(&'static str, String)> {
-    let Some(text) = AnalysisText::from_document(data) else {
+    let Some(text) = QueryText::from_document(data) else {
         return Vec::new();
     };
     let size = text.check_size().err().map(|why| ("size", why));
@@ -125,7 +125,7 @@ pub fn warnings_for_approvers(data: &Value) -> Vec<(&'static str, String)> {
 }
 
 /// Explains why no clean room could start a question, and who can fix the problem. `code` comes from
-/// [`client::Question::failure`].
+/// [`client::RunStatus::failure`].
 pub fn explain_start_failure(code: &str) -> String {
     let why = match code {
         "DataMissing" => {

@@ -51,7 +51,6 @@
 
 mod absent;
 mod actions;
-pub mod analyses;
 pub mod annexes;
 pub mod answers;
 mod batches;
@@ -81,6 +80,7 @@ pub mod policy_description;
 pub mod policy_lint;
 pub mod privacy;
 pub mod purpose;
+pub mod queries;
 mod recent_contracts;
 mod remarks;
 pub mod restart;

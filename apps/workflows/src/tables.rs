@@ -12,7 +12,7 @@ use client::{AccessWithdrawal, Consent, Service, Switch};
 use protocol::{codes, table_documents::document_id};
 use tabular::Table;
 
-pub use carry_over::{CarriedAnalysis, CarriedTable, CarryOver};
+pub use carry_over::{CarriedQuery, CarriedTable, CarryOver};
 pub use join_key::contract_key;
 pub use new_table::{NewTable, Progress, inherited_table, write_and_propose};
 pub use published::{PublishedTable, TableVersion, accepted_documents, digest, read_terms, replaced_contracts};

@@ -125,11 +125,11 @@ pub use protocol::api::Switch;
 pub use protocol::{
     Action, Deciders, IssuerTrust, Matter, Parties, Principal, ResultTerms, Validity,
     api::{
-        AuthorityStatus, BudgetStatus, Change, ChargedQuestions, CleanRoomEvidence, ContractState, Delegate,
-        ExposedRecord, GeneratedKey, InactiveDelegate, JobRejection, LogEntry, Member, MemberContracts, MemberKeys,
-        MemberMessage, MemberStatus, NextSpareKey, Proposal, ProposalState, Question, QuestionState, RecoveryRole,
-        Removal, ResultState, ScriptFailure, ServiceStatus, ShareReceipt, Signatures, Signing, SigningRole,
-        SoftwareRelease, SoftwareStatus, StatementEntry, TrustedLedger, User, Withdrawal,
+        AuthorityStatus, BudgetStatus, Change, ChargedRuns, CleanRoomEvidence, ContractState, Delegate, ExposedRecord,
+        GeneratedKey, InactiveDelegate, JobRejection, LogEntry, Member, MemberContracts, MemberKeys, MemberMessage,
+        MemberStatus, NextSpareKey, Proposal, ProposalState, RecoveryRole, Removal, ResultState, RunState, RunStatus,
+        ScriptFailure, ServiceStatus, ShareReceipt, Signatures, Signing, SigningRole, SoftwareRelease, SoftwareStatus,
+        StatementEntry, TrustedLedger, User, Withdrawal,
     },
 };
 pub use registry::{NodeRecord, TokenIssuer, TokenIssuers, TokenKey};

@@ -29,6 +29,6 @@ pub use members::{DigestOpening, InvitationState, Member, MemberContracts, Membe
 pub use nodes::{CommitResponse, Node, NodeStage, Quote, SnpPolicy, Transaction, TransactionStatus};
 pub use proposals::{Proposal, ProposalState, ScriptFailure, UserBallot, UserVote, Vote};
 pub use results::{MemberMessage, ResultState, ResultStatus, ResultStep, RunProof};
-pub use runs::{ChargedQuestions, FailureCode, Question, QuestionState};
+pub use runs::{ChargedRuns, FailureCode, RunState, RunStatus};
 pub use service::{Network, ProfileStanding, ServiceInfo, ServiceLimits, ServiceStatus, ShareReceipt, Signatures};
 pub use software::{SoftwareRelease, SoftwareStatus, TrustedLedger, Withdrawal};

@@ -7,9 +7,7 @@ use connection::{Body, pin::Pin};
 use http::Method;
 use percent_encoding::percent_decode_str;
 
-use crate::{
-    Credentials, Link, Result, SidecarError, path, pending_retries::UnansweredRequests, question_cache::QuestionCache,
-};
+use crate::{Credentials, Link, Result, SidecarError, path, pending_retries::UnansweredRequests, run_cache::RunCache};
 
 /// The delays between attempts to prepare the clean room.
 const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
@@ -24,7 +22,7 @@ pub struct CleanRoom {
     pub(crate) link: Arc<Link>,
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) unanswered: Arc<UnansweredRequests>,
-    pub(crate) kept_questions: Arc<QuestionCache>,
+    pub(crate) kept_questions: Arc<RunCache>,
     prefix: Option<Arc<str>>,
 }
 

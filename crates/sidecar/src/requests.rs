@@ -3,8 +3,8 @@
 mod budgets;
 mod grants;
 mod id_tokens;
-mod questions;
 mod results;
+mod runs;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -26,10 +26,10 @@ use crate::{
     path::{query, segment},
     pending_retries::{DEDUPLICATION_WINDOW, PendingRequest},
 };
-pub use budgets::{AnalysisRun, AnalysisText, Charged};
+pub use budgets::{Charged, QueryRun, QueryText};
 pub use id_tokens::{TokenAlgorithm, TokenOptions};
-pub(crate) use questions::LeaseHolder;
 pub use results::{Announced, NewResult};
+pub(crate) use runs::LeaseHolder;
 
 /// Maximum number of nonces to fetch for one request: one if the policy requires fresh evidence, and another if a
 /// response is lost after the service has consumed the first.

@@ -6,8 +6,8 @@ mod data_routes;
 mod encryption_routes;
 mod managed_identity;
 mod output_routes;
-mod question_routes;
 mod routes;
+mod run_routes;
 
 use std::{future::Future, io, ops::Deref, sync::Arc, time::Duration};
 

@@ -15,7 +15,6 @@ use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 
 use crate::{
-    analyses::{self, ApprovedAnalysis},
     attested::{
         AdmittedRequest, AttestedContext, AttestedOutput, AttestedRequest, AttestedResult, HandlerError,
         authorise_or_verify, charge_digest,
@@ -29,6 +28,7 @@ use crate::{
     },
     idempotency::{Effect, Slot},
     option_status::{NOT_ACCEPTED, require_consent},
+    queries::{self, ApprovedQuery},
     records::{ACCEPTED_CONTRACTS, CHARGES, RecordedCharge, add_some, invalid},
     terms::{
         self, Lineage, Moment,
@@ -67,7 +67,7 @@ pub fn charge_budgets(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut
 /// # Errors
 /// Any error from [`charge_budgets`]; 403 `UserDocumentNotAccepted`, `UserDocumentRuntimeOptionDisabled`,
 /// `NotAnAnalysis`, `OwnerNotAsked`, `BudgetUnitMismatch` or `ParameterNotApproved`; 403 `QuestionNeeded` for a job.
-pub fn run_analysis(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
+pub fn run_query(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
     let (request, data) = verify_signed_request(tx, caller, input, context)?;
     check_may_spend(tx, &request, context)?;
     let given = match data.get("parameters") {
@@ -75,7 +75,7 @@ pub fn run_analysis(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut A
         Some(Value::Object(given)) => given.clone(),
         Some(_) => return Err(invalid("parameters must be an object that maps names to values.").into()),
     };
-    let run = AnalysisRun::for_analysis(tx, request.contract(), input.param("documentId"), &given)?;
+    let run = QueryRun::for_query(tx, request.contract(), input.param("documentId"), &given)?;
     let answer = run.response_fields();
     run.charge().apply_once_countersigned(tx, &request, context, answer)
 }
@@ -93,32 +93,32 @@ fn check_may_spend(tx: &mut Tx, request: &AdmittedRequest, context: &AttestedCon
     )))
 }
 
-/// Charges the analysis run that answers a question, and returns the same response as [`run_analysis`].
+/// Charges the analysis run that answers a question, and returns the same response as [`run_query`].
 ///
 /// # Errors
-/// The same as [`run_analysis`], except for evidence errors.
-pub(crate) fn begin_question(
+/// The same as [`run_query`], except for evidence errors.
+pub(crate) fn begin_run(
     tx: &mut Tx,
     request: &AdmittedRequest,
     context: &AttestedContext,
-    asked: QuestionRun<'_>,
+    asked: RequestedRun<'_>,
 ) -> AttestedResult {
-    let run = AnalysisRun::for_question(tx, request.contract(), asked)?;
+    let run = QueryRun::for_run(tx, request.contract(), asked)?;
     let answer = run.response_fields();
     run.charge().apply_and_respond(tx, request, context, answer)
 }
 
-/// Rebuilds the response of [`begin_question`] for a question that the transaction `charged` has already charged.
+/// Rebuilds the response of [`begin_run`] for a question that the transaction `charged` has already charged.
 ///
 /// # Errors
-/// The same as [`run_analysis`], except for evidence errors.
-pub(crate) fn repeat_question(
+/// The same as [`run_query`], except for evidence errors.
+pub(crate) fn repeat_run(
     tx: &mut Tx,
     lineage: &Lineage,
-    asked: QuestionRun<'_>,
+    asked: RequestedRun<'_>,
     charged: Option<TxId>,
 ) -> AttestedResult {
-    let run = AnalysisRun::for_question(tx, &lineage.contract, asked)?;
+    let run = QueryRun::for_run(tx, &lineage.contract, asked)?;
     let mut answer = run.response_fields();
     let mut budgets = spending::status(tx, lineage)?;
     budgets.retain(|budget| run.approved.analysis.amounts().contains_key(&budget.name));
@@ -174,7 +174,7 @@ impl ChargeRequest {
         if wanted.amounts.is_empty() {
             return Err(invalid("amounts is empty. Specify at least one budget and the amount to charge."));
         }
-        if let Some((name, _)) = wanted.amounts.iter().find(|(_, amount)| !analyses::is_amount(**amount)) {
+        if let Some((name, _)) = wanted.amounts.iter().find(|(_, amount)| !queries::is_amount(**amount)) {
             return Err(invalid(format!("The amount for {name:?} must be greater than zero.")));
         }
         let is_long = |purpose: &String| purpose.chars().count() > MAX_PURPOSE_CHARS;
@@ -191,13 +191,13 @@ struct Charge {
     amounts: Amounts,
     /// Free-form purpose supplied by the workload.
     purpose: Option<String>,
-    run: Option<AnalysisRun>,
+    run: Option<QueryRun>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct AnalysisRun {
+struct QueryRun {
     document: String,
-    approved: ApprovedAnalysis,
+    approved: ApprovedQuery,
     parameters: Map<String, Value>,
     /// ID of the question that the run answers, if any.
     question: Option<String>,
@@ -205,7 +205,7 @@ struct AnalysisRun {
 
 /// The analysis run that a question requests.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct QuestionRun<'a> {
+pub(crate) struct RequestedRun<'a> {
     pub(crate) question: &'a str,
     /// ID of the user document that contains the analysis.
     pub(crate) document: &'a str,
@@ -220,15 +220,15 @@ struct ChargeOutcome {
     time: Moment,
 }
 
-impl AnalysisRun {
-    fn for_analysis(tx: &mut Tx, contract: &str, document: &str, given: &Map<String, Value>) -> Result<Self> {
-        let approved = ApprovedAnalysis::read(tx, contract, document)?;
+impl QueryRun {
+    fn for_query(tx: &mut Tx, contract: &str, document: &str, given: &Map<String, Value>) -> Result<Self> {
+        let approved = ApprovedQuery::read(tx, contract, document)?;
         let parameters = approved.analysis.check_parameters(given)?;
         Ok(Self { document: document.to_owned(), approved, parameters, question: None })
     }
 
-    fn for_question(tx: &mut Tx, contract: &str, asked: QuestionRun<'_>) -> Result<Self> {
-        let run = Self::for_analysis(tx, contract, asked.document, asked.parameters)?;
+    fn for_run(tx: &mut Tx, contract: &str, asked: RequestedRun<'_>) -> Result<Self> {
+        let run = Self::for_query(tx, contract, asked.document, asked.parameters)?;
         Ok(Self { question: Some(asked.question.to_owned()), ..run })
     }
 
@@ -553,9 +553,9 @@ fn charge_from_record(tx: &mut Tx, contract: &str, record: &Value) -> Result<Cha
     if let Some(document) = stored.analysis {
         let none = Map::new();
         let given = stored.parameters.unwrap_or(&none);
-        let run = AnalysisRun::for_analysis(tx, contract, document, given)?;
+        let run = QueryRun::for_query(tx, contract, document, given)?;
         let question = stored.question.map(str::to_owned);
-        return Ok(AnalysisRun { question, ..run }.charge());
+        return Ok(QueryRun { question, ..run }.charge());
     }
     let amounts = amounts_in(record, ["amounts", "exactAmounts"]);
     let purpose = stored.purpose;

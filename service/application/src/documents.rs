@@ -16,13 +16,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::{
-    analyses,
     attested::{AttestedContext, AttestedRequest, AttestedResult, release_public},
     authorisation::{authorise, authorise_write, require_active_member},
     drafts::{CONTRACT, DraftKind, MEMBER_DOCUMENT, USER_DOCUMENT, VotedKind, VotedResource},
     history::{encode_url_component, invalid_query_value},
     principal::approvers,
-    proposals,
+    proposals, queries,
     records::{self, DocumentRecord, RawObject, UserAction, UserProposalRecord, invalid},
     schemas::Labels,
     table_documents::NewDocument,
@@ -274,7 +273,7 @@ pub fn put_user_document(tx: &mut Tx, caller: &Caller, request: Request<'_, User
         _ => Vec::new(),
     };
     let new = NewDocument { id, contract, data: &body.data, approvers: &named };
-    analyses::check_new_document(tx, caller, &new)?;
+    queries::check_new_document(tx, caller, &new)?;
     let mut draft =
         Map::from_iter([("contractId".to_owned(), contract.into()), ("data".to_owned(), body.data.into_value())]);
     if let Some(labels) = body.labels {

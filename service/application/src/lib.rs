@@ -43,9 +43,9 @@
 //!   the digest in the record, so audits can apply the same rule to all release records.
 //! - Whatever is computed for a query goes only to the reviewers, even if the outcome is a failure.
 //! - The handlers for one query never scan a contract's queries or results, because audits replay them for every query.
-//!   They use the indexes that the node and the audit register (`questions::register_indexes`).
+//!   They use the indexes that the node and the audit register (`runs::register_indexes`).
 //! - A single check covers a query's analysis, tables and keys, from the time the query starts until its answer is
-//!   opened (`question_consent`). Rejecting an answer does not require this check. Deleting a key closes the earlier
+//!   opened (`run_consent`). Rejecting an answer does not require this check. Deleting a key closes the earlier
 //!   queries on its data and their answers for good, whatever the owner stores afterwards.
 //! - A request that gives consent or stores a secret specifies a transaction, and fails if its sender has withdrawn the
 //!   same grant since then (`withdrawals`). Withdrawals are unconditional and always recorded, even when repeated.
@@ -53,7 +53,6 @@
 //!   contract, only contracts that all members decided on are considered (`dstack`). Otherwise, anyone else could store
 //!   a secret or propose a contract that matches the request.
 
-mod analyses;
 pub mod attested;
 mod authorisation;
 pub mod ca;
@@ -91,14 +90,15 @@ pub mod personal_data;
 mod principal;
 pub mod profiles;
 pub mod proposals;
-mod question_consent;
-mod question_record;
-pub mod questions;
+mod queries;
 mod records;
 mod rehearsals;
 pub mod release_policy;
 mod result_record;
 pub mod results;
+mod run_consent;
+mod run_record;
+pub mod runs;
 pub mod runtime_options;
 pub mod schemas;
 pub mod sealed_text;
@@ -107,7 +107,7 @@ mod service_key;
 mod signed_ballot;
 pub mod signed_consent;
 mod signed_message;
-mod signed_question;
+mod signed_run;
 pub mod signing;
 pub mod software;
 pub mod stale_keys;

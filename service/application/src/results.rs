@@ -43,10 +43,10 @@ use crate::{
     history::{
         HistoryEndpoint, HistoryError, HistoryPage, WriteHistory, encode_url_component, respond_page, to_page_entry,
     },
-    question_consent::{self, Removals},
-    question_record,
     records::RESULT_STEPS,
     result_record::{Decision, ResultRecord, Verdict, table},
+    run_consent::{self, Removals},
+    run_record,
 };
 use access::require_result_terms;
 pub(crate) use access::{can_be_opened, require_reader};
@@ -96,7 +96,7 @@ impl ResultRecord {
             salt: None,
             reasons: None,
             message: None,
-            has_content: self.state != ResultState::Rejected && question_record::is_asked(tx, contract, id),
+            has_content: self.state != ResultState::Rejected && run_record::is_asked(tx, contract, id),
         })
     }
 
@@ -163,7 +163,7 @@ pub fn get_result(
         let private = PrivateRecord::read(tx, contract, id)?;
         // Withhold the description of an answer while consent to its data is withdrawn. The description contains the
         // answer's digest, from which a reader could recover a short answer by brute force.
-        if question_consent::require_data_consent(tx, contract, id).is_ok()
+        if run_consent::require_data_consent(tx, contract, id).is_ok()
             && !retention::is_description_withheld(tx, contract, &record, context.now())?
         {
             crate::attested::hold::require_signed_result(tx, contract, id)?;

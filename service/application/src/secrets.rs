@@ -36,8 +36,8 @@ use crate::{
     drafts,
     format_level::{self, has_level_2},
     inbox::stops,
-    question_consent::{Removals, require_table_approval},
     records::{self, DELETED_SECRETS, SecretRecord, add_some},
+    run_consent::{Removals, require_table_approval},
     signed_consent, terms, trusted_host, unconfirmed_members,
     withdrawals::Grant,
 };

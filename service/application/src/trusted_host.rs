@@ -9,7 +9,7 @@
 //! | Storing a secret | Under IDs of its own (`secrets::put_secret`) |
 //! | Tokens | A different subject (`oidc`) |
 //! | Certificates, signatures, sealed text, delegation | Refused ([`require_hardware`]) |
-//! | Questions | Only about tables whose keys it may receive (`question_consent::is_open_to`) |
+//! | Questions | Only about tables whose keys it may receive (`run_consent::is_open_to`) |
 //! | Other budget charges | Only if the policy admits no attested clean room ([`is_beside_hardware`]) |
 //! | Events | In a scope of its own, if the policy also admits attested clean rooms |
 //! | Results | The description names the operator |

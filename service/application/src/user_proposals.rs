@@ -25,12 +25,12 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    analyses,
     authorisation::{Principal, authorise, authorise_write},
     drafts::{USER_DOCUMENT, check_version},
     format_level::has_level,
     jobs,
     principal::{approvers, stored_approvers},
+    queries,
     records::{self, BallotRecord, DocumentRecord, UserAction, UserActionArguments, UserProposalRecord, invalid},
     schemas::Labels,
     table_documents::NewDocument,
@@ -274,7 +274,7 @@ fn check_matches_draft(tx: &mut Tx, caller: &Caller, id: &str, document: &Value,
     check_approvers(named, stored_approvers(&draft)?)?;
     let DocumentRecord { contract_id, data, .. } = DocumentRecord::new(&draft);
     let contract = contract_id.unwrap_or_default();
-    analyses::check_new_document(tx, caller, &NewDocument { id, contract, data, approvers: named })
+    queries::check_new_document(tx, caller, &NewDocument { id, contract, data, approvers: named })
 }
 
 /// Returns a field normalised to the form in which it would be stored. Null counts as absent.
@@ -320,7 +320,7 @@ impl Proposal {
         UserProposalRecord::new(&self.info)
     }
 
-    fn is_analysis(&self) -> bool {
+    fn is_query(&self) -> bool {
         DocumentRecord::new(self.document()).data.get("analysis").is_some()
     }
 

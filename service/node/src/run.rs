@@ -79,7 +79,7 @@ pub fn check(config: Config, program: PathBuf) -> Result<StartEffect> {
 }
 
 async fn run_async(mut config: Config, program: PathBuf, file_store: Option<Arc<dyn FileStore>>) -> Result {
-    application::questions::register_indexes();
+    application::runs::register_indexes();
     governance::proposals::INDEX.register();
     for warning in &config.warnings {
         tracing::warn!("{warning}");

@@ -10,7 +10,7 @@ use crate::{ChildGuard, CleanRoom, Consortium, Member, Node, Result, action, cgs
 
 /// The contract's ID.
 pub const CONTRACT: &str = "study";
-const ANALYSIS: &str = "study.counts";
+const QUERY: &str = "study.counts";
 
 /// Returns the path of one of the contract's resources.
 #[must_use]
@@ -52,7 +52,7 @@ pub async fn agree(node: &Node, consortium: &Consortium, room: &CleanRoom, terms
         "parameters": {"low": {"type": "integer", "least": 0, "most": 1_000_000}},
     }});
     let mut document = json!({"contractId": CONTRACT, "data": data});
-    let draft = api.put(&path(&format!("userdocuments/{ANALYSIS}")), &document).await?;
+    let draft = api.put(&path(&format!("userdocuments/{QUERY}")), &document).await?;
     document["version"] = draft.expect_status(200)?.transaction.into();
     let listed = terms["parties"].as_array().ok_or("the terms list no parties")?;
     let is_party = |member: &&Member| listed.contains(&json!(member.id));
@@ -61,7 +61,7 @@ pub async fn agree(node: &Node, consortium: &Consortium, room: &CleanRoom, terms
     let proposal = json!({
         "name": "set_user_document",
         "approvers": parties.iter().map(approver).collect::<Vec<_>>(),
-        "args": {"documentId": ANALYSIS, "document": document},
+        "args": {"documentId": QUERY, "document": document},
     });
     api.put("/app/users/proposals/counts", &proposal).await?.expect_status(200)?;
     for party in parties {
@@ -79,7 +79,7 @@ pub async fn agree(node: &Node, consortium: &Consortium, room: &CleanRoom, terms
 /// Fails if signing fails.
 pub fn question(member: &Member, id: &str, digest: &str, low: usize) -> Result<Value> {
     let question = json!({
-        "contractId": CONTRACT, "questionId": id, "analysis": ANALYSIS, "digest": digest, "parameters": {"low": low},
+        "contractId": CONTRACT, "questionId": id, "analysis": QUERY, "digest": digest, "parameters": {"low": low},
     });
     let signed = member.sign("result_question", None, question.to_string().as_bytes())?;
     Ok(json!({"request": STANDARD.encode(signed)}))

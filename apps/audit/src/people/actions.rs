@@ -174,7 +174,7 @@ impl ActionReader {
             .or_else(|| self.user_proposal(base, writes, scope))
             .or_else(|| consent(base, writes, scope))
             .or_else(|| draft(base, writes, scope))
-            .or_else(|| question_or_result(writes, scope))
+            .or_else(|| run_or_result(writes, scope))
             .or_else(|| record_with_caller(writes, scope))
             .unwrap_or_else(|| unexplained(writes, has_private));
         match cause {
@@ -266,7 +266,7 @@ fn draft(base: ReplayBase<'_>, writes: &WriteSet, scope: AuditScope<'_>) -> Opti
     })
 }
 
-fn question_or_result(writes: &WriteSet, scope: AuditScope<'_>) -> Option<Cause> {
+fn run_or_result(writes: &WriteSet, scope: AuditScope<'_>) -> Option<Cause> {
     if let Some((contract, step)) = first_record(writes, RESULT_STEPS) {
         let kind = match text(&step, "step") {
             "announced" => return Some(Cause::Other),

@@ -17,7 +17,7 @@ use toolkit::{
     error::{Result, bail, usage},
     files,
 };
-use web_ui::AnalysisDryRun;
+use web_ui::QueryDryRun;
 
 use crate::context::Context;
 pub(crate) use setup::{agent_directory, agent_error};
@@ -135,7 +135,7 @@ async fn serve(args: &AgentArgs, context: &Context) -> Result {
 
 /// Serves until a signal arrives, then drains in-flight requests unless a second signal arrives.
 pub(crate) async fn until_stopped(listener: TcpListener, agent: Agent, docker: Option<DockerApi>) -> Result {
-    serve_with_test_runs(listener, agent, docker, AnalysisDryRun::default(), None).await
+    serve_with_test_runs(listener, agent, docker, QueryDryRun::default(), None).await
 }
 
 /// Like [`until_stopped`], but with the given program for test-running analyses, and optionally as part of a local
@@ -144,7 +144,7 @@ pub(crate) async fn serve_with_test_runs(
     listener: TcpListener,
     agent: Agent,
     docker: Option<DockerApi>,
-    trials: AnalysisDryRun,
+    trials: QueryDryRun,
     simulation: Option<std::sync::Arc<web_ui::Simulation>>,
 ) -> Result {
     let tools = web_ui::Tools {

@@ -37,7 +37,7 @@ use toolkit::{
     python::PythonWorkload,
     query_engine::QUERY_ENGINE,
 };
-use web_ui::{AnalysisDryRun, SampleAnalysis, SimulatedParty, Simulation};
+use web_ui::{QueryDryRun, SampleQuery, SimulatedParty, Simulation};
 use workflows::jobs::Lock;
 
 use crate::{
@@ -265,7 +265,7 @@ impl DevEnvironment {
         });
         let simulation = Arc::new(Simulation { parties: parties.collect(), sample });
         let serving = agents.into_iter().map(|listening| {
-            let trials = answers.clone().map_or_else(AnalysisDryRun::default, AnalysisDryRun::from_engine);
+            let trials = answers.clone().map_or_else(QueryDryRun::default, QueryDryRun::from_engine);
             let simulation = Some(Arc::clone(&simulation));
             Box::pin(serve_with_test_runs(listening.listener, listening.agent, None, trials, simulation))
         });
@@ -332,7 +332,7 @@ impl DevEnvironment {
         agreed: &DevConsortium,
         tables: &[EncryptedTable],
         engine: &PythonWorkload,
-    ) -> Result<Option<SampleAnalysis>> {
+    ) -> Result<Option<SampleQuery>> {
         let [hospital, insurer, ..] = agreed.parties.as_slice() else {
             return Ok(None);
         };
@@ -447,7 +447,7 @@ impl DevEnvironment {
         args: &DevArgs,
         port: u16,
         agents: &[BoundAgent],
-        sample: Option<&SampleAnalysis>,
+        sample: Option<&SampleQuery>,
         context: &Context,
     ) -> Result {
         let outputs = self.output_directory();

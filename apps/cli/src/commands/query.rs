@@ -4,8 +4,8 @@ use toolkit::error::Result;
 
 use crate::{
     commands::{
-        analysis::{self, ProposeArgs, options::AnalysisArgs},
-        question::{self, AskArgs, ListArgs},
+        query_proposal::{self, ProposeArgs, options::QueryArgs},
+        query_run::{self, AskArgs, ListArgs},
         user_document,
     },
     context::Context,
@@ -26,7 +26,7 @@ pub(crate) enum QueryCommand {
     ///   cgs query try study wards.sql
     ///   cgs query try study spending.sql --bound spent=0..3000 --unit spent=EUR
     #[command(verbatim_doc_comment)]
-    Try(AnalysisArgs),
+    Try(QueryArgs),
     /// Check a query and propose it to the owners of its privacy budgets
     ///
     /// The SQL is stored with its comments. The owners read it, and sign its translation, with `cgs review`.
@@ -71,12 +71,12 @@ pub(crate) enum QueryCommand {
 pub(crate) async fn run(verb: &QueryCommand, context: &Context) -> Result {
     context
         .online(async |session| match verb {
-            QueryCommand::Try(args) => analysis::check(args, session, context).await,
-            QueryCommand::Propose(args) => analysis::propose(args, session, context).await,
-            QueryCommand::Run(args) => question::ask(args, session, context).await,
-            QueryCommand::List(args) => question::list(args, session, context).await,
+            QueryCommand::Try(args) => query_proposal::check(args, session, context).await,
+            QueryCommand::Propose(args) => query_proposal::propose(args, session, context).await,
+            QueryCommand::Run(args) => query_run::ask(args, session, context).await,
+            QueryCommand::List(args) => query_run::list(args, session, context).await,
             QueryCommand::Show { contract, name } => {
-                let document = question::fetch_analysis(contract, name, session).await?;
+                let document = query_run::fetch_query(contract, name, session).await?;
                 user_document::show(&document.id, None, &OutputFile::default(), session, context).await
             }
         })

@@ -22,7 +22,7 @@ use workflows::{
 };
 
 use crate::{
-    commands::{job, question::arguments::format_values, receipt},
+    commands::{job, query_run::arguments::format_values, receipt},
     context::{Context, Session},
     support::{
         dates::ChangeDates,
@@ -241,7 +241,7 @@ async fn list(args: &ListArgs, session: &Session, context: &Context) -> Result {
     let answers: Vec<&str> = answers.map(|result| result.id.as_str()).collect();
     let mut jobs = BTreeMap::new();
     if !answers.is_empty() && !context.output.is_json() {
-        for question in session.questions_with_ids(contract, &answers).await? {
+        for question in session.runs_with_ids(contract, &answers).await? {
             let job = parse_document_id(contract, &question.analysis);
             jobs.extend(job.map(|(name, version)| (question.id, format!("run of the job {name}, version {version}"))));
         }

@@ -18,12 +18,12 @@ use toolkit::{
 };
 use workflows::{
     CurrentText, DraftDetails, TextKind,
-    analyses::{Analysis, SQL_LABEL, SqlSource},
     decisions::DocumentDecision,
+    queries::{QueryDefinition, SQL_LABEL, SqlSource},
 };
 
 use crate::{
-    commands::{analysis, job::approval::JobReview},
+    commands::{job::approval::JobReview, query_proposal},
     context::{Context, Session},
     support::{
         dates::ChangeDates,
@@ -213,7 +213,7 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
                         (_, []) => session.usual_approvers(&document.contract_id, &document.data).await?,
                         (_, named) => approvers(named, session).await?,
                     };
-                    analysis::review::check_before_proposing(document, session, context).await?;
+                    query_proposal::review::check_before_proposing(document, session, context).await?;
                     let proposal = session.propose_user_document(document, &approvers).await?;
                     print(id, &session.user_proposal(&proposal).await?, context)
                 }
@@ -255,8 +255,8 @@ pub(crate) async fn show(
     let people = session.people_if_readable().await;
     let sql = SqlSource::from_labels(found.labels.as_ref());
     let author = if found.proposer_id.is_empty() { "the draft" } else { people.name(&found.proposer_id) };
-    let mut text = analysis::review::format_sql(sql.as_ref(), author, (&found.data, &decision), context).await?;
-    if let Some(query) = Analysis::from_document(&found.data).filter(|_| !text.is_empty()) {
+    let mut text = query_proposal::review::format_sql(sql.as_ref(), author, (&found.data, &decision), context).await?;
+    if let Some(query) = QueryDefinition::from_document(&found.data).filter(|_| !text.is_empty()) {
         text += &quoted(&query.text);
     }
     if found.state == ContractState::Draft
@@ -413,7 +413,7 @@ fn describe(
         };
         table.pair(name, said);
     }
-    analysis::review::describe(&now.data, decision, table);
+    query_proposal::review::describe(&now.data, decision, table);
     if now.state != ContractState::Draft {
         return String::new();
     }

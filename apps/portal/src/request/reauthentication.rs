@@ -18,7 +18,7 @@ impl UserContext<'_> {
     /// Sends the user to sign in again, then back to the form that they were signing.
     pub(super) fn reauthenticate(&self, act: FormPermission, form: &str, fields: Fields) -> Response {
         if act == FormPermission::Ask {
-            let to = web_ui::prefilled_question_url(form, &fields);
+            let to = web_ui::prefilled_run_url(form, &fields);
             return self.reauthentication_page(&to, "Your query will still be filled in when you return.");
         }
         let kept = supports_dual_approval(act).then(|| {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The reason why a program produced no response. Displays as a complete sentence.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AnalysisDryRunError {
+pub enum QueryDryRunError {
     /// The program cannot run on this machine. The message says what to install.
     #[error("{0}")]
     Unavailable(String),

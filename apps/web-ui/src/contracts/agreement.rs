@@ -32,7 +32,7 @@ use crate::{
     page::{PageLayout, Section},
     policy,
     proposals::change::ChangeSection,
-    questions::catalog,
+    queries::catalog,
     signatures::Signature,
     terms,
     text::{list, name},

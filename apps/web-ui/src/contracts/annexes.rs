@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use workflows::{TextKind, jobs::is_job, title};
 
-use crate::{context::MAX_CONCURRENT_FETCHES, questions::catalog::is_for_questions};
+use crate::{context::MAX_CONCURRENT_FETCHES, queries::catalog::is_for_queries};
 
 /// An accepted document that belongs to a contract.
 #[derive(Debug, Clone)]
@@ -61,7 +61,7 @@ impl AnnexCache {
             for ((kind, change), document) in some.iter().zip(join_all(read.collect::<Vec<_>>()).await) {
                 let document = document?;
                 let annex = Annex {
-                    has_own_part: is_for_questions(&document.data) || is_job(&document.data),
+                    has_own_part: is_for_queries(&document.data) || is_job(&document.data),
                     kind: *kind,
                     id: change.id.clone(),
                     title: title(&document.data).map(str::to_owned),

@@ -19,7 +19,7 @@ use crate::{
     host_permission::HostPermission,
     jobs,
     page::{self, PageLayout, Section},
-    questions, results, tables, terms,
+    queries, results, tables, terms,
 };
 
 /// Maximum number of analyses and jobs whose remaining uses are listed.
@@ -135,7 +135,7 @@ async fn allowances(visit: &PageContext, contract: &str, status: Option<&TermsSt
     if !status.is_some_and(is_usable) {
         return Ok(Vec::new());
     }
-    let (answers, runs) = tokio::join!(questions::answers_left(visit, contract), jobs::runs_left(visit, contract));
+    let (answers, runs) = tokio::join!(queries::answers_left(visit, contract), jobs::runs_left(visit, contract));
     let allowance = |noun| move |(title, address, left)| Allowance { title, address, left, noun };
     let answers = answers?.into_iter().map(allowance("answer"));
     Ok(answers.chain(runs?.into_iter().map(allowance("run"))).collect())

@@ -10,10 +10,9 @@ use workflows::{CurrentText, TextKind};
 
 use super::{
     agreement::{self, PageNote},
-    analyses,
     annexes::AnnexCache,
     data::{self, DataNotice},
-    overview,
+    overview, queries,
     results::{self, ResultsQuery},
 };
 use crate::{
@@ -44,11 +43,11 @@ pub(super) async fn data(visit: PageContext, Path(id): Path<String>, Query(notic
     with_contract(visit, &id, |now| async move { data::page(visit, &now, &notice).await }).await
 }
 
-pub(super) async fn analyses(visit: PageContext, Path(id): Path<String>) -> Result {
+pub(super) async fn queries(visit: PageContext, Path(id): Path<String>) -> Result {
     let visit = &visit.sharing_reads();
     with_contract(visit, &id, |now| async move {
         match now.state {
-            ContractState::Accepted => analyses::page(visit, &now).await,
+            ContractState::Accepted => queries::page(visit, &now).await,
             _ => Ok(redirect_to_first(&now.id)),
         }
     })

@@ -15,7 +15,7 @@ use workflows::{
     terms::presets::add_owner,
 };
 
-use super::questions::BudgetFields;
+use super::queries::BudgetFields;
 
 /// The kinds of key release whose limits are editable, as `(kind, field name suffix, label)`.
 const LIMIT_KINDS: [(LimitedKind, &str, &str); 4] = [

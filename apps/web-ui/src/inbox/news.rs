@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     context::PartContext,
-    questions,
+    queries,
     read_marks::shown,
     text::{escape, last_day_plain, name, phrase},
 };
@@ -52,7 +52,7 @@ async fn approval_rows(context: &PartContext) -> Vec<NewsRow> {
     let Some(me) = context.session.member_id() else {
         return Vec::new();
     };
-    let approvals = questions::approval_news(context, me, client::now() - DECISION_SECONDS).await;
+    let approvals = queries::approval_news(context, me, client::now() - DECISION_SECONDS).await;
     let rows = approvals.into_iter().map(|approval| NewsRow {
         address: approval.address,
         text: Safe(format!("Approved: your analysis {}. Run a query", approval.title.html().0)),

@@ -13,7 +13,7 @@ use crate::{
     context::{PageContext, keep_actionable},
     error_page::Result,
     page::{PageLayout, Section, page as respond},
-    questions,
+    queries,
     rich_text::RichText,
     search::{Search, SearchResults},
     text::phrase,
@@ -61,7 +61,7 @@ pub(super) async fn page(
 ) -> Result {
     let all = keep_actionable(visit.service().inbox().await?).items;
     let every: Vec<&InboxItem> = all.iter().collect();
-    let sentences = questions::sentences(visit.service(), &every).await;
+    let sentences = queries::sentences(visit.service(), &every).await;
     let items = all.iter().zip(sentences);
     let items = items.map(|(item, sentence)| SearchableItem::load(item, sentence, &visit));
     let items = join_all(items.collect::<Vec<_>>()).await;

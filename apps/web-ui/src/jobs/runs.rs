@@ -5,7 +5,7 @@ use axum::{
     extract::{Path, Query},
     response::IntoResponse as _,
 };
-use client::{Names, Question};
+use client::{Names, RunStatus};
 use http::StatusCode;
 use serde::Deserialize;
 use strict_input::json::unquoted;
@@ -66,12 +66,12 @@ impl RunHeading {
 }
 
 /// Returns the headline of the run that a question stands for, or `None` if the question is not a run.
-pub(crate) fn headline_of(contract: &str, question: &Question) -> Option<RichText> {
+pub(crate) fn headline_of(contract: &str, question: &RunStatus) -> Option<RichText> {
     let (name, number) = protocol::jobs::parse_document_id(contract, &question.analysis)?;
     Some(headline(name, number, question))
 }
 
-fn headline(name: &str, number: u32, question: &Question) -> RichText {
+fn headline(name: &str, number: u32, question: &RunStatus) -> RichText {
     let values = values(question).into_iter();
     let values: Vec<String> = values.map(|(name, value)| format!("{name} = {value}")).collect();
     match values.is_empty() {
@@ -80,7 +80,7 @@ fn headline(name: &str, number: u32, question: &Question) -> RichText {
     }
 }
 
-fn values(question: &Question) -> Vec<(&str, String)> {
+fn values(question: &RunStatus) -> Vec<(&str, String)> {
     let parameters = question.parameters.iter();
     parameters.map(|(name, value)| (name.as_str(), unquoted(value))).collect()
 }

@@ -6,7 +6,7 @@ use workflows::{
 };
 
 use crate::{
-    contract_tabs::Tab, questions::question_url, results::result_url, text::segment, text_pages::TextPages as _,
+    contract_tabs::Tab, queries::query_run_url, results::result_url, text::segment, text_pages::TextPages as _,
 };
 
 /// Returns the URL of the tab that lists the contract's jobs.
@@ -44,7 +44,7 @@ pub(crate) fn start(contract: &str, document: &str) -> String {
 
 /// Returns the URL of a run's progress page. A run is a question, so it shares that page's route.
 pub(crate) fn progress(run: &Run) -> String {
-    question_url(&run.contract, &run.question.id)
+    query_run_url(&run.contract, &run.question.id)
 }
 
 pub(crate) fn output(run: &Run) -> String {

@@ -9,7 +9,7 @@ use crate::{
     context::PageContext,
     error_page::Result,
     page::{PageLayout, Section, page_with},
-    questions::question_for_result,
+    queries::run_for_result,
     rich_text::RichText,
 };
 
@@ -38,7 +38,7 @@ pub(super) async fn explain(visit: &PageContext, contract: &str, shown: &ResultV
 pub(super) async fn show(visit: &PageContext, contract: &str, shown: &ResultView, why: String) -> Result {
     let title = match &shown.run {
         Some(run) => run.heading.headline.clone(),
-        None => match question_for_result(visit, contract, &shown.result.id).await? {
+        None => match run_for_result(visit, contract, &shown.result.id).await? {
             Some(question) => question.headline,
             None => RichText::from_name(&shown.name),
         },

@@ -15,7 +15,7 @@ use crate::{
     error_page::{Refusal, Result},
     form::{EmptyForm, Form},
     page::{download, redirect_to},
-    questions::{self, SqlView},
+    queries::{self, SqlView},
     state::Site,
     text::attachment,
 };
@@ -64,7 +64,7 @@ pub(super) async fn xlsx(context: PartContext, Path((contract, id)): Path<(Strin
 /// Serves an opened answer as a download.
 async fn export(context: &PartContext, contract: &str, id: &str, format: ExportFormat, is_plain: bool) -> Result {
     let result = context.service().result(contract, id).await?;
-    let question = questions::question_for_result(context, contract, id).await?;
+    let question = queries::run_for_result(context, contract, id).await?;
     let Some((answer, question)) = context.site.opened_answers.get(&result).zip(question) else {
         return Ok(redirect_to(&result_url(contract, id)));
     };

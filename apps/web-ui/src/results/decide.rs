@@ -27,10 +27,10 @@ use crate::{
     jobs::summary::JobStep,
     page::{PageLayout, Section, page_with, redirect_to, render, render_part},
     polling::{self, PollQuery},
-    questions::{
-        AnsweredQuestion, SqlView,
+    queries::{
+        AnsweredRun, SqlView,
         answer::{AnswerOptions, interactive_html},
-        question_for_result,
+        run_for_result,
     },
     rich_text::RichText,
     text::segment,
@@ -78,7 +78,7 @@ struct OneResultPage<'a> {
     contract: &'a str,
     shown: &'a ResultView,
     /// The question that the result answers.
-    question: Option<AnsweredQuestion>,
+    question: Option<AnsweredRun>,
     /// Whether the page shows checked SQL in place of the signed query.
     has_sql: bool,
     /// The URL under which the exports are served, if the viewer has opened the answer.
@@ -236,7 +236,7 @@ impl<'a> OneResultPage<'a> {
         answers: ReviewPanel<'_>,
     ) -> Result<Self> {
         let question = if can_be_answer(&shown.result) && shown.run.is_none() {
-            question_for_result(visit, view.contract, &shown.result.id).await?
+            run_for_result(visit, view.contract, &shown.result.id).await?
         } else {
             None
         };

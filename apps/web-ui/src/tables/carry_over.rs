@@ -12,7 +12,7 @@ use crate::{
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen, value_of},
     page::{redirect_to, render},
-    questions::catalog,
+    queries::catalog,
     text_pages::TextPages as _,
     user::{FormAction, FormSection},
 };
@@ -59,7 +59,7 @@ pub(super) async fn form(visit: &PageContext, contract: &str) -> Result<FormSect
 }
 
 /// Returns an analysis's title, or otherwise its name.
-fn title(analysis: &workflows::tables::CarriedAnalysis) -> &str {
+fn title(analysis: &workflows::tables::CarriedQuery) -> &str {
     let title = analysis.data.get("analysis").and_then(|fields| fields.text("title"));
     title.unwrap_or(&analysis.name)
 }

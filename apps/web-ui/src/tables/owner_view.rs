@@ -16,7 +16,7 @@ use crate::{
     host_permission::{self, HostPermission},
     own_grant::own_grant,
     owner::{AgentOwner, failed},
-    questions::catalog,
+    queries::catalog,
     risks::deposit_notice,
     uploads::{Attempt, PendingUpload},
 };

@@ -9,7 +9,7 @@ use crate::{
     context::PageContext,
     error_page::Result,
     page::render,
-    questions::catalog,
+    queries::catalog,
     text_pages::TextPages as _,
     user::{FormAction, FormSection},
 };

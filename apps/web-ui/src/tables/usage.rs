@@ -6,7 +6,7 @@ use client::{Events, Range, Service};
 use protocol::JsonFields as _;
 use workflows::tables::read_terms;
 
-use crate::questions::catalog;
+use crate::queries::catalog;
 
 /// ID of the event with which the query engine reports that it has opened a table's file (`opened.py`).
 const OPENED_EVENT: &str = "answers-table";

@@ -7,7 +7,7 @@ mod workbook;
 use tabular::Omitted;
 
 use super::{Answer, Report};
-use crate::analyses::CheckedSql;
+use crate::queries::CheckedSql;
 pub use csv::csv_field;
 
 const NO_WORKBOOKS: Omitted = Omitted("Excel workbooks");

@@ -269,7 +269,7 @@ fn people_1_notes_disclose_clamping_and_row_limits() {
 fn approvers_are_warned_only_about_sums() {
     let warnings = |text: &str| {
         let data = json!({"analysis": {"language": "people_1", "text": text}});
-        AnalysisText::from_document(&data).unwrap().presumed_limits(|_| None)
+        QueryText::from_document(&data).unwrap().presumed_limits(|_| None)
     };
     assert_eq!(warnings("people in a\n sum\ttotal a.b 0 to 9"), [clamping_warning(None)]);
     assert!(warnings("people in sum\nby sum.b").is_empty());

@@ -51,13 +51,13 @@ impl Language {
 
 /// The source text of an analysis for the query engine, with its parameter definitions.
 #[derive(Debug, Clone, Copy)]
-pub struct AnalysisText<'a> {
+pub struct QueryText<'a> {
     language: Language,
     text: &'a str,
     parameters: Option<&'a Map<String, Value>>,
 }
 
-impl<'a> AnalysisText<'a> {
+impl<'a> QueryText<'a> {
     /// Wraps the `language`, `text` and `parameters` fields of an analysis.
     pub fn new(language: Language, text: &'a str, parameters: &'a Map<String, Value>) -> Self {
         Self { language, text, parameters: Some(parameters) }
@@ -132,7 +132,7 @@ impl<'a> AnalysisText<'a> {
     }
 
     /// Returns every word that could be a table name in a question with the given parameter values.
-    pub fn tables_of_question(self, values: &'a Map<String, Value>) -> BTreeSet<&'a str> {
+    pub fn tables_of_run(self, values: &'a Map<String, Value>) -> BTreeSet<&'a str> {
         let chosen = values.values().filter_map(Value::as_str);
         let all = chosen.flat_map(|value| self.words(value));
         let all = all.chain(self.lines().flat_map(|line| self.written_words(line)));
@@ -311,14 +311,14 @@ mod tests {
 
     use super::*;
 
-    fn with_text<T>(text: &str, read: impl Fn(AnalysisText<'_>) -> T) -> T {
+    fn with_text<T>(text: &str, read: impl Fn(QueryText<'_>) -> T) -> T {
         let choices = |choices: &[&str]| json!({"type": "text", "choices": choices});
         let parameters = json!({
             "line": choices(&["by claims", "\u{1f}sum total claims.amount 0 to 9"]),
             "maybe": choices(&["with", " "]),
             "word": choices(&["summer", "a sum"]),
         });
-        read(AnalysisText::new(Language::People1, text, parameters.as_object().unwrap()))
+        read(QueryText::new(Language::People1, text, parameters.as_object().unwrap()))
     }
 
     #[test]
@@ -377,7 +377,7 @@ mod tests {
             ("all is claims\npeople in all\nmean each all.amount 0 to 9, up to 2", &both),
         ] {
             let data = json!({"analysis": {"language": "people_2", "text": text}});
-            let source = AnalysisText::from_document(&data).unwrap();
+            let source = QueryText::from_document(&data).unwrap();
             assert_eq!(json!(source.row_cuts(|name| (name == "claims").then_some(&claims))), *expected, "{text}");
         }
     }
@@ -393,9 +393,9 @@ mod tests {
             (r#"count people as "The ""big"" claims (all)""#, false),
         ] {
             let parameters = Map::new();
-            let source = AnalysisText::new(Language::People3, text, &parameters);
+            let source = QueryText::new(Language::People3, text, &parameters);
             assert_eq!(source.possible_tables().contains("claims"), expected, "{text}");
-            assert_eq!(source.tables_of_question(&parameters).contains("claims"), expected, "{text}");
+            assert_eq!(source.tables_of_run(&parameters).contains("claims"), expected, "{text}");
         }
     }
 
@@ -412,8 +412,8 @@ mod tests {
     fn question_tables_depend_only_on_chosen_values() {
         let values = json!({"line": "by first sales.day"});
         let parameters = json!({"line": {"type": "text", "choices": ["by claims", "by first sales.day"]}});
-        let text = AnalysisText::new(Language::People1, "people in patients\n$line", parameters.as_object().unwrap());
-        let names = text.tables_of_question(values.as_object().unwrap());
+        let text = QueryText::new(Language::People1, "people in patients\n$line", parameters.as_object().unwrap());
+        let names = text.tables_of_run(values.as_object().unwrap());
         assert_eq!(["patients", "sales", "claims"].map(|name| names.contains(name)), [true, true, false]);
     }
 

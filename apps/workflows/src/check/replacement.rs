@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{Action, CleanRoomResult, Question, QuestionState, ResultState, Service};
+use client::{Action, CleanRoomResult, ResultState, RunState, RunStatus, Service};
 use protocol::{JsonFields as _, jobs::parse_document_id, terms::Terms};
 use serde_json::Value;
 
@@ -67,7 +67,7 @@ pub async fn check_replacement(terms: &Terms, service: &Service) -> client::Resu
         return Ok(Vec::new());
     };
     let keeps_approved = terms.keeps_parties_of(&crate::terms::in_force(&status));
-    let questions = unless_refused(service.questions(contract).await)?.unwrap_or_default();
+    let questions = unless_refused(service.runs(contract).await)?.unwrap_or_default();
     let results = unless_refused(service.results(contract).await)?.unwrap_or_default();
     let earlier = unless_refused(check_earlier_contracts(contract, terms, service).await)?.unwrap_or_default();
     Ok([warnings(contract, &questions, &results, keeps_approved), earlier].concat())
@@ -75,7 +75,7 @@ pub async fn check_replacement(terms: &Terms, service: &Service) -> client::Resu
 
 fn warnings(
     contract: &str,
-    questions: &[Question],
+    questions: &[RunStatus],
     results: &[CleanRoomResult],
     keeps_approved: bool,
 ) -> Vec<ProposalFinding> {
@@ -84,14 +84,12 @@ fn warnings(
     let mut lost = Vec::new();
     for question in questions.iter().filter(|question| question.closed.is_none()) {
         let (urgency, advice) = match (question.state, reviews.get(question.id.as_str())) {
-            (QuestionState::Begun, _) if keeps_approved => {
-                (0, "It is still being computed. Wait for it, and review it")
-            }
-            (QuestionState::Begun, _) => (0, "It is still being computed. Wait for it, then review and save it"),
-            (QuestionState::Answered, Some(ResultState::Pending)) if keeps_approved => (1, "Review it"),
-            (QuestionState::Answered, Some(ResultState::Pending)) => (1, "Review and save it"),
-            (QuestionState::Answered, Some(ResultState::Rejected)) => continue,
-            (QuestionState::Answered, _) if !keeps_approved => {
+            (RunState::Begun, _) if keeps_approved => (0, "It is still being computed. Wait for it, and review it"),
+            (RunState::Begun, _) => (0, "It is still being computed. Wait for it, then review and save it"),
+            (RunState::Answered, Some(ResultState::Pending)) if keeps_approved => (1, "Review it"),
+            (RunState::Answered, Some(ResultState::Pending)) => (1, "Review and save it"),
+            (RunState::Answered, Some(ResultState::Rejected)) => continue,
+            (RunState::Answered, _) if !keeps_approved => {
                 (2, "It is approved, but the replacement lacks a party or a node is too old to keep it. Save it")
             }
             _ => continue,
@@ -144,7 +142,7 @@ mod tests {
 
     use super::*;
 
-    fn question(id: &str, state: &str) -> Question {
+    fn question(id: &str, state: &str) -> RunStatus {
         let question = json!({
             "id": id, "state": state, "by": "ada", "analysis": "wards", "digest": "", "parameters": {}, "time": "",
         });

@@ -7,9 +7,9 @@ use serde_json::Value;
 use tabular::Table;
 
 use crate::{
-    analyses::cost::{BudgetTotal, amounts_of, describe_charge},
-    answers::{AnalysisText, tables_of_analysis, warnings_for_approvers},
+    answers::{QueryText, tables_of_query, warnings_for_approvers},
     check::unless_refused,
+    queries::cost::{BudgetTotal, amounts_of, describe_charge},
 };
 
 /// Returns whether the service records a reason for rejecting a document, as it does for jobs and queries.
@@ -40,14 +40,14 @@ impl DocumentDecision {
                 None => Ok(None),
             }
         };
-        let (tables, budgets) = tokio::try_join!(tables_of_analysis(service, contract, data), budgets)?;
+        let (tables, budgets) = tokio::try_join!(tables_of_query(service, contract, data), budgets)?;
         let privacy_budgets: Vec<&str> = tables.values().map(|table| table.budget.as_str()).collect();
         let totals = budgets.iter().flatten().map(|budget| BudgetTotal::new(budget, &privacy_budgets));
         let totals: Vec<BudgetTotal> = totals.collect();
         Ok(Self {
             cost: amounts.map(|amounts| format!("each answer uses {}", describe_charge(&amounts, &totals))),
             warnings: warnings_for_approvers(data),
-            presumed_limits: AnalysisText::from_document(data)
+            presumed_limits: QueryText::from_document(data)
                 .map_or_else(Vec::new, |text| text.presumed_limits(|name| tables.get(name))),
             tables,
         })

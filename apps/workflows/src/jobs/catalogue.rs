@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{ChargedQuestions, ClientError, Names, Service};
+use client::{ChargedRuns, ClientError, Names, Service};
 use protocol::jobs::{MAX_VERSIONS, document_id, parse_document_id};
 
 use super::{
@@ -18,7 +18,7 @@ pub struct Catalogue<'a> {
     contract: String,
     /// The version numbers that are taken under each name, also by documents that are not jobs.
     numbers: BTreeMap<String, BTreeSet<u32>>,
-    started: Vec<ChargedQuestions>,
+    started: Vec<ChargedRuns>,
 }
 
 /// The current state of one job.
@@ -59,7 +59,7 @@ impl<'a> Catalogue<'a> {
                 numbers.entry(name.to_owned()).or_default().insert(number);
             }
         }
-        let started = if numbers.is_empty() { Vec::new() } else { service.charged_questions(contract).await? };
+        let started = if numbers.is_empty() { Vec::new() } else { service.charged_runs(contract).await? };
         Ok(Self { service, contract: contract.to_owned(), numbers, started })
     }
 

@@ -23,7 +23,7 @@ pub async fn describe_runs(service: &Service, items: &mut [InboxItem]) {
     }
     for (contract, ids) in answers {
         let ids: Vec<&str> = ids.iter().map(String::as_str).collect();
-        for question in service.questions_with_ids(&contract, &ids).await.unwrap_or_default() {
+        for question in service.runs_with_ids(&contract, &ids).await.unwrap_or_default() {
             let Some((name, _)) = parse_document_id(&contract, &question.analysis) else {
                 continue;
             };

@@ -18,7 +18,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{CleanRoomResult, ClientError, Names, Question, Service};
+use client::{CleanRoomResult, ClientError, Names, RunStatus, Service};
 use crypto::{
     Zeroizing, age, sha256_hex,
     streaming_aead::{Decryption, PIECE},
@@ -54,7 +54,7 @@ pub enum OutputError {
 pub struct RunAnswer {
     /// The result, including its description.
     pub result: CleanRoomResult,
-    pub question: Question,
+    pub question: RunStatus,
     pub job: Job,
     pub manifest: Manifest,
     /// The manifest exactly as the description's digest covers it.
@@ -114,7 +114,7 @@ impl RunAnswer {
     /// [`OutputError::Service`] or [`OutputError::Mismatch`]
     pub async fn fetch(service: &Service, contract: &str, result: &CleanRoomResult) -> Result<Self, OutputError> {
         let id = &result.id;
-        let question = service.question(contract, id).await?;
+        let question = service.run_status(contract, id).await?;
         let question = question.ok_or_else(|| mismatch(format!("the service has no run with the ID {id}")))?;
         let version = JobVersion::read(service, contract, &question.analysis).await?;
         let version = version
@@ -157,7 +157,7 @@ impl RunAnswer {
     ///
     /// # Errors
     /// [`OutputError::Mismatch`]
-    pub fn verify(content: &[u8], result: CleanRoomResult, question: Question, job: Job) -> Result<Self, OutputError> {
+    pub fn verify(content: &[u8], result: CleanRoomResult, question: RunStatus, job: Job) -> Result<Self, OutputError> {
         let description = result.description.as_ref();
         let description = description.ok_or_else(|| mismatch("the service did not return the result's description"))?;
         if description.digest != sha256_hex(content) || description.size != content.len() as u64 {

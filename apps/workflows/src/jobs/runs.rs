@@ -5,7 +5,7 @@ mod group;
 
 use std::collections::BTreeMap;
 
-use client::{CleanRoomResult, Names, Question, QuestionState, Reason, ResultState, Service};
+use client::{CleanRoomResult, Names, Reason, ResultState, RunState, RunStatus, Service};
 use protocol::{Principal, ResultTerms, jobs::parse_document_id};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -51,7 +51,7 @@ pub struct Run {
     /// The number of the job's version.
     pub number: u32,
     pub stage: RunStage,
-    pub question: Question,
+    pub question: RunStatus,
     /// The output's review, without its description.
     pub result: Option<CleanRoomResult>,
     /// The member IDs of the reviewers that must still approve the output.
@@ -91,11 +91,11 @@ impl RunStage {
 
 /// Returns whether a question refers to a document with the ID of a job. This needs no request, so it suits filtering a
 /// list. [`Run::read`] also checks the document.
-pub fn is_run(contract: &str, question: &Question) -> bool {
+pub fn is_run(contract: &str, question: &RunStatus) -> bool {
     parse_document_id(contract, &question.analysis).is_some()
 }
 
-/// Explains why the runner could not start a run, and who can fix the problem. `code` is [`Question::failure`].
+/// Explains why the runner could not start a run, and who can fix the problem. `code` is [`RunStatus::failure`].
 pub fn explain_start_failure(code: &str) -> String {
     let why = match code {
         "DataMissing" => "The runner could not find the file of an input. Its owner must provide the file again.",
@@ -124,7 +124,7 @@ pub fn explain_start_failure(code: &str) -> String {
 }
 
 /// Tells reviewers that a run's script was executed more than once. A host can cause this by stopping the runner.
-pub fn repetition_note(question: &Question) -> Option<String> {
+pub fn repetition_note(question: &RunStatus) -> Option<String> {
     let count = question.executions.filter(|count| *count > 1)?;
     Some(format!("The script was started {count} times, because the run was interrupted. The run counts once."))
 }
@@ -152,7 +152,7 @@ impl JobVersion {
             None => format!("{}-{}", self.name, hex::encode(crypto::random_bytes::<4>()?)),
         };
         let question = service.ask(&self.contract, &id, &self.document.id, &values).await?;
-        if question.state != QuestionState::Asked {
+        if question.state != RunState::Asked {
             // The response to a repeated request lacks the run's executions and obstacles.
             return Run::find(service, &self.contract, &id).await;
         }
@@ -164,7 +164,7 @@ impl JobVersion {
 impl Run {
     /// Reads the current state of a run. Returns `None` if there is no such question, or if it is not a job's.
     pub async fn read(service: &Service, contract: &str, id: &str) -> client::Result<Option<Self>> {
-        let Some(question) = service.question(contract, id).await? else {
+        let Some(question) = service.run_status(contract, id).await? else {
             return Ok(None);
         };
         let Some(version) = JobVersion::fetch(service, contract, &question.analysis).await? else {
@@ -186,19 +186,19 @@ impl Run {
 
     /// Lists the runs of one job or of all the contract's jobs, newest first.
     pub async fn list(service: &Service, contract: &str, name: Option<&str>) -> client::Result<Vec<Self>> {
-        let mut questions = service.questions(contract).await?;
+        let mut questions = service.runs(contract).await?;
         questions.retain(|question| {
             let job = parse_document_id(contract, &question.analysis);
             job.is_some_and(|(job, _)| name.is_none_or(|name| name == job))
         });
-        Self::from_questions(service, contract, questions).await
+        Self::from_statuses(service, contract, questions).await
     }
 
     /// Lists a contract's blocked runs, newest first.
     pub async fn list_blocked(service: &Service, contract: &str) -> client::Result<Vec<Self>> {
-        let mut questions = service.open_questions(contract).await?;
+        let mut questions = service.open_runs(contract).await?;
         questions.retain(|question| is_run(contract, question));
-        let mut runs = Self::from_questions(service, contract, questions).await?;
+        let mut runs = Self::from_statuses(service, contract, questions).await?;
         runs.retain(|run| run.blocked.is_some());
         Ok(runs)
     }
@@ -222,10 +222,10 @@ impl Run {
         Ok(Self { stage: RunStage::Cancelled, question, blocked: None, progress: None, ..self.clone() })
     }
 
-    async fn from_questions(
+    async fn from_statuses(
         service: &Service,
         contract: &str,
-        mut questions: Vec<Question>,
+        mut questions: Vec<RunStatus>,
     ) -> client::Result<Vec<Self>> {
         let obstacles = Box::pin(Obstacles::read(service, contract, &questions)).await?;
         questions.sort_by(|first, second| (&second.time, &second.id).cmp(&(&first.time, &first.id)));
@@ -255,7 +255,7 @@ impl Run {
         Self { blocked, progress, ..self }
     }
 
-    async fn with_result(service: &Service, version: &JobVersion, question: Question) -> client::Result<Self> {
+    async fn with_result(service: &Service, version: &JobVersion, question: RunStatus) -> client::Result<Self> {
         let result = if has_result(&question) {
             let ids = [question.id.as_str()];
             service.results_with_ids(&version.contract, &ids).await?.pop()
@@ -269,7 +269,7 @@ impl Run {
     /// `terms` is `None` if no review is possible.
     pub(super) fn new(
         version: &JobVersion,
-        question: Question,
+        question: RunStatus,
         result: Option<CleanRoomResult>,
         terms: Option<&ResultTerms>,
     ) -> Self {
@@ -279,10 +279,10 @@ impl Run {
             (_, Some(_)) if terms.is_none() || question.closed.is_some() => RunStage::Expired,
             (_, Some(_)) => RunStage::InReview,
             // A backup node can lag behind the node that reported the answer.
-            (QuestionState::Begun | QuestionState::Answered, None) => RunStage::Running,
-            (QuestionState::Failed, None) => RunStage::NotStarted,
-            (QuestionState::Expired, None) => RunStage::Expired,
-            (QuestionState::Cancelled, None) => RunStage::Cancelled,
+            (RunState::Begun | RunState::Answered, None) => RunStage::Running,
+            (RunState::Failed, None) => RunStage::NotStarted,
+            (RunState::Expired, None) => RunStage::Expired,
+            (RunState::Cancelled, None) => RunStage::Cancelled,
             (_, None) => RunStage::Waiting,
         };
         let pending = result.as_ref().filter(|_| stage == RunStage::InReview);
@@ -407,8 +407,8 @@ async fn review_terms(
     Ok(status.replaced_by.is_none().then_some(terms))
 }
 
-fn has_result(question: &Question) -> bool {
-    question.state == QuestionState::Answered
+fn has_result(question: &RunStatus) -> bool {
+    question.state == RunState::Answered
 }
 
 /// Returns the IDs of the reviewers that must still approve a pending result, and can already open it. A reviewer that

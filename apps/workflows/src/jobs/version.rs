@@ -1,7 +1,7 @@
 //! One version of a job: its approval state, and an owner's decision on it.
 
 use client::{
-    ChargedQuestions, ContractState, JobRejection, Names, Service, UserBallot, UserDocument, UserProposal, UserVote,
+    ChargedRuns, ContractState, JobRejection, Names, Service, UserBallot, UserDocument, UserProposal, UserVote,
 };
 use protocol::{codes, jobs::parse_document_id};
 use serde::Serialize;
@@ -117,14 +117,14 @@ impl JobVersion {
 
     async fn with_current_status(self, service: &Service) -> client::Result<Self> {
         let started = match self.state {
-            VersionState::Approved => service.charged_questions(&self.contract).await?,
+            VersionState::Approved => service.charged_runs(&self.contract).await?,
             _ => Vec::new(),
         };
         self.with_status(service, &started).await
     }
 
     /// Adds what the document does not contain. `started` counts the contract's started questions.
-    pub(super) async fn with_status(mut self, service: &Service, started: &[ChargedQuestions]) -> client::Result<Self> {
+    pub(super) async fn with_status(mut self, service: &Service, started: &[ChargedRuns]) -> client::Result<Self> {
         match self.state {
             VersionState::Draft => self.rejection = service.job_rejection(&self.document.id).await?,
             VersionState::Proposed => {

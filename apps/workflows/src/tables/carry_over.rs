@@ -19,7 +19,7 @@ use super::{
     new_table::{NewTable, Progress, write_and_propose},
     published::{PublishedTable, TableVersion, find_document, read_terms, replaced_contracts, signing_members},
 };
-use crate::{analyses::SqlSource, answers::AnalysisText};
+use crate::{answers::QueryText, queries::SqlSource};
 
 /// What one member can still carry over to a contract.
 #[derive(Debug, Clone, Default)]
@@ -29,7 +29,7 @@ pub struct CarryOver {
     /// The contracts that `contract` has replaced, most recent first.
     replaced: Vec<String>,
     pub tables: Vec<CarriedTable>,
-    pub analyses: Vec<CarriedAnalysis>,
+    pub analyses: Vec<CarriedQuery>,
     /// The documents that cannot be carried over, by ID, each with the reason.
     pub left_behind: Vec<(String, &'static str)>,
 }
@@ -48,7 +48,7 @@ pub struct CarriedTable {
 
 /// An analysis that the member approved under a replaced contract.
 #[derive(Debug, Clone)]
-pub struct CarriedAnalysis {
+pub struct CarriedQuery {
     /// The copy's ID without its contract. It is never the name of a table.
     pub name: String,
     /// ID of the document that was approved.
@@ -155,7 +155,7 @@ impl CarryOver {
                 let copy = format!("{contract}.{name}");
                 let is_done = accepted.iter().any(|other| other.id == copy && other.data == data);
                 if analysis_names.insert(name.clone()) && !is_done && signing_members(document).contains(&member) {
-                    let analysis = CarriedAnalysis {
+                    let analysis = CarriedQuery {
                         name,
                         from: document.id.clone(),
                         document: copy,
@@ -165,7 +165,7 @@ impl CarryOver {
                         from_contract: replaced.clone(),
                         existing: None,
                     };
-                    plan.add_analysis(&source, analysis).await?;
+                    plan.add_query(&source, analysis).await?;
                 }
             }
         }
@@ -292,7 +292,7 @@ impl CarryOver {
         Ok(matches!(copy.progress(service).await?, Progress::Taken(_)))
     }
 
-    async fn add_analysis(&mut self, source: &Source<'_>, mut analysis: CarriedAnalysis) -> client::Result<()> {
+    async fn add_query(&mut self, source: &Source<'_>, mut analysis: CarriedQuery) -> client::Result<()> {
         let service = source.service;
         analysis.existing = find_document(service, &analysis.document).await?;
         let is_other = |found: &UserDocument| {
@@ -387,7 +387,7 @@ impl CarryOver {
     }
 }
 
-impl CarriedAnalysis {
+impl CarriedQuery {
     /// Returns the names that its copies can have had. Any party can change the name by publishing a table.
     pub(crate) fn items(&self) -> [Item<'_>; 2] {
         [self.name.as_str(), self.name.strip_suffix(RENAMED).unwrap_or(&self.name)].map(Item::Query)
@@ -452,7 +452,7 @@ fn approvers_under(terms: &Terms, analysis: &UserDocument) -> Vec<Approver> {
 fn pinned_copy(data: &Value, tables: &[PublishedTable]) -> Option<Value> {
     let mut copy = data.as_object().filter(|fields| fields.len() == 1)?.clone();
     let analysis = copy.get_mut("analysis")?.as_object_mut()?;
-    let names = AnalysisText::from_document(data).map(AnalysisText::possible_tables);
+    let names = QueryText::from_document(data).map(QueryText::possible_tables);
     let names = names.unwrap_or_default();
     let read = tables.iter().filter(|table| names.contains(table.name.as_str()));
     let mut pins: BTreeMap<String, Value> =

@@ -74,7 +74,7 @@ impl Progress {
                 service.policy(id),
                 service.secret_pauses(id),
                 service.user_documents(None),
-                service.charged_questions(id)
+                service.charged_runs(id)
             );
             let proposal = proposal?;
             let policy = policy?;

@@ -1,7 +1,7 @@
 //! The rules that decide whether each step is done, and who must act if it is not.
 
 use attestation::TrustedOperator;
-use client::{ContractState, Names, Question};
+use client::{ContractState, Names, RunStatus};
 use itertools::Itertools;
 use serde::Serialize;
 
@@ -310,7 +310,7 @@ fn start(jobs: Option<JobTask>, progress: &Progress, names: &Names) -> Task {
 }
 
 /// Returns whether open queries or runs wait for a clean room, and not for an upload or a download.
-fn lacks_clean_room(open: &[Question], progress: &Progress) -> bool {
+fn lacks_clean_room(open: &[RunStatus], progress: &Progress) -> bool {
     // The time of an upload is not recorded, and a runner that waits for one can also have stopped since.
     const UPLOAD_SECONDS: i64 = 600;
     let deliveries = &progress.deliveries;
@@ -336,9 +336,9 @@ fn query_tasks(progress: &Progress, names: &Names) -> Vec<Task> {
         let parameters = failed.parameters.keys().cloned().collect();
         return vec![for_any_party(QueryTask::Repeat { name, parameters })];
     }
-    let is_expected = workload.analyses(ContractState::Proposed).next().is_some()
+    let is_expected = workload.queries(ContractState::Proposed).next().is_some()
         || progress.carry_overs.keys().any(|(kind, _)| *kind == CarriedKind::Analysis);
-    match workload.analyses(ContractState::Accepted).next() {
+    match workload.queries(ContractState::Accepted).next() {
         _ if progress.has_run() => Vec::new(),
         Some(analysis) => {
             let name = name_of(&analysis.id);
@@ -501,7 +501,7 @@ mod tests {
         let query = json!({
             "id": "q", "state": "Asked", "by": "ada", "analysis": "a", "digest": "", "parameters": {}, "time": time,
         });
-        let open: [Question; 1] = [serde_json::from_value(query).unwrap()];
+        let open: [RunStatus; 1] = [serde_json::from_value(query).unwrap()];
         assert!(!lacks_clean_room(&open, &lacking(false)));
         let mut progress = lacking(true);
         assert!(lacks_clean_room(&open, &progress));

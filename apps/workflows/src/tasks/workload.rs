@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use client::{CleanRoomResult, ContractState, Question, QuestionState, Service, UserDocument};
+use client::{CleanRoomResult, ContractState, RunState, RunStatus, Service, UserDocument};
 use futures_util::future::{join_all, try_join_all};
 use protocol::{
     jobs::{GrantedInput, contract_of},
@@ -31,11 +31,11 @@ pub(super) struct Workload {
     pub(super) granted: Option<Vec<GrantedInput>>,
     pub(super) has_runner_started: bool,
     pub(super) has_engine_started: bool,
-    pub(super) open_runs: Vec<Question>,
-    pub(super) open_queries: Vec<Question>,
+    pub(super) open_runs: Vec<RunStatus>,
+    pub(super) open_queries: Vec<RunStatus>,
     pub(super) blocked_runs: Vec<Run>,
     /// The newest query or run, if it failed because the clean room lacked the right file.
-    pub(super) without_file: Option<Question>,
+    pub(super) without_file: Option<RunStatus>,
     pub(super) results: usize,
     pub(super) pending: Vec<CleanRoomResult>,
 }
@@ -58,7 +58,7 @@ impl Workload {
             Box::pin(Run::is_runner_announced(service, contract)),
             Box::pin(runner_events::<serde_json::Value>(service, contract, "answers")),
             Box::pin(read_requests(service, contract)),
-            service.newest_questions(contract, 1, None),
+            service.newest_runs(contract, 1, None),
             Box::pin(Run::list_blocked(service, contract)),
         );
         // Not every caller can list everything.
@@ -94,7 +94,7 @@ impl Workload {
         let queries = self.open_queries.iter().map(|query| (query, "query"));
         let (asked, kind) = runs
             .chain(queries)
-            .filter(|(question, _)| question.state == QuestionState::Asked || question.blocked.is_some())
+            .filter(|(question, _)| question.state == RunState::Asked || question.blocked.is_some())
             .filter_map(|(question, kind)| Some((Moment::try_from(question.time.clone()).ok()?.0, kind)))
             .min()?;
         let waited = match now.saturating_sub(asked) / 60 {
@@ -107,7 +107,7 @@ impl Workload {
     }
 
     /// Returns the analyses that are in this state.
-    pub(super) fn analyses(&self, state: ContractState) -> impl Iterator<Item = &UserDocument> {
+    pub(super) fn queries(&self, state: ContractState) -> impl Iterator<Item = &UserDocument> {
         let in_state = self.documents.iter().filter(move |document| document.state == state);
         in_state.filter(|document| document.data.get("analysis").is_some())
     }
@@ -115,12 +115,12 @@ impl Workload {
 
 /// Returns whether one of the open questions has waited so long that no clean room seems to be running, even if it
 /// first needed `extra_seconds`.
-pub(super) fn is_unattended(open: &[Question], extra_seconds: i64) -> bool {
-    let is_late = |question: &Question| {
+pub(super) fn is_unattended(open: &[RunStatus], extra_seconds: i64) -> bool {
+    let is_late = |question: &RunStatus| {
         let asked = Moment::try_from(question.time.clone());
         question.blocked.is_none() && asked.is_ok_and(|asked| client::now() - asked.0 > START_SECONDS + extra_seconds)
     };
-    open.iter().all(|question| question.state == QuestionState::Asked) && open.iter().any(is_late)
+    open.iter().all(|question| question.state == RunState::Asked) && open.iter().any(is_late)
 }
 
 /// Returns the open questions, the number of results and the pending results. The results are read last, because a
@@ -128,8 +128,8 @@ pub(super) fn is_unattended(open: &[Question], extra_seconds: i64) -> bool {
 async fn read_requests(
     service: &Service,
     contract: &str,
-) -> client::Result<(Vec<Question>, usize, Vec<CleanRoomResult>)> {
-    let open = unless_refused(service.open_questions(contract).await)?.unwrap_or_default();
+) -> client::Result<(Vec<RunStatus>, usize, Vec<CleanRoomResult>)> {
+    let open = unless_refused(service.open_runs(contract).await)?.unwrap_or_default();
     let (newest, pending) =
         tokio::try_join!(service.newest_results(contract, 1, None), service.pending_results(contract))?;
     Ok((open, newest.total, pending))
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn longest_wait_ignores_new_and_executing_runs() {
         const START: i64 = 1_800_000_000;
-        let run = |state: QuestionState, asked: i64| -> Question {
+        let run = |state: RunState, asked: i64| -> RunStatus {
             let time = Moment(START + asked).to_string();
             let run = json!({
                 "id": "r", "state": state, "by": "ada", "analysis": "a", "digest": "", "parameters": {}, "time": time,
@@ -207,8 +207,8 @@ mod tests {
             serde_json::from_value(run).unwrap()
         };
         let workload = Workload {
-            open_runs: vec![run(QuestionState::Begun, -9000), run(QuestionState::Asked, 0)],
-            open_queries: vec![run(QuestionState::Asked, 30)],
+            open_runs: vec![run(RunState::Begun, -9000), run(RunState::Asked, 0)],
+            open_queries: vec![run(RunState::Asked, 30)],
             ..Workload::default()
         };
         assert_eq!(workload.longest_wait(START + 59), None);

@@ -97,7 +97,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     approve("patients", "study", "wards.json");
     let pinned = json!({"language": "people_3", "text": "people in patients", "tables": {"patients": versions[1]}});
     let pinned = json!({ "analysis": pinned });
-    let read = me.online("me", async |service| workflows::answers::tables_of_analysis(service, "study", &pinned).await);
+    let read = me.online("me", async |service| workflows::answers::tables_of_query(service, "study", &pinned).await);
     assert!(read["patients"].to_document().to_string().contains("lungs"));
 
     create("study-2", "--replaces study");

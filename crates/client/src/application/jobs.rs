@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{UserBallot, UserDocument, UserProposal};
-use crate::{Body, ClientError, Question, Result, Service};
+use crate::{Body, ClientError, Result, RunStatus, Service};
 
 #[derive(Deserialize)]
 struct JobDraft {
@@ -39,7 +39,7 @@ impl Service {
     ///
     /// # Errors
     /// 400 `UpgradeIncomplete`, 403 `CancellationNotAllowed`, and 409 if the run has already ended.
-    pub async fn cancel_run(&self, contract: &str, id: &str) -> Result<Question> {
+    pub async fn cancel_run(&self, contract: &str, id: &str) -> Result<RunStatus> {
         let path = format!("{}/questions/{}/cancel", path::contract(contract)?, path::segment("question", id)?);
         let payload = RunCancellation { contract_id: contract, question_id: id };
         let body = Body::Json(self.signed_body(RunCancellation::MESSAGE_TYPE, json!(payload)).await?);

@@ -8,7 +8,7 @@ use crate::{Reason, jobs::GroupProgress};
 /// The state of a question.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
-pub enum QuestionState {
+pub enum RunState {
     /// Waiting for a clean room to start work.
     Asked,
     /// A clean room has charged the budgets and is computing the answer.
@@ -27,7 +27,7 @@ pub enum QuestionState {
     Unknown,
 }
 
-impl QuestionState {
+impl RunState {
     /// Returns whether an answer can still arrive.
     pub fn is_open(self) -> bool {
         matches!(self, Self::Asked | Self::Begun)
@@ -63,12 +63,13 @@ pub enum FailureCode {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
-pub struct Question {
+#[cfg_attr(feature = "schema", schemars(rename = "Question"))]
+pub struct RunStatus {
     /// Question ID, unique among the contract's questions and results.
     pub id: String,
     /// Current state of the question.
-    #[serde(deserialize_with = "QuestionState::or_unknown")]
-    pub state: QuestionState,
+    #[serde(deserialize_with = "RunState::or_unknown")]
+    pub state: RunState,
     /// The ID of the member who asked the question.
     pub by: String,
     /// The ID of the document that contains the analysis.
@@ -114,7 +115,7 @@ pub struct Question {
     pub forming: Option<u64>,
 }
 
-impl Question {
+impl RunStatus {
     /// Returns whether the question may still be answered.
     pub fn is_open(&self) -> bool {
         self.state.is_open()
@@ -124,7 +125,7 @@ impl Question {
 /// The number of questions that one member has charged to a contract's budgets with one analysis.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
-pub struct ChargedQuestions {
+pub struct ChargedRuns {
     /// The ID of the member who asked the questions.
     pub by: String,
     /// The ID of the document that contains the analysis.
@@ -142,9 +143,9 @@ mod tests {
     #[test]
     fn unknown_state_is_tolerated_in_a_response_but_not_in_a_record() {
         let response = json!({"id": "q", "state": "Paused", "by": "m", "analysis": "a", "digest": "", "parameters": {}, "time": ""});
-        assert_eq!(Question::deserialize(response).unwrap().state, QuestionState::Unknown);
+        assert_eq!(RunStatus::deserialize(response).unwrap().state, RunState::Unknown);
         for state in ["Paused", "Unknown"] {
-            assert!(QuestionState::deserialize(json!(state)).is_err(), "{state}");
+            assert!(RunState::deserialize(json!(state)).is_err(), "{state}");
         }
     }
 }

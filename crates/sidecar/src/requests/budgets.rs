@@ -42,9 +42,9 @@ pub struct Charged {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
-pub struct AnalysisRun {
+pub struct QueryRun {
     /// The approved analysis.
-    pub analysis: AnalysisText,
+    pub analysis: QueryText,
     /// The parameter values, which the service has checked to be complete and within the approved ranges.
     pub parameters: Map<String, Value>,
     /// Hex SHA-256 digest of the approved document's data.
@@ -63,7 +63,7 @@ pub struct AnalysisRun {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
-pub struct AnalysisText {
+pub struct QueryText {
     /// The analysis language, such as `sql`.
     pub language: String,
     /// The source text to run.
@@ -116,15 +116,15 @@ impl CleanRoom {
     ///
     /// # Errors
     /// See [`Self::charge`]. A 403 `ParameterNotApproved` error gives the parameter and its approved range.
-    pub async fn run_analysis(
+    pub async fn run_query(
         &self,
         document: &str,
         parameters: &Map<String, Value>,
         request: Option<&str>,
-    ) -> Result<Committed<AnalysisRun>> {
+    ) -> Result<Committed<QueryRun>> {
         let path = format!("analyses/{}/run", segment("analysis ID", document)?);
         let data = json!({ "parameters": parameters });
-        let mut run: Committed<AnalysisRun> = parse(&self.send_charge(&path, &data, request).await?)?;
+        let mut run: Committed<QueryRun> = parse(&self.send_charge(&path, &data, request).await?)?;
         run.transaction = run.value.charged.settle(run.transaction, request.is_some());
         Ok(run)
     }

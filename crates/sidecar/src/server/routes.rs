@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     JsonBody, Params, Reply, RequestCleanRoom, RequestGuard, bearer, data_routes, empty, encryption_routes, guard,
-    managed_identity, output_routes, question_routes, refuse, reply,
+    managed_identity, output_routes, refuse, reply, run_routes,
 };
 use crate::{
     Announced, CleanRoom, Committed, Secret, SidecarError, TokenAlgorithm, TokenOptions, TokenRequest, Trust,
@@ -261,8 +261,8 @@ fn terms_routes() -> Router<CleanRoom> {
         .route("/contracttext", post(contract_text))
         .route("/budgets", get(budgets))
         .route("/budgets/charge", post(charge))
-        .route("/analyses/{id}/run", post(run_analysis))
-        .merge(question_routes::router())
+        .route("/analyses/{id}/run", post(run_query))
+        .merge(run_routes::router())
         .route("/results", post(announce))
         .route("/results/{id}", put(announce_as).post(result))
 }
@@ -297,7 +297,7 @@ async fn charge(room: RequestCleanRoom, JsonBody(body): JsonBody) -> Reply {
     reply(room.charge_data(&data, request.as_deref()).await?)
 }
 
-async fn run_analysis(room: RequestCleanRoom, Path(id): Path<String>, JsonBody(body): JsonBody) -> Reply {
+async fn run_query(room: RequestCleanRoom, Path(id): Path<String>, JsonBody(body): JsonBody) -> Reply {
     let (mut data, request) = without_request_id(body)?;
     let parameters = match data.get_mut("parameters").map(Value::take) {
         None | Some(Value::Null) => Map::new(),
@@ -307,7 +307,7 @@ async fn run_analysis(room: RequestCleanRoom, Path(id): Path<String>, JsonBody(b
             return Err(SidecarError::input("InvalidInput", message));
         }
     };
-    reply(room.run_analysis(&id, &parameters, request.as_deref()).await?)
+    reply(room.run_query(&id, &parameters, request.as_deref()).await?)
 }
 
 /// Removes the workload's idempotency key, `requestId`, from a request body. Returns the remaining body and the key, if

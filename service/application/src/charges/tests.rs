@@ -1,5 +1,5 @@
-mod analyses;
 mod histories;
+mod queries;
 
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ fn send_to(
     }
     let params = vec![("contractId", contract.to_owned()), ("documentId", analysis.unwrap_or_default().to_owned())];
     let asked = Input { params, ..input("", "", "", sent.to_string().as_bytes()) };
-    let handler = if analysis.is_some() { run_analysis } else { charge_budgets };
+    let handler = if analysis.is_some() { run_query } else { charge_budgets };
     *tx = commit(tx.clone());
     let outcome = run_attested_at(now, tx, |tx, context| handler(tx, &Caller::anonymous(), &asked, context))?;
     if outcome.record().is_some() {
@@ -303,7 +303,7 @@ fn audit_reports_forged_charge_records() {
     let sent = container().signed_request(r#"{"parameters":{"top":5}}"#).to_string();
     let params = vec![("contractId", "c".to_owned()), ("documentId", "a".to_owned())];
     let asked = Input { params, ..input("", "", "", sent.as_bytes()) };
-    run_attested_at(NOW, &mut tx, |tx, context| run_analysis(tx, &Caller::anonymous(), &asked, context)).unwrap();
+    run_attested_at(NOW, &mut tx, |tx, context| run_query(tx, &Caller::anonymous(), &asked, context)).unwrap();
     assert_eq!(audit(&tx, |_| ()), None);
     for (field, value, says) in [
         (

@@ -21,11 +21,11 @@ use crate::{
     drafts::{CONTRACT, MEMBER_DOCUMENT, USER_DOCUMENT},
     history::{HistoryError, Keys, LedgerHistory, Search, Transaction, parse_or_null},
     option_status::EXECUTION_STATUS,
-    question_record,
     records::{
         ACCEPTANCES, BallotRecord, CHARGES, DELETED_SECRETS, DocumentRecord, JsonFields, MEMBER_KEYS, MEMBERS_CERTS,
         QUESTIONS, RELEASES, RESTARTS, RESULT_STEPS, RecordedCharge, UserProposalRecord,
     },
+    run_record,
     statements::STATEMENTS,
     user_proposals,
 };
@@ -235,7 +235,7 @@ fn describe_contract_write(table: &str, id: String, is_written: bool, record: &V
         });
     }
     if table.starts_with(QUESTIONS) {
-        return Some(describe_question(contract, id, record));
+        return Some(describe_run(contract, id, record));
     }
     let data = record.get("data").map(|data| match data {
         Value::String(text) => truncate_text(text),
@@ -253,7 +253,7 @@ fn describe_contract_write(table: &str, id: String, is_written: bool, record: &V
 
 /// Builds the log entry for a change in a question's state. Only the entries for asking and cancelling identify a
 /// member.
-fn describe_question(contract: Option<String>, id: String, record: &Value) -> LogEntry {
+fn describe_run(contract: Option<String>, id: String, record: &Value) -> LogEntry {
     let text = |name: &str| record.text(name).map(truncate_text);
     let state = text("state").unwrap_or_default().to_lowercase();
     let asker = text("by").filter(|_| state == "asked");
@@ -273,7 +273,7 @@ fn describe_question(contract: Option<String>, id: String, record: &Value) -> Lo
 
 /// Returns whether a contract's charge record is for the run of a job.
 fn is_for_job(tx: &Tx, contract: &[u8], charge: &Value) -> bool {
-    let table = question_record::table(&lossy(contract)).name;
+    let table = run_record::table(&lossy(contract)).name;
     let question = RecordedCharge::new(charge).question.and_then(|id| tx.base().get(&table, id.as_bytes()));
     question.is_some_and(|question| parse_or_null(&question.value).get("job").is_some())
 }

@@ -8,8 +8,8 @@ use super::retention::require_consent_to_open;
 use crate::{
     attested::hold::require_signed_result,
     authorisation::{Principal, authorise_write},
-    question_consent::{Removals, require_data_consent},
     result_record::ResultRecord,
+    run_consent::{Removals, require_data_consent},
     terms,
 };
 

@@ -27,11 +27,10 @@ use crate::{
     },
     authorisation::Principal,
     option_status::require_consent,
-    question_consent::Removals,
-    question_record,
     records::{self, MEMBERS_CERTS, invalid, text},
     result_record::{Action, RecordedStep, ResultRecord, index::ResultIndex},
-    terms,
+    run_consent::Removals,
+    run_record, terms,
 };
 
 /// Maximum number of results per contract that can await review.
@@ -190,7 +189,7 @@ fn check_new(tx: &mut Tx, contract: &str, id: &str, description: &Description) -
         let message = format!("Contract {contract} already has a result with ID '{id}'. Choose a different ID.");
         return Err(ApiError::new(409, codes::RESULT_ALREADY_ANNOUNCED, message));
     }
-    if question_record::is_asked(tx, contract, id) {
+    if run_record::is_asked(tx, contract, id) {
         let message = format!("Contract {contract} already has a query with ID '{id}'. Choose a different ID.");
         return Err(ApiError::new(409, codes::RESULT_ALREADY_ANNOUNCED, message));
     }

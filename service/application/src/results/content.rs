@@ -21,9 +21,9 @@ use crate::{
     attested::{AdmittedRequest, AttestedContext},
     authorisation::authorise,
     history::{HistoryError, LedgerHistory},
-    question_consent::require_data_consent,
     records::{self, JsonFields, MEMBERS_CERTS},
     result_record::ResultRecord,
+    run_consent::require_data_consent,
     terms::EffectiveTerms,
 };
 

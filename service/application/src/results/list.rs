@@ -25,10 +25,10 @@ use crate::{
     authorisation::{Principal, authorise},
     countersigning::departure,
     history::{encode_url_component, invalid_query_value},
-    question_consent::Removals,
-    question_record::{QuestionRecord, index::QuestionIndex, is_asked},
     records::{TERMS, TermsRecord},
     result_record::{ResultRecord, index::ResultIndex, table},
+    run_consent::Removals,
+    run_record::{RunRecord, index::RunIndex, is_asked},
     terms,
 };
 
@@ -65,7 +65,7 @@ pub fn list_results(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
     let index = ResultIndex::read(tx, contract);
     let mut total = tx.len(&table);
     if only_files {
-        total = total.saturating_sub(QuestionIndex::read(tx, contract).answered());
+        total = total.saturating_sub(RunIndex::read(tx, contract).answered());
     }
     let Selection { ids, last } = if paging.only_open {
         Selection::complete(index.pending())
@@ -160,11 +160,8 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal, input: &Input) -> Result
 /// Returns a sequence number before which `reader` cannot have opened an approved result. A reviewer can open a result
 /// before the last approval, and the state shows when a result was announced only if the result answers a question.
 fn openable_from(tx: &mut Tx, (contract, id): (&str, &str), terms: &ResultTerms, reader: &Principal) -> Option<u64> {
-    let written = if terms.is_reviewer(reader) {
-        QuestionRecord::written(tx, contract, id)
-    } else {
-        table(contract).written(tx, id)
-    };
+    let written =
+        if terms.is_reviewer(reader) { RunRecord::written(tx, contract, id) } else { table(contract).written(tx, id) };
     written.map(|written| written.seqno)
 }
 

@@ -7,9 +7,9 @@ use protocol::{LEVEL_9, Principal, ResultTerms, codes};
 
 use crate::{
     format_level::{has_level, precedes_level_9},
-    question_record::QuestionRecord,
     records::ACCEPTED_CONTRACTS,
     result_record::ResultRecord,
+    run_record::RunRecord,
     terms::EffectiveTerms,
 };
 
@@ -35,7 +35,7 @@ pub(super) fn check_requester(tx: &mut Tx, contract: &str, terms: &ResultTerms, 
 
 /// Returns the reviewer that must read a new result last, because it has requested the result.
 pub(super) fn requester_of(tx: &mut Tx, contract: &str, id: &str, terms: &ResultTerms) -> Result<Option<String>> {
-    let Some(question) = QuestionRecord::find(tx, contract, id)?.filter(|_| has_level(tx, LEVEL_9)) else {
+    let Some(question) = RunRecord::find(tx, contract, id)?.filter(|_| has_level(tx, LEVEL_9)) else {
         return Ok(None);
     };
     let requester = EffectiveTerms::read(tx, contract)?.current_id(&question.by).to_owned();

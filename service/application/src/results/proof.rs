@@ -16,10 +16,10 @@ use crate::{
     attested::{AttestedContext, AttestedResult},
     authorisation::authorise_write,
     drafts::USER_DOCUMENT,
-    question_consent::require_data_consent,
-    question_record::{self, QuestionRecord},
     records::{BallotRecord, DocumentRecord, UserProposalRecord},
     result_record::{self, ResultRecord},
+    run_consent::require_data_consent,
+    run_record::{self, RunRecord},
     signed_message::member_certificate,
     user_proposals,
 };
@@ -51,7 +51,7 @@ pub fn get_proof(
 }
 
 fn read_proof(tx: &mut Tx, contract: &str, id: &str, result: &ResultRecord) -> Result<RunProof> {
-    let run = QuestionRecord::find(tx, contract, id)?.filter(|question| question.is_job);
+    let run = RunRecord::find(tx, contract, id)?.filter(|question| question.is_job);
     let run = run.ok_or_else(|| {
         let message = format!("Result {id} is not the output of a job, so it has no statement.");
         ApiError::not_found(codes::RUN_NOT_FOUND, message)
@@ -70,7 +70,7 @@ fn read_proof(tx: &mut Tx, contract: &str, id: &str, result: &ResultRecord) -> R
     let decisions = result.decisions.iter();
     let decisions = decisions.map(|decision| signed(&decision.member_id, &decision.request));
     let decisions = decisions.collect();
-    let questions = question_record::table(contract).name;
+    let questions = run_record::table(contract).name;
     let private = PrivateRecord::read(tx, contract, id)?;
     // An answered question and an approved result never change again, so their last writes are the two steps.
     let mut last_write = |table: &str| {

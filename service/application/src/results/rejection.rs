@@ -13,8 +13,8 @@ use super::announcement::PrivateRecord;
 use crate::{
     authorisation::Principal,
     format_level::{has_level, require_level},
-    question_record::QuestionRecord,
     result_record::{ResultRecord, index::ResultIndex},
+    run_record::RunRecord,
     terms::EffectiveTerms,
 };
 
@@ -90,7 +90,7 @@ pub(super) fn inbox_items(
 
 /// Returns whether `reader` has requested the result, or is a recipient of a result that nobody has requested.
 fn has_waited(tx: &mut Tx, (contract, id): (&str, &str), terms: &ResultTerms, reader: &Principal) -> Result<bool> {
-    Ok(match QuestionRecord::find(tx, contract, id)? {
+    Ok(match RunRecord::find(tx, contract, id)? {
         Some(question) => reader.is_member(EffectiveTerms::read(tx, contract)?.current_id(&question.by)),
         None => terms.recipients.contains(reader),
     })

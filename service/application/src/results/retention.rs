@@ -8,14 +8,14 @@ use super::store;
 use crate::{
     attested::hold,
     option_status::require_consent,
-    question_record::QuestionRecord,
     result_record::ResultRecord,
+    run_record::RunRecord,
     terms::{self, Lineage},
 };
 
 /// Returns whether a result of a replaced contract can be opened. Version 0.2.0 deleted the answers of such a contract.
 pub(super) fn is_retained(tx: &mut Tx, contract: &str, id: &str, result: &ResultRecord, clock: u64) -> bool {
-    let is_deleted = QuestionRecord::written(tx, contract, id).is_some() && !store::has(tx, contract, id);
+    let is_deleted = RunRecord::written(tx, contract, id).is_some() && !store::has(tx, contract, id);
     !is_deleted && require_consent_to_open(tx, contract, result, clock).is_ok()
 }
 

@@ -20,9 +20,9 @@ use crate::{
     attested::{AttestedContext, AttestedResult, hold::require_signed_result, release_result},
     authorisation::{Principal, authorise_write, require_active_member},
     option_status::require_consent,
-    question_consent::require_data_consent,
     records::{self, invalid},
     result_record::{Action, Decision, RecordedStep, ResultRecord, Verdict},
+    run_consent::require_data_consent,
     signed_message,
     terms::{self, Moment},
 };

@@ -16,15 +16,15 @@ use serde_json::{Value, json};
 
 use super::{is_data, locate, not_found, owner};
 use crate::{
-    analyses::job_of,
     authorisation::authorise_write,
     drafts::USER_DOCUMENT,
     format_level::require_level,
     jobs::inputs::approval_obstacle,
-    question_consent::Removals,
-    question_record::{QuestionRecord, index::QuestionIndex},
+    queries::job_of,
     records, result_record,
     results::can_be_opened,
+    run_consent::Removals,
+    run_record::{RunRecord, index::RunIndex},
     terms,
     uptime::Instant,
     withdrawals::Precondition,
@@ -171,14 +171,14 @@ fn dependents(before: &mut Tx, contract: &str, secret: &str, clock: u64) -> Resu
     let now = Instant { date: terms::time(before, contract, clock)?, uptime: None };
     let mut closed = Removals::new(contract);
     let mut closing = Removals::new(contract);
-    for (id, question) in QuestionRecord::open(before, contract, &now)? {
+    for (id, question) in RunRecord::open(before, contract, &now)? {
         if closing.reach(after, &id)? && !closed.reach(before, &id)? {
             add(if question.is_job { DependentKind::Run } else { DependentKind::Query }, contract, id);
         }
     }
     for id in records::keys_with_prefix(before, ACCEPTED_USER_DOCUMENTS, &format!("{contract}.")) {
         let document = USER_DOCUMENT.accepted.get_or_default(before, &id)?;
-        let started = QuestionIndex::read(before, contract).started_runs(&id);
+        let started = RunIndex::read(before, contract).started_runs(&id);
         if approval_obstacle(after, &id, &document).is_some()
             && approval_obstacle(before, &id, &document).is_none()
             && job_of(before, &id)?.is_some_and(|job| (started as u64) < job.runs)

@@ -203,7 +203,7 @@ fn budgets_and_events_of_attested_clean_rooms_are_out_of_reach() {
     signed["timestamp"] = "1".into();
     let request = request("", "", &signed);
     assert_eq!(refused(world.call_plain(charges::charge_budgets, &request)), NOT_ALLOWED);
-    assert_eq!(refused(world.call_plain(charges::run_analysis, &request)), NOT_ALLOWED);
+    assert_eq!(refused(world.call_plain(charges::run_query, &request)), NOT_ALLOWED);
     world.call(events::put_event, &Caller::anonymous(), &request).unwrap();
     assert!(world.tx.has("public:scoped_events-c", &records::composite_key("trusted-host", "c")));
     assert!(!world.tx.has("public:events-c", b"c"));

@@ -15,12 +15,12 @@ use serde_json::{Map, Value, json};
 
 use super::{OPEN, OPEN_PROPOSALS, Proposal, UserProposalStatus, rejections};
 use crate::{
-    analyses::digest_of,
     authorisation::{Principal, PrincipalKind, authorise_write},
     drafts::USER_DOCUMENT,
     format_level::{has_level_2, has_level_5, require_level_5},
     jobs,
     principal::{is_registered, stored_approvers},
+    queries::digest_of,
     records::{self, DocumentRecord, UserProposalRecord, add_some, invalid},
     signed_ballot, signed_message, user_proposals,
 };
@@ -81,7 +81,7 @@ pub fn submit_ballot(
     // An older node would accept the document without recording which of its approvals were signed.
     let signed = body.request.filter(|_| voter.kind == PrincipalKind::Member && has_level_2(tx));
     let is_job = proposal.is_job(tx);
-    let is_rejection = ballot == REJECTED && proposal.is_analysis();
+    let is_rejection = ballot == REJECTED && proposal.is_query();
     let reason = body.reason.as_deref().filter(|_| is_job || (is_rejection && signed.is_some()));
     let reason = parse_reason(tx, &proposal, (ballot, reason), signed.is_some())?;
     let signed =
@@ -153,7 +153,7 @@ pub(super) fn parse_reason<'a>(
 ) -> Result<Option<&'a str>> {
     let Some(reason) = reason else { return Ok(None) };
     require_level_5(tx, "a reason for rejecting a job")?;
-    if ballot != REJECTED || !is_signed || !proposal.is_analysis() {
+    if ballot != REJECTED || !is_signed || !proposal.is_query() {
         return Err(invalid("Only the signed rejection of a job can have a reason."));
     }
     let reason = records::text(reason, "reason")?;

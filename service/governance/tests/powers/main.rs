@@ -15,9 +15,9 @@
 mod people;
 mod permissive;
 mod phases;
-mod questions;
 #[path = "../runner/mod.rs"]
 mod runner;
+mod runs;
 mod search;
 mod service;
 mod table;

@@ -14,7 +14,7 @@ use crate::{
     people::people,
     permissive::gained_permissions,
     phases::{phases, with_status},
-    questions::{ProposalQuery, Votes, ask},
+    runs::{ProposalQuery, Votes, ask},
     service::{Service, in_parallel},
     table::{fill, row_actions, rows},
 };

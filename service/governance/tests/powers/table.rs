@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::questions::action_names;
+use crate::runs::action_names;
 
 const TEXT: &str = include_str!("../../../../tests/data/powers.tsv");
 /// Minimum number of rows in `powers.tsv`. It is hard-coded so that accidentally deleted rows are detected.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::{
     people::{LATE_MEMBER, people},
     phases::{enable, phases},
-    questions::{ProposalQuery, Votes, ask},
+    runs::{ProposalQuery, Votes, ask},
     service::{Service, in_parallel},
     table::{OPTIONS, fill, row_actions},
 };

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::{
     people::people,
     phases::{enable, phases},
-    questions::{ProposalQuery, Votes, ask},
+    runs::{ProposalQuery, Votes, ask},
     search::is_complete,
     service::{ProposalOutcome, Service, in_parallel},
     table::{NoVoteEffect, PROPOSERS, RequiredVotes, Row, fill, rows},

@@ -9,7 +9,7 @@ mod gov;
 pub(crate) mod key_broker;
 mod matching;
 mod operation;
-mod questions;
+mod runs;
 pub(crate) mod statements;
 mod terms;
 
@@ -466,7 +466,7 @@ pub fn all() -> impl Iterator<Item = &'static ApiRoute> {
         app::ROUTES.as_slice(),
         terms::ROUTES.as_slice(),
         terms::TEXT_ROUTES.as_slice(),
-        questions::ROUTES.as_slice(),
+        runs::ROUTES.as_slice(),
         file_store::ROUTES.as_slice(),
         key_broker::ROUTES.as_slice(),
         statements::ROUTES.as_slice(),

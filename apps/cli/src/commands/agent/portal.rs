@@ -156,7 +156,7 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
     let tools = web_ui::Tools {
         auditor: Some(Arc::new(web_ui::Auditor::new(cgs_node::script_hosts()))),
         founder: None,
-        trial: Some(Arc::new(web_ui::AnalysisDryRun::default())),
+        trial: Some(Arc::new(web_ui::QueryDryRun::default())),
         simulation: None,
     };
     let address = config.public_url.clone();

@@ -10,7 +10,7 @@ use operations::local_api;
 use protocol::without_nulls;
 use serde_json::{Value, json};
 use toolkit::error::Result;
-use web_ui::SampleAnalysis;
+use web_ui::SampleQuery;
 
 use super::{jobs, options::OwnedArgument, sample};
 use crate::context::Context;
@@ -27,7 +27,7 @@ pub(super) struct Instructions<'a> {
     pub(super) profiles: &'a Path,
     /// The directory of encrypted data.
     pub(super) data: &'a Path,
-    pub(super) sample: Option<&'a SampleAnalysis>,
+    pub(super) sample: Option<&'a SampleQuery>,
     pub(super) jobs: Option<JobSetup<'a>>,
 }
 
@@ -120,7 +120,7 @@ impl Instructions<'_> {
     }
 
     /// Returns the sample analysis, and the address of the page on which its asker can ask it.
-    fn sample_with_url(&self) -> Option<(&SampleAnalysis, String)> {
+    fn sample_with_url(&self) -> Option<(&SampleQuery, String)> {
         let sample = self.sample?;
         let (_, address) = self.agents.iter().find(|(party, _)| *party == sample.asker)?;
         Some((sample, format!("http://{address}{}", sample.path())))

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use tabular::Table;
 use toolkit::error::{CliError, Result};
-use web_ui::SampleAnalysis;
+use web_ui::SampleQuery;
 use workflows::{
     decisions::DocumentBallot,
     tables::{NewTable, write_and_propose},
@@ -22,7 +22,7 @@ use tables::{Owner, SampleTable};
 pub(super) const CONTRACT: &str = "sample";
 pub(super) const BUDGET: &str = "privacy of people: rho 1; only approved analyses";
 const BUDGET_NAME: &str = "privacy of people";
-const ANALYSIS: &str = "sample.spending";
+const QUERY: &str = "sample.spending";
 pub(super) const TITLE: &str = "Insurance claims by ward";
 
 /// A sample table that its owner has described and encrypted.
@@ -41,12 +41,12 @@ pub(super) fn encrypt_tables(hospital: &str, insurer: &str, data: &Path) -> Resu
 
 /// Has the hospital and the insurer publish their tables and approve an analysis. The hospital is the contract's
 /// reviewer, so the insurer asks the first question.
-pub(super) async fn agree(hospital: &Party, insurer: &Party, tables: &[EncryptedTable]) -> Result<SampleAnalysis> {
+pub(super) async fn agree(hospital: &Party, insurer: &Party, tables: &[EncryptedTable]) -> Result<SampleQuery> {
     try_join_all(tables.iter().map(|table| publish(table, table.owner.choose(hospital, insurer)))).await?;
-    approve_analysis([insurer, hospital]).await?;
-    Ok(SampleAnalysis {
+    approve_query([insurer, hospital]).await?;
+    Ok(SampleQuery {
         contract: CONTRACT.to_owned(),
-        document: ANALYSIS.to_owned(),
+        document: QUERY.to_owned(),
         asker: insurer.name.clone(),
         reviewer: hospital.name.clone(),
     })
@@ -102,13 +102,13 @@ fn analysis() -> Value {
 }
 
 /// Has the first of the table owners propose the analysis, and both approve it.
-async fn approve_analysis(owners: [&Party; 2]) -> Result {
+async fn approve_query(owners: [&Party; 2]) -> Result {
     let [author, _] = owners.map(|owner| &owner.service);
     let approvers = owners.map(|owner| Approver { id: owner.id.clone(), kind: ApproverKind::Member });
     let draft =
         UserDraft { contract: CONTRACT, data: analysis(), approvers: Some(approvers.to_vec()), ..UserDraft::default() };
-    write_and_propose(ANALYSIS, &draft, author).await?;
-    let document = author.user_document(ANALYSIS).await?;
+    write_and_propose(QUERY, &draft, author).await?;
+    let document = author.user_document(QUERY).await?;
     for Party { service, .. } in owners {
         DocumentBallot::check(&document, (UserBallot::Accepted, None), service).await?.sign(service).await?;
     }

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use client::{Question, Service};
+use client::{RunStatus, Service};
 use hyper::Method;
 use operations::local_api;
 use protocol::jobs::{Job, SPARK_LANGUAGE};
@@ -196,9 +196,9 @@ impl SparkPool {
 
 /// Removes the runs that have ended, and adds the new runs.
 async fn update_runs(runs: &mut Vec<OpenRun>, service: &Service, contract: &str) -> Result {
-    let open = service.open_questions(contract).await?;
+    let open = service.open_runs(contract).await?;
     runs.retain(|run| open.iter().any(|question| question.id == run.id));
-    for Question { id, analysis, .. } in open {
+    for RunStatus { id, analysis, .. } in open {
         if runs.iter().all(|run| run.id != id)
             && let Some(version) = JobVersion::fetch(service, contract, &analysis).await?
         {

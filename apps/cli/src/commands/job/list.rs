@@ -11,7 +11,7 @@ use toolkit::{
 use workflows::jobs::{Catalogue, JobVersion, Run, visible_grants};
 
 use super::text;
-use crate::{commands::question::arguments::format_values, context::Context};
+use crate::{commands::query_run::arguments::format_values, context::Context};
 
 pub(super) async fn run(contract: &str, context: &Context) -> Result {
     context

@@ -181,7 +181,7 @@ async fn wait(
         // Reading the whole run takes several requests, so frequent polls only look for a change.
         let is_due = !run.question.is_open() || last_read.elapsed() >= MAX_POLL_INTERVAL.min(left);
         let read_if_changed = || async {
-            if !is_due && session.question(&run.contract, &id).await?.as_ref() == Some(&run.question) {
+            if !is_due && session.run_status(&run.contract, &id).await?.as_ref() == Some(&run.question) {
                 return Ok(None);
             }
             Run::find(session, &run.contract, &id).await.map(Some)

@@ -20,7 +20,7 @@ use workflows::{
 
 use super::run_output::OutputRequest;
 use crate::{
-    commands::question::answer,
+    commands::query_run::answer,
     context::{Context, Session},
     support::results::{note_origin, open_error},
 };

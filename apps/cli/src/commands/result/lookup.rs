@@ -1,6 +1,6 @@
 //! Finds a result by its ID, ID prefix or file name, or by the name of its job or query.
 
-use client::{ChangeKind, CleanRoomResult, ClientError, Names, Question, QuestionState, ResultState};
+use client::{ChangeKind, CleanRoomResult, ClientError, Names, ResultState, RunState, RunStatus};
 use protocol::jobs::parse_document_id;
 use toolkit::{
     error::{CliError, Result, argument},
@@ -91,15 +91,15 @@ pub(super) async fn find_approved(
 async fn answered(contracts: &[String], named: &str, session: &Session) -> Result<Vec<(String, CleanRoomResult)>> {
     let mut runs = Vec::new();
     for contract in contracts {
-        let is_named = |question: &Question| match parse_document_id(contract, &question.analysis) {
+        let is_named = |question: &RunStatus| match parse_document_id(contract, &question.analysis) {
             Some((job, _)) => job == named,
             None => question.analysis == format!("{contract}.{named}") || question.analysis == named,
         };
-        let mut questions = match session.questions(contract).await {
+        let mut questions = match session.runs(contract).await {
             Err(ClientError::Refused { .. }) => continue,
             questions => questions?,
         };
-        questions.retain(|question| question.state == QuestionState::Answered && is_named(question));
+        questions.retain(|question| question.state == RunState::Answered && is_named(question));
         let results = session.results(contract).await?;
         let ids: Vec<&str> = questions.iter().map(|question| question.id.as_str()).collect();
         let dates = ChangeDates::fetch_for(session, &ChangeKind::Results(contract.clone()), &ids).await?;

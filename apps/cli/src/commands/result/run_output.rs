@@ -27,7 +27,7 @@ use workflows::{
 };
 
 use crate::{
-    commands::question::arguments::format_values,
+    commands::query_run::arguments::format_values,
     context::{Context, Session},
     support::results::note_origin,
 };

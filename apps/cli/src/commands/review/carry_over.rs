@@ -10,7 +10,7 @@ use toolkit::{
     output::{one_line, quoted},
 };
 use workflows::{
-    answers::tables_of_analysis,
+    answers::tables_of_query,
     decisions::{self, CarriedKind, DocumentDecision},
     jobs::{ApprovalFacts, CarriedJob, NewJob},
     tables::{CarryOver, accepted_documents},
@@ -19,8 +19,8 @@ use workflows::{
 use super::document::format_document;
 use crate::{
     commands::{
-        analysis::review::format_sql,
         job::{approval, text},
+        query_proposal::review::format_sql,
     },
     context::{Context, Session},
 };
@@ -142,7 +142,7 @@ impl Carried {
         let mut decision = DocumentDecision::read(session, contract, &analysis.data).await?;
         if let Some(original) = original {
             // The other owners may not have carried over their tables yet.
-            for (name, table) in tables_of_analysis(session, &from, &original.data).await? {
+            for (name, table) in tables_of_query(session, &from, &original.data).await? {
                 decision.tables.entry(name).or_insert(table);
             }
         }

@@ -7,15 +7,15 @@ use toolkit::{
     output::{Table, one_line, quoted},
 };
 use workflows::{
-    analyses::{Analysis, SqlSource},
     decisions::{DocumentBallot, DocumentDecision, Subject, document_digest, takes_reason},
     jobs::{is_job, list_members},
+    queries::{QueryDefinition, SqlSource},
 };
 
 use crate::{
     commands::{
-        analysis,
         job::{approval::JobReview, text},
+        query_proposal,
     },
     context::{Context, Session},
 };
@@ -47,7 +47,7 @@ impl ProposedDocument {
             Some(job) => (text::label(job.version()), Content::Job(Box::new(job))),
             None => {
                 let decision = DocumentDecision::read(session, contract, &document.data).await?;
-                let noun = if is_analysis(&document.data) { "query" } else { "document" };
+                let noun = if is_query(&document.data) { "query" } else { "document" };
                 (format!("the {noun} {id}"), Content::Other(decision, document_digest(&document)))
             }
         };
@@ -66,7 +66,7 @@ impl ProposedDocument {
     pub(super) fn kind(&self) -> &'static str {
         match self.content {
             Content::Job(_) => "job",
-            Content::Other(..) if is_analysis(&self.document.data) => "query",
+            Content::Other(..) if is_query(&self.document.data) => "query",
             Content::Other(..) => "document",
         }
     }
@@ -87,7 +87,7 @@ impl ProposedDocument {
         };
         let sql = SqlSource::from_labels(labels.as_ref());
         let author = self.names.of(&self.document.proposer_id);
-        let sql = analysis::review::format_sql(sql.as_ref(), author, (data, decision), context).await?;
+        let sql = query_proposal::review::format_sql(sql.as_ref(), author, (data, decision), context).await?;
         let approvers: Vec<&str> =
             self.document.approvers.iter().flatten().map(|approver| approver.id.as_str()).collect();
         let approvers = list_members(&approvers, &self.names);
@@ -116,14 +116,14 @@ impl ProposedDocument {
         let approvers = document.approvers.iter().flatten().map(|approver| approver.id.as_str());
         let missing: Vec<&str> =
             approvers.filter(|id| after.ballots.iter().all(|vote| vote.approver_id != *id)).collect();
-        Ok(match (after.state, Analysis::from_document(&document.data)) {
+        Ok(match (after.state, QueryDefinition::from_document(&document.data)) {
             (ProposalState::Open, _) => {
                 format!("It still needs the approval of {}", one_line(&list_members(&missing, &self.names)))
             }
             (ProposalState::Accepted, Some(query)) => {
                 let subject = Subject::Document(document.id.clone());
                 let name = subject.name(Some(&document.contract_id));
-                let run = analysis::run_command(&document.contract_id, name, &query, context);
+                let run = query_proposal::run_command(&document.contract_id, name, &query, context);
                 format!("Any party can now run it: {}", one_line(&run))
             }
             (state, _) => format!("Its proposal is {}", state.lowercase_name()),
@@ -131,20 +131,20 @@ impl ProposedDocument {
     }
 }
 
-fn is_analysis(data: &Value) -> bool {
+fn is_query(data: &Value) -> bool {
     data.get("analysis").is_some() && !is_job(data)
 }
 
 /// Formats all of a document's data. An analysis has its query first, and then its meaning, its cost and the warnings.
 pub(super) fn format_document(data: &Value, decision: &DocumentDecision, names: &Names) -> String {
     let mut table = Table::pairs();
-    let content = match Analysis::from_document(data).filter(|_| !is_job(data)) {
+    let content = match QueryDefinition::from_document(data).filter(|_| !is_job(data)) {
         Some(query) => {
             query.settings(names).iter().for_each(|(label, text)| table.pair(label, one_line(text)));
             query.text
         }
         None => text_diff::lines(data),
     };
-    analysis::review::describe(data, decision, &mut table);
+    query_proposal::review::describe(data, decision, &mut table);
     format!("{}{table}", quoted(&content))
 }

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use client::{Connection, QuestionState, Service};
+use client::{Connection, RunState, Service};
 use crypto::{SigningKey, Zeroizing};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -112,8 +112,8 @@ impl ServiceFiles {
         superseded.retain(|folder| !data.iter().any(|listed| folder.ends_with(&listed.file.sha256)));
         if !superseded.is_empty() {
             // A run that has begun may still be reading an earlier version.
-            let open = unless_refused(service.open_questions(&self.contract).await)?.unwrap_or_default();
-            if !open.iter().any(|run| run.state == QuestionState::Begun && run.blocked.is_none()) {
+            let open = unless_refused(service.open_runs(&self.contract).await)?.unwrap_or_default();
+            if !open.iter().any(|run| run.state == RunState::Begun && run.blocked.is_none()) {
                 for folder in superseded {
                     let _ = fs::remove_dir_all(folder);
                 }

@@ -10,8 +10,7 @@ use crate::data::{owner::Owner, secret::last_change};
 pub async fn before_import(contract: &str, name: &str, owner: &Owner<'_>) {
     let service = owner.service;
     // Everything that a withdrawal can change must be read after the precondition.
-    let _ =
-        tokio::join!(service.precondition(contract), service.user_documents(None), service.charged_questions(contract));
+    let _ = tokio::join!(service.precondition(contract), service.user_documents(None), service.charged_runs(contract));
     if let Ok(me) = service.connection().identity() {
         let next = NextGrant { owner: me.id(), data: name, format: "", version: None, changes_columns: false };
         let _ =

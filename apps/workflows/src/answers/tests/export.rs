@@ -117,7 +117,7 @@ fn csv_columns_ignore_labels_and_ranks() {
 fn export_plain(answer: &Value, format: ExportFormat, is_released: bool) -> Result<Vec<u8>, ExportError> {
     let provenance = Provenance { title: "=Costs", question: "q", trusted_host: Some("Birch"), is_released };
     let notes = vec!["Sunday is 0.".into()];
-    let sql = crate::analyses::CheckedSql { pieces: Vec::new(), bounds: Vec::new(), notes, selected: 1 };
+    let sql = crate::queries::CheckedSql { pieces: Vec::new(), bounds: Vec::new(), notes, selected: 1 };
     Answer::deserialize(answer).unwrap().export_plain(format, provenance, Some(&sql))
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{Consent, Names, Question, QuestionState, Reason, Service};
+use client::{Consent, Names, Reason, RunState, RunStatus, Service};
 use protocol::{
     codes,
     jobs::{
@@ -88,17 +88,16 @@ struct WaitingReport {
 
 impl Obstacles {
     /// Sends no request unless one of `questions` is open.
-    pub(super) async fn read(service: &Service, contract: &str, questions: &[Question]) -> client::Result<Self> {
+    pub(super) async fn read(service: &Service, contract: &str, questions: &[RunStatus]) -> client::Result<Self> {
         let mut found = Self::default();
-        let open: Vec<&Question> = questions.iter().filter(|question| question.is_open()).collect();
+        let open: Vec<&RunStatus> = questions.iter().filter(|question| question.is_open()).collect();
         if open.is_empty() {
             return Ok(found);
         }
         if open.iter().any(|run| run.release_code.as_deref() == Some(ENVIRONMENT_MISMATCH)) {
-            let is_executing = |run: &Question| {
-                run.state == QuestionState::Begun && run.blocked.is_none() && run.release_code.is_none()
-            };
-            found.is_busy = service.open_questions(contract).await?.iter().any(is_executing);
+            let is_executing =
+                |run: &RunStatus| run.state == RunState::Begun && run.blocked.is_none() && run.release_code.is_none();
+            found.is_busy = service.open_runs(contract).await?.iter().any(is_executing);
         }
         let (terms, consent) = tokio::try_join!(service.contract_terms(contract), service.contract_consent(contract))?;
         let withdrawal = Blocker::from_consent(consent, codes::CONTRACT_DISABLED, "contract");
@@ -111,7 +110,7 @@ impl Obstacles {
             }
         }
         if open.iter().any(|question| {
-            question.state == QuestionState::Asked || question.release_code.is_some() || question.blocked.is_some()
+            question.state == RunState::Asked || question.release_code.is_some() || question.blocked.is_some()
         }) {
             (found.reports, found.runners) =
                 tokio::join!(runner_events(service, contract, "jobs-waiting"), announcements(service, contract));
@@ -120,7 +119,7 @@ impl Obstacles {
     }
 
     /// Returns the obstacle that must be removed first.
-    pub(super) fn find(&self, question: &Question, job: &Job) -> Option<Blocker> {
+    pub(super) fn find(&self, question: &RunStatus, job: &Job) -> Option<Blocker> {
         if !question.is_open() {
             return None;
         }
@@ -136,9 +135,8 @@ impl Obstacles {
         let refusal =
             self.of_contract.clone().or_else(|| self.of_jobs.get(&question.analysis)?.clone()).or(refusal).or_else(
                 || {
-                    let is_idle = question.state == QuestionState::Asked
-                        || question.release_code.is_some()
-                        || lost_runner.is_some();
+                    let is_idle =
+                        question.state == RunState::Asked || question.release_code.is_some() || lost_runner.is_some();
                     let message = self.start_report(question, RUNNERS_UNAVAILABLE).filter(|_| is_idle)?;
                     Some(Blocker::new(RUNNERS_UNAVAILABLE, message))
                 },
@@ -150,23 +148,23 @@ impl Obstacles {
         refusal
             .or_else(|| self.reported_by_runner(question).filter(|report| !is_queued(report)))
             .or(lost_runner)
-            .or_else(|| self.missing_runner(job).filter(|_| question.state == QuestionState::Asked))
+            .or_else(|| self.missing_runner(job).filter(|_| question.state == RunState::Asked))
     }
 
     /// Says what the runners of a Spark job are doing, unless its script is running.
-    pub(super) fn progress(&self, question: &Question) -> Option<String> {
-        let is_waiting = question.state == QuestionState::Asked;
+    pub(super) fn progress(&self, question: &RunStatus) -> Option<String> {
+        let is_waiting = question.state == RunState::Asked;
         group::progress(question).or_else(|| self.start_report(question, RUNNERS_STARTING).filter(|_| is_waiting))
     }
 
     /// Returns the newest report on starting a run's runners, if that report has this code.
-    fn start_report(&self, question: &Question, code: &str) -> Option<String> {
+    fn start_report(&self, question: &RunStatus, code: &str) -> Option<String> {
         let mut reports = self.reports.iter().filter(|report| report.run == question.id);
         let report = reports.rfind(|report| [RUNNERS_STARTING, RUNNERS_UNAVAILABLE].contains(&report.code.as_str()))?;
         (report.code == code).then(|| format!("The clean room reports: {:.MAX_REPORT_CHARS$}", report.message))
     }
 
-    fn reported_by_runner(&self, question: &Question) -> Option<Blocker> {
+    fn reported_by_runner(&self, question: &RunStatus) -> Option<Blocker> {
         let mut reports = self.reports.iter().rev().filter(|report| report.run == question.id);
         let is_full = question.group.is_some_and(|group| group.joined == group.size);
         let report = match &question.release_code {
@@ -180,8 +178,7 @@ impl Obstacles {
             }
             // A runner without leases only records the event, which is out of date once the run has started.
             None => reports.next().filter(|report| {
-                question.state == QuestionState::Asked
-                    && ![WORKER_LOST, RUNNERS_STARTING].contains(&report.code.as_str())
+                question.state == RunState::Asked && ![WORKER_LOST, RUNNERS_STARTING].contains(&report.code.as_str())
             })?,
         };
         Some(Blocker::new(&report.code, format!("The runner reports: {:.MAX_REPORT_CHARS$}", report.message)))

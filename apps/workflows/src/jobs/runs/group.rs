@@ -1,6 +1,6 @@
 //! Describes what the runners of a Spark job are doing while its script is not running.
 
-use client::{Question, QuestionState};
+use client::{RunState, RunStatus};
 use protocol::jobs::release_code::{INPUT_UNREADABLE, WORKER_LOST, WORKER_UNREACHABLE, WORKERS_MISSING};
 
 /// The code with which `cgs dev` reports that it is installing or starting the runners for a run, and a runner that it
@@ -11,14 +11,14 @@ pub const RUNNERS_STARTING: &str = "RunnersStarting";
 pub const RUNNERS_UNAVAILABLE: &str = "RunnersUnavailable";
 
 /// Returns a sentence if an open run's latest group is forming, or has lost a member.
-pub(super) fn progress(question: &Question) -> Option<String> {
+pub(super) fn progress(question: &RunStatus) -> Option<String> {
     let group = question.group.filter(|_| question.is_open())?;
     if group.joined < group.size {
         Some(format!("The run is waiting for its group: {} of {} runners have joined.", group.joined, group.size))
     } else if question.release_code.as_deref() == Some(WORKER_LOST) {
         Some("A runner was lost. The run starts again when enough runners are free, and counts only once.".into())
     } else {
-        let has_started = question.state == QuestionState::Begun && question.release_code.is_none();
+        let has_started = question.state == RunState::Begun && question.release_code.is_none();
         (!has_started).then(|| format!("All {} runners have joined, and are preparing the run.", group.size))
     }
 }

@@ -51,7 +51,7 @@ struct Description {
 }
 
 #[derive(Deserialize)]
-struct AnsweredQuestion {
+struct AnsweredRun {
     state: String,
     by: String,
     analysis: String,
@@ -67,11 +67,11 @@ struct AnsweringRoom {
 
 #[derive(Deserialize)]
 struct JobDocument {
-    analysis: JobAnalysis,
+    analysis: StoredJobDefinition,
 }
 
 #[derive(Deserialize)]
-struct JobAnalysis {
+struct StoredJobDefinition {
     language: String,
     text: String,
     job: Job,
@@ -82,9 +82,9 @@ struct LinkedRecords {
     step: ApprovingStep,
     released: TxId,
     description: Description,
-    question: AnsweredQuestion,
+    question: AnsweredRun,
     answered: TxId,
-    analysis: JobAnalysis,
+    analysis: StoredJobDefinition,
 }
 
 /// Verifies a statement against the service certificate, without contacting the service.
@@ -152,7 +152,7 @@ impl LinkedRecords {
         )?;
         let description: Description = parse_part("the description", &file.description)?;
         require(description.result_id == step.result_id, "the description belongs to another run than the approval")?;
-        let (question, answered): (AnsweredQuestion, _) = verify_record("the query", &file.question, service)?;
+        let (question, answered): (AnsweredRun, _) = verify_record("the query", &file.question, service)?;
         require(
             question.state == "Answered" && sha256_hex(&file.question.record) == description.question,
             "the query is not the record in which this result was submitted",

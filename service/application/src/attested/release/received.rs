@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     format_level::{has_level, precedes_level_9},
-    question_record::is_asked,
     records::ACCEPTED_CONTRACTS,
-    result_record, secrets,
+    result_record,
+    run_record::is_asked,
+    secrets,
     terms::{self, EffectiveTerms},
 };
 

@@ -48,7 +48,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         attested(
             Post,
             "/contracts/{contractId}/analyses/{documentId}/run",
-            charges::run_analysis,
+            charges::run_query,
         )
         .request("SignedRequest")
         .response("AnalysisRun")

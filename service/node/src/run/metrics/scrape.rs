@@ -105,7 +105,7 @@ impl Scrape {
         page.gauge(
             "cgs_oldest_waiting_run_seconds",
             "Age of the oldest run or query that is waiting for a clean room, or 0 if there is none",
-            application::questions::longest_wait(&mut tx, now),
+            application::runs::longest_wait(&mut tx, now),
         )
     }
 
