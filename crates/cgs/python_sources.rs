@@ -1,4 +1,4 @@
-//! Finds the sources of the Python packages that `cgs` embeds. The build script and `toolkit`'s tests share this file.
+//! Finds the sources of the Python packages that `cgs` embeds. The build script and the tests of `tasks` share this file.
 
 use std::{
     fs, io,

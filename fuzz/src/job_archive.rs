@@ -13,7 +13,7 @@ use base64::prelude::*;
 use client::CleanRoomResult;
 use crypto::{age, sha256, streaming_aead};
 use serde_json::{Value, json};
-use workflows::jobs::output::{EntryContents, FileRecord, OutputError, RunAnswer, RunOutput};
+use tasks::jobs::output::{EntryContents, FileRecord, OutputError, RunAnswer, RunOutput};
 
 use crate::{Reach, mutate::Mutator, template};
 

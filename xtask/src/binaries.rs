@@ -30,6 +30,9 @@ const TEST_FEATURES: [(&str, &str); 4] = [
     ("replication", "failpoints"),
 ];
 
+/// The crate that loads a hardware token's library, whose code no measurement covers.
+const PKCS11_CRATE: &str = "cryptoki";
+
 /// Selects the attested binaries. They share one build, which must exclude `cgs` and the tests, because Cargo unifies the
 /// features of all selected packages. `cgs-init` allocates little, and uses the system's allocator.
 pub(crate) const ATTESTED_SELECTION: &[&str] = &[
@@ -209,6 +212,9 @@ fn violations(binary: Binary, dependencies: &BTreeSet<Dependency>) -> Vec<String
         if binary.forbidden_directories().iter().any(|directory| dependency.is_in(directory)) {
             violations.push(format!("{} must not depend on {name}", binary.name()));
         }
+        if binary != Binary::Full && name == PKCS11_CRATE {
+            violations.push(format!("{} must not load PKCS#11 modules", binary.name()));
+        }
         for feature in &dependency.features {
             if TEST_FEATURES.contains(&(name, feature)) {
                 violations.push(format!("{} must not enable the feature {name}/{feature}", binary.name()));
@@ -282,7 +288,15 @@ mod tests {
         );
         assert_eq!(
             violations(Binary::Sidecar, &linked),
-            ["cgs-sidecar must not depend on audit", "cgs-sidecar must not depend on node"]
+            [
+                "cgs-sidecar must not depend on audit",
+                "cgs-sidecar must not depend on client",
+                "cgs-sidecar must not depend on node"
+            ]
+        );
+        assert_eq!(
+            violations(Binary::Sidecar, &dependencies(&["cryptoki v0.12.1|"])),
+            ["cgs-sidecar must not load PKCS#11 modules"]
         );
     }
 

@@ -17,7 +17,7 @@ const RUSTDOC_FLAGS: &str = "-D warnings -A rustdoc::private-intra-doc-links -A 
 
 /// The folders of Python scripts outside the packages. Each has its own `ruff.toml`.
 const SCRIPT_FOLDERS: [&str; 10] = [
-    "apps/toolkit/src/python",
+    "apps/tasks/src/python",
     "tests/alarms",
     "tests/browser",
     "tests/clouds",

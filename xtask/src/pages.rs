@@ -126,13 +126,8 @@ fn events(text: &str) -> impl Iterator<Item = (usize, Event<'_>)> {
 /// `env = "CGS_PROFILE"`.
 fn check_variables(files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let page = files.get(SETTINGS_PAGE).map_or("", String::as_str);
-    let commands = [
-        "apps/cli/src/",
-        "apps/operations/src/",
-        "apps/toolkit/src/",
-        "crates/cgs-sidecar/src/",
-        "service/cgs-node/src/",
-    ];
+    let commands =
+        ["apps/cli/src/", "apps/hosting/src/", "apps/tasks/src/", "crates/cgs-sidecar/src/", "service/cgs-node/src/"];
     let sources = files.iter().filter(|(name, _)| commands.iter().any(|directory| name.starts_with(directory)));
     let variables: BTreeSet<&str> =
         sources.flat_map(|(_, text)| text.split("env = ").skip(1).filter_map(variable_name)).collect();

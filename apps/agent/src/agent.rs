@@ -4,7 +4,7 @@ use std::{
     time::Duration,
 };
 
-use client::{AccessWithdrawal, Identity, InboxItem, News, NewsReader, Profiles};
+use client::{AccessWithdrawal, InboxItem, News, NewsReader, Profiles};
 use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking};
 

@@ -10,7 +10,7 @@ use std::{
 use client::Service;
 use crypto::{Zeroizing, streaming_aead::Decryption};
 use parking_lot::Mutex;
-use workflows::results::UnlockedResult;
+use tasks::results::UnlockedResult;
 
 use crate::reply::Failure;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::{ClientError, Service, pin::Fork, resume::Checked};
 use parking_lot::Mutex;
-use workflows::restart::{self, RestartOutcome};
+use tasks::members::restart::{self, RestartOutcome};
 
 use crate::{
     caller::Member,

@@ -92,7 +92,7 @@ async fn check(
     agent.metrics.set_service_up(watched.is_ok());
     let problem = match watched {
         Ok((opened, mut items, problem)) => {
-            workflows::jobs::describe_runs(&opened, &mut items).await;
+            tasks::jobs::describe_runs(&opened, &mut items).await;
             agent.metrics.set_inbox(items.len());
             let held = agent.held_signatures.get().map(|held| held.all()).unwrap_or_default();
             let items = items.into_iter().filter(|item| !item.awaits_others());

@@ -4,7 +4,7 @@ use client::Names;
 use itertools::Itertools;
 use protocol::terms::TermsDocument;
 use strict_input::visible::shorten;
-use workflows::{Phrase, terms::label};
+use tasks::{Phrase, agreement::terms::label};
 
 use crate::{
     formatting::{format_phrase, short_id},
@@ -66,7 +66,7 @@ pub(crate) fn terms(report: &Report, contract: &ContractSummary) -> Vec<Fact> {
 fn facts(terms: &TermsDocument, members: &[Member]) -> Vec<Fact> {
     let names = members.iter().map(|member| (member.id.clone(), member_label(member)));
     let names = Names::chosen(names.collect());
-    let facts = workflows::terms::facts(terms, None, &names).into_iter();
+    let facts = tasks::agreement::terms::facts(terms, None, &names).into_iter();
     let fact = facts.map(|fact| {
         // The usual wording says that the contract remains in force, which only its position can say.
         if fact.label == label::END && terms.expiry_text().is_none() {

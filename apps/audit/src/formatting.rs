@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use tasks::Phrase;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
-use workflows::Phrase;
 
 /// Maximum size in bytes of a value shown within a sentence or comparison.
 const MAX_VALUE: usize = 600;

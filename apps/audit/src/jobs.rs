@@ -53,7 +53,7 @@ pub(crate) fn describe_acceptance(id: &str, record: &Value, members: &Members) -
         OutputStore::Owner { location, .. } => quoted_up_to(location, MAX_LOCATION_BYTES),
     };
     description.fact("Approved runs", job.runs.to_string());
-    if let Some(output) = workflows::jobs::error_output(&job) {
+    if let Some(output) = tasks::jobs::error_output(&job) {
         let shown = match output {
             ErrorOutput::Summary if job.errors.is_none() => {
                 "the error's class, file and line, or its whole message on a runner of cgs 0.2.0 or earlier"

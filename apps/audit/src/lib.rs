@@ -68,6 +68,7 @@ mod protection;
 mod records;
 mod recovery;
 mod rehearsals;
+pub mod rendering;
 mod replacements;
 mod replay;
 mod report;

@@ -230,7 +230,7 @@ pub(crate) fn describe_actions(actions: &[Action], members: &Members) -> String 
     if actions.is_empty() {
         return "perform actions that could not be read".into();
     }
-    format_phrase(&workflows::request_with(actions, &|id| members.plain_name(id)))
+    format_phrase(&tasks::request_with(actions, &|id| members.plain_name(id)))
 }
 
 /// Returns the contract ID in an action's arguments. This also works for actions defined by a custom constitution.

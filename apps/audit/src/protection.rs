@@ -7,7 +7,7 @@ use attestation::EvidenceKind;
 use ledger::entry::Entry;
 use protocol::tables::POLICIES;
 use serde_json::{Map, Value};
-use workflows::policy_lint;
+use tasks::policies::lint;
 
 use crate::{
     decision::ReplayBase,
@@ -64,7 +64,7 @@ impl AttestationFindings {
         };
         let gaps = policy_gaps(&policy);
         let (answer, text) = if gaps.is_empty() {
-            let trusted = policy_lint::describe_trusted_parties(&policy);
+            let trusted = lint::describe_trusted_parties(&policy);
             let text = format!(
                 "{whose} restricts the software that a clean room can run{}. The ledger does not show what that \
                  software does",
@@ -86,8 +86,8 @@ impl AttestationFindings {
 
 /// Returns one sentence for each way in which software other than the agreed workload could satisfy the policy.
 fn policy_gaps(policy: &Map<String, Value>) -> Vec<String> {
-    let machine = policy_lint::unendorsed_machine(policy).map(str::to_owned);
-    policy_lint::check_policy(policy).into_iter().chain(machine).collect()
+    let machine = lint::unendorsed_machine(policy).map(str::to_owned);
+    lint::check_policy(policy).into_iter().chain(machine).collect()
 }
 
 /// Returns whether a policy accepts only evidence that binds a nonce from the service.

@@ -215,10 +215,10 @@ pub struct Budget {
 
 impl Budget {
     /// Describes one of this budget's amounts for people.
-    pub fn describe(&self, amount: &str) -> workflows::privacy::AmountDescription {
+    pub fn describe(&self, amount: &str) -> tasks::queries::privacy::AmountDescription {
         let amount = strict_input::amount::Amount::parse(amount).unwrap_or_default();
         let unit = self.unit.as_deref().map(protocol::terms::BudgetUnit::from_name);
-        workflows::privacy::describe(amount, unit.as_ref())
+        tasks::queries::privacy::describe(amount, unit.as_ref())
     }
 }
 

@@ -160,9 +160,8 @@ pub(crate) enum Command {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::output::Format;
     use clap::CommandFactory;
-
-    use toolkit::output::Format;
 
     #[test]
     fn cli_definition_is_consistent() {

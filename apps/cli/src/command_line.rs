@@ -9,7 +9,7 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
 };
 use process::environment;
-use toolkit::manual;
+use tasks::manual;
 
 use crate::{
     args::{Cli, FOOTER},

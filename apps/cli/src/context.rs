@@ -5,23 +5,26 @@ use client::{
     AccessWithdrawal, ClientError, ContractState, LiveService, PinPolicy, ProfileSource, Profiles, Service, SpareKey,
     recovery::Recovered,
 };
-use operations::{ActiveProfile, data::Owner, recovery::rollback_notice};
+use hosting::{ActiveProfile, recovery::rollback_notice};
 use process::environment::{unless_empty, variable};
 use serde::Serialize;
-use toolkit::{
-    error::{CliError, Result, did_you_mean, usage},
-    key_files,
-    members::MemberDirectory,
-    output::{Format, Printer, confirmation, one_line},
+use tasks::{
+    agreement::versions::Versions,
+    data::Owner,
+    error::{Result, TaskError, did_you_mean, usage},
+    members::{
+        directory::MemberDirectory,
+        key_files,
+        restart::{self, RestartOutcome},
+    },
     reporter::Reporter,
     suggested_commands::FollowUp,
 };
-use workflows::{
-    restart::{self, RestartOutcome},
-    versions::Versions,
-};
 
-use crate::support::{contract_name::ContractName, known_names::NameCache, operator_key::keys_directory};
+use crate::{
+    output::{Format, Printer, confirmation, one_line},
+    support::{contract_name::ContractName, known_names::NameCache, operator_key::keys_directory},
+};
 
 /// Timeout for updating the pinned receipt after Ctrl-C.
 const PIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -150,7 +153,7 @@ impl Context {
             return Ok(current);
         }
         let directory = profiles.directory().display();
-        Err(CliError::usage(match profiles.names()?.as_slice() {
+        Err(TaskError::usage(match profiles.names()?.as_slice() {
             [] if keys_directory(self)?.exists() => {
                 "you have keys, but no profile yet. Once you are invited, run `cgs join INVITATION`".into()
             }
@@ -182,7 +185,7 @@ impl Context {
         &self.reporter
     }
 
-    /// Returns the selected profile in the form that operations take.
+    /// Returns the selected profile in the form that the tasks of [`hosting`] take.
     pub(crate) fn active_profile(&self) -> Result<ActiveProfile<'_>> {
         self.active_profile_named(self.profile()?)
     }
@@ -288,7 +291,7 @@ impl Context {
                 self.confirm_restart(session).await?;
             }
             let outcome = work(session).await;
-            if let Err(CliError::Usage(_) | CliError::Argument(_)) = outcome {
+            if let Err(TaskError::Usage(_) | TaskError::Argument(_)) = outcome {
                 for withdrawal in withdrawals.iter().filter(|withdrawal| !earlier.contains(withdrawal)) {
                     profiles.discard_withdrawal(&profile, withdrawal)?;
                 }
@@ -301,7 +304,7 @@ impl Context {
         let outcome = self.run(source, profile.clone(), false, work).await;
         let pending = profiles.pending_withdrawals(&profile).unwrap_or_default();
         let is_enforced = |withdrawal| profiles.enforces_withdrawal(&profile, withdrawal).unwrap_or(false);
-        if let Some(why) = outcome.as_ref().err().and_then(CliError::client_error)
+        if let Some(why) = outcome.as_ref().err().and_then(TaskError::client_error)
             && withdrawals.iter().all(is_enforced)
             && withdrawals.iter().any(|withdrawal| pending.contains(withdrawal))
         {
@@ -399,7 +402,7 @@ impl Context {
         }
         let session = Session { service, profile };
         let (_, outcome) = tokio::join!(self.versions(&session), Box::pin(work(&session)));
-        if let Some(ClientError::Unreachable { .. }) = outcome.as_ref().err().and_then(CliError::client_error) {
+        if let Some(ClientError::Unreachable { .. }) = outcome.as_ref().err().and_then(TaskError::client_error) {
             self.warn_of_partial_change(&session);
         }
         let outcome = match outcome {
@@ -421,7 +424,7 @@ impl Context {
         let kept = match &outcome {
             // After Ctrl-C, limit the wait for updating the pinned receipt, because the user may have interrupted the
             // command when the service was unresponsive.
-            Err(CliError::Interrupted) => tokio::time::timeout(PIN_TIMEOUT, kept).await.unwrap_or(Ok(())),
+            Err(TaskError::Interrupted) => tokio::time::timeout(PIN_TIMEOUT, kept).await.unwrap_or(Ok(())),
             _ => kept.await,
         };
         match kept {
@@ -458,15 +461,15 @@ impl Context {
     }
 
     /// Says how to repair a profile if the error is about its missing key or certificate file.
-    fn explain_moved_key(&self, error: CliError, name: &str) -> CliError {
+    fn explain_moved_key(&self, error: TaskError, name: &str) -> TaskError {
         let profile = self.profiles.as_ref().and_then(|profiles| profiles.load(name).ok());
-        let (CliError::Client(ClientError::File { path, .. }), Some(profile)) = (&error, profile) else {
+        let (TaskError::Client(ClientError::File { path, .. }), Some(profile)) = (&error, profile) else {
             return error;
         };
         if path.exists() || ![profile.member_key_file, profile.member_certificate_file].contains(&Some(path.clone())) {
             return error;
         }
-        CliError::Named {
+        TaskError::Named {
             text: format!(
                 "{error}. Profile {name} needs this file. If you moved it, run `cgs login {name} --url {} \
                  --member-cert FILE --member-key FILE`",
@@ -511,7 +514,7 @@ impl Context {
 
     /// If the service rejected the caller as unknown because its certificate was renewed, adds that explanation to the
     /// error.
-    async fn explain_unknown(&self, error: CliError, session: &Session) -> CliError {
+    async fn explain_unknown(&self, error: TaskError, session: &Session) -> TaskError {
         let profile = self.profiles().and_then(|profiles| Ok(profiles.load(&session.profile)?));
         let (Ok(profile), Ok(members)) = (profile, session.service.members().await) else {
             return error;
@@ -521,22 +524,22 @@ impl Context {
             renewed => renewed,
         };
         match renewed {
-            Some(why) => CliError::Unknown { source: Box::new(error), why },
+            Some(why) => TaskError::Unknown { source: Box::new(error), why },
             None => error,
         }
     }
 
     /// The service also says that terms are missing if the whole contract is.
-    async fn explain_missing_terms(&self, error: CliError, session: &Session) -> CliError {
+    async fn explain_missing_terms(&self, error: TaskError, session: &Session) -> TaskError {
         let Some(name) = &self.contract else { return error };
-        match session.contract(&name.id).await.map_err(CliError::from) {
+        match session.contract(&name.id).await.map_err(TaskError::from) {
             Err(missing) if missing.is_contract_not_found() => self.suggest(missing, session).await,
             _ => error,
         }
     }
 
     /// Adds a "did you mean" suggestion to an error about a contract that does not exist.
-    async fn suggest(&self, error: CliError, session: &Session) -> CliError {
+    async fn suggest(&self, error: TaskError, session: &Session) -> TaskError {
         let Ok(contracts) = session.service.contracts(None).await else {
             return error;
         };
@@ -548,7 +551,7 @@ impl Context {
         match meant {
             Some(question) => {
                 let why = format!("{}{question}", error.to_string().trim_end_matches('.'));
-                CliError::Unknown { source: Box::new(error), why }
+                TaskError::Unknown { source: Box::new(error), why }
             }
             None => error,
         }
@@ -623,7 +626,7 @@ impl Session {
 }
 
 /// Adds member names to a service error that refers to members as `m[ID]`.
-async fn name_members(error: CliError, session: &Session) -> CliError {
+async fn name_members(error: TaskError, session: &Session) -> TaskError {
     let text = error.to_string();
     if error.code().is_none() || !text.contains("m[") {
         return error;
@@ -631,16 +634,16 @@ async fn name_members(error: CliError, session: &Session) -> CliError {
     let Ok(members) = session.members().await else {
         return error;
     };
-    CliError::Named { source: Box::new(error), text: MemberDirectory::new(members).replace_ids_in_refusal(&text) }
+    TaskError::Named { source: Box::new(error), text: MemberDirectory::new(members).replace_ids_in_refusal(&text) }
 }
 
 /// Builds the error for a command that succeeded, but whose latest receipt could not be fetched or saved.
-fn receipt_not_saved(why: &CliError) -> CliError {
+fn receipt_not_saved(why: &TaskError) -> TaskError {
     let text = format!(
         "the command succeeded, so do not run it again. However, the latest receipt could not be saved to your \
          profile, so later commands cannot detect a rollback of this change: {why}"
     );
-    CliError::done(text, why)
+    TaskError::done(text, why)
 }
 
 fn default_directory() -> Option<PathBuf> {

@@ -1,5 +1,5 @@
 //! The command-line interface of the Clean Room Governance Service. A command parses its arguments, calls a task in
-//! `client`, `workflows` or `operations`, and prints the result.
+//! [`tasks`] or [`hosting`], and prints the result.
 //!
 //! A command passes through these modules, which is also a good order in which to read them:
 //!
@@ -8,17 +8,15 @@
 //! 2. `run`, below, dispatches to the group's module, such as [`commands::contract`]. That module's doc comments are
 //!    the help text for its commands.
 //! 3. [`context`] opens the profile and connects to its service as a [`context::Session`].
-//! 4. [`toolkit::output`] prints the result as text or JSON. [`toolkit::error`] defines the exit codes, and
-//!    [`toolkit::suggested_commands`] formats suggested next commands.
+//! 4. [`crate::output`] prints the result as text or JSON. [`tasks::error`] defines the exit codes, and
+//!    [`tasks::suggested_commands`] formats suggested next commands.
 //!
 //! Commands share [`support::voting`] for proposals and ballots, [`support::draft`] for texts that several members
-//! edit, and [`support::review`] to ensure that texts are read before they are signed. The rules for recovery, node
-//! replacement and `consortium.yaml` are in the [`operations`] crate.
+//! edit, and [`support::review`] to ensure that texts are read before they are signed.
 //!
 //! # Invariants
 //!
-//! - A command parses, prompts and prints. A rule that another front end could need belongs in `client`, `workflows` or
-//!   `operations`.
+//! - A command parses, prompts and prints. A rule that another front end could need belongs in [`tasks`].
 //! - `support` never imports `commands`.
 //! - A command that fails on a replaced contract can run a second time, on a later version
 //!   ([`support::contract_name`]). It must therefore fail before it reads standard input or changes anything.
@@ -32,6 +30,9 @@ mod command_line;
 mod commands;
 mod context;
 mod error_hints;
+mod output;
+mod passphrase;
+mod runtime;
 mod subcommands;
 mod support;
 #[cfg(test)]
@@ -42,15 +43,12 @@ use std::process::ExitCode;
 
 use clap::CommandFactory;
 use process::logging;
-use toolkit::{
-    error::Result,
-    output::{self, Printer},
-    program, python,
-    runtime::async_runtime,
-};
+use tasks::{error::Result, program, python};
 
 use args::{Cli, Command};
 use context::Context;
+use output::Printer;
+use runtime::async_runtime;
 use support::contract_name::ContractName;
 
 /// Runs the command in this process's arguments, prints any error and returns the exit code.
@@ -100,7 +98,7 @@ fn run(cli: Cli, contract: Option<ContractName>) -> Result {
             &Context::new(cli.global, command_line::values),
         ));
     }
-    client::ask_passphrases_with(toolkit::key_files::ask_passphrase);
+    client::ask_passphrases_with(passphrase::ask_passphrase);
     let mut context = Context::new(cli.global, command_line::values);
     context.contract = contract;
     match cli.command {

@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand, builder::Resettable};
-use toolkit::manual;
+use tasks::manual;
 
 use crate::tree;
 

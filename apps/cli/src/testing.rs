@@ -1,7 +1,7 @@
 //! Fixtures that the unit tests of this crate share.
 
 use serde_json::json;
-use toolkit::members::MemberDirectory;
+use tasks::members::directory::MemberDirectory;
 
 pub(crate) fn people() -> MemberDirectory {
     let member = |id: &str, name: &str| {

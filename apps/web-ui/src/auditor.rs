@@ -3,13 +3,13 @@
 use std::path::Path;
 
 pub use ::audit::Verdict as AuditVerdict;
-use ::audit::{AuditInput, PageOptions, Report, TimeZone};
+use audit::{
+    AuditInput, PageOptions, Report, TimeZone,
+    rendering::{self, PoolOptions},
+};
 use client::protection::TrustedPrograms;
 use crypto::Certificate;
-use toolkit::{
-    audit_report::{self, PoolOptions},
-    output::visible,
-};
+use text_diff::visible;
 
 /// Runs audits in this process. The ledger's scripts run in separate processes.
 #[derive(Debug)]
@@ -36,15 +36,15 @@ impl Auditor {
         programs: &TrustedPrograms,
         progress: &mut dyn FnMut(u64),
     ) -> Result<AuditReport, String> {
-        let pool = audit_report::script_pool(self.script_hosts.clone())?;
+        let pool = rendering::script_pool(self.script_hosts.clone())?;
         let input =
             AuditInput { contract: Some(contract), programs: Some(programs), ..AuditInput::new(ledger, service) };
         let findings = ::audit::audit(&input, &pool, progress).map_err(|why| why.to_string())?;
         let html = |full| {
             let options = PageOptions { full, ..PageOptions::default() };
-            audit_report::html(&findings, &options).map_err(|why| why.to_string())
+            rendering::html(&findings, &options)
         };
-        let json = audit_report::json(&findings).map_err(|why| why.to_string())?;
+        let json = rendering::json(&findings)?;
         Ok(AuditReport { html: html(false)?, full_html: html(true)?, json, findings })
     }
 }

@@ -8,10 +8,10 @@ use std::{
 use askama::{Template, filters::Safe};
 use client::TxId;
 use parking_lot::Mutex;
-use workflows::{
+use tasks::{
     TextKind,
-    decisions::CarriedKind,
-    tasks::{Agenda, Checklist, JobTask, Task, TaskAction},
+    status::{Agenda, Checklist, JobTask, Task, TaskAction},
+    voting::decisions::CarriedKind,
 };
 
 use crate::{

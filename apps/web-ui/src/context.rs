@@ -7,7 +7,7 @@ use askama::filters::Safe;
 use axum::extract::FromRequestParts;
 use client::{DraftId, Inbox, InboxItem, Member, Names, Service};
 use http::request::Parts;
-use workflows::decisions::Viewer;
+use tasks::voting::decisions::Viewer;
 
 use crate::{
     error_page::{Refusal, Result},

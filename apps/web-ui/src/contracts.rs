@@ -29,7 +29,7 @@ use futures_util::future::join_all;
 use itertools::Itertools;
 use protocol::terms::TermsDocument;
 use serde::Deserialize;
-use workflows::TextKind;
+use tasks::TextKind;
 
 use crate::{
     FormPermission,

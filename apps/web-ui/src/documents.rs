@@ -5,10 +5,10 @@ use axum::extract::{Path, Query};
 use client::{Approver, ApproverKind, ContractState, EarlierDraft, Names, Service, UserBallot, UserProposal};
 use futures_util::future::join_all;
 use serde::Deserialize;
-use workflows::{
+use tasks::{
     CurrentText, TextKind,
-    decisions::{DocumentBallot, SignError},
     jobs::is_job,
+    voting::decisions::{DocumentBallot, SignError},
 };
 
 use crate::{

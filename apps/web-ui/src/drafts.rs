@@ -29,7 +29,10 @@ use client::{ContractState, EarlierDraft, LogEntry, Service};
 use http::StatusCode;
 use itertools::Itertools;
 use serde::Deserialize;
-use workflows::{CurrentText, Seal, TextKind, check::check_actions, decisions::required_approvers};
+use tasks::{
+    CurrentText, Seal, TextKind,
+    voting::{check::check_actions, decisions::required_approvers},
+};
 
 use crate::{
     FormPermission,
@@ -254,17 +257,17 @@ pub(crate) async fn render_next_steps(
     {
         return Ok(FormSection::default());
     }
-    let actions = workflows::terms::amendment::actions(now, visit.service()).await?;
+    let actions = tasks::agreement::terms::amendment::actions(now, visit.service()).await?;
     let mut warnings = match now.known_terms().replaces {
         Some(_) => Box::pin(check_actions(&actions, visit.service())).await?,
         None => Vec::new(),
     };
     if now.kind == TextKind::Contract {
         let exposure = visit.service().copy_exposure(&now.id, now.terms.as_ref()).await?;
-        warnings.extend(workflows::risks::rank(exposure.as_slice(), visit.service()).await);
+        warnings.extend(tasks::data::risks::rank(exposure.as_slice(), visit.service()).await);
     }
     let next = NextSteps {
-        is_job: now.kind == TextKind::UserDocument && workflows::jobs::is_job(&now.data),
+        is_job: now.kind == TextKind::UserDocument && tasks::jobs::is_job(&now.data),
         warnings: warnings
             .iter()
             .filter(|warning| !warning.is_implied)
@@ -279,7 +282,7 @@ pub(crate) async fn render_next_steps(
         deciders: voters_sentence(now, visit).await?,
         may_have_reason: now.seal == Seal::None
             && now.kind != TextKind::UserDocument
-            && workflows::decisions::SignedFile::in_data(&now.data).is_none(),
+            && tasks::voting::decisions::SignedFile::in_data(&now.data).is_none(),
         mistake: deployment::mistake(&now.data).filter(|_| now.kind == TextKind::Contract),
         obstacle,
     };
@@ -319,7 +322,7 @@ struct RemovalForm {
 /// Removes a draft that was never accepted.
 async fn remove(kind: TextKind, visit: PageContext, id: String, read: RemovalForm) -> Result {
     // If the draft is already gone, the form was submitted twice.
-    let Some(now) = workflows::if_found(kind.read(visit.service(), &id).await)? else {
+    let Some(now) = tasks::if_found(kind.read(visit.service(), &id).await)? else {
         return Ok(redirect_to(kind.collection()));
     };
     if now.state != ContractState::Draft || now.version != read.version {

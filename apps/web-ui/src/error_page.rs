@@ -170,7 +170,7 @@ fn translate_error(code: &str, message: &str) -> String {
     if let Some((_, meaning)) = TERMS_MESSAGES.iter().find(|(beginning, _)| text.starts_with(beginning)) {
         return (*meaning).to_owned();
     }
-    if code == operations::data::provide::HOST_NOT_ALLOWED {
+    if code == tasks::data::provide::HOST_NOT_ALLOWED {
         return format!("{} To accept this, allow the trusted host in the form.", text_diff::sentence(text));
     }
     let status = text_diff::sentence(text);

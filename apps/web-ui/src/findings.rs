@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use deployment::{DeploymentFinding, Level};
-use workflows::check::{ProposalFinding, Severity};
+use tasks::voting::check::{ProposalFinding, Severity};
 
 #[derive(Template)]
 #[template(path = "findings.html")]

@@ -3,9 +3,9 @@
 
 use askama::filters::Safe;
 use itertools::Itertools;
+use tasks::data::trusted_hosts::TrustedHosts;
 
 use client::{ContractState, PolicyStatus, Service};
-use operations::data::trusted_hosts::TrustedHosts;
 
 use crate::{
     form::seen,

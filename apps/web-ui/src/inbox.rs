@@ -14,10 +14,9 @@ use jiff::Timestamp;
 use protocol::terms::key::REPLACES;
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::decisions::ProposalDetails;
-use workflows::{
-    decisions::{CarryOffer, Subject},
-    tasks::{Agenda, ListedTask, is_notice},
+use tasks::{
+    status::{Agenda, ListedTask, is_notice},
+    voting::decisions::{CarryOffer, ProposalDetails, Subject},
 };
 
 use crate::{
@@ -346,7 +345,7 @@ async fn has_invited(service: &Service, accepted: &[String]) -> bool {
 }
 
 fn row(details: &ProposalDetails, names: &Names, state: String) -> InboxRow {
-    let request = workflows::request(&details.actions, names).capitalized();
+    let request = tasks::request(&details.actions, names).capitalized();
     InboxRow { address: proposal_url(&details.proposal.id), text: phrase(&request).0, state, answer_by: None }
 }
 
@@ -365,7 +364,7 @@ async fn describe_proposal(item: &InboxItem, service: &Service, names: &Names) -
         InboxKind::Proposal | InboxKind::ProposalRejection => service.proposal_actions(&item.id).await.ok()?,
         _ => return None,
     };
-    let request = workflows::request(&actions, names);
+    let request = tasks::request(&actions, names);
     Some(phrase(&if item.kind == InboxKind::Proposal { request.capitalized() } else { request }).0)
 }
 
@@ -441,7 +440,7 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         "contract" => name(contract),
         "name" => name(item.name.as_ref().unwrap_or(&item.id)),
         "command" => escape(&item.command()),
-        "pods" => escape(workflows::PODS_AFTER_RENEWAL),
+        "pods" => escape(tasks::PODS_AFTER_RENEWAL),
         " on " => {
             let until = item.until.and_then(|until| Timestamp::from_second(until).ok());
             until.map_or_else(String::new, |until| format!("{field}{}", until.strftime("%-d %B %Y")))

@@ -16,7 +16,7 @@ pub(crate) mod urls;
 
 use askama::{Template, filters::Safe};
 use client::TermsStatus;
-use workflows::{
+use tasks::{
     CurrentText,
     jobs::{Catalogue, JobSummary, JobVersion, RunConditions, VersionState},
 };
@@ -70,7 +70,7 @@ pub(crate) async fn section(
 ) -> Result<Safe<String>> {
     let contract = now.id.as_str();
     // The service refuses jobs in a contract without result terms, so such a contract needs no further requests.
-    let Some(status) = status.filter(|status| workflows::terms::in_force(status).results.is_some()) else {
+    let Some(status) = status.filter(|status| tasks::agreement::terms::in_force(status).results.is_some()) else {
         return Ok(Safe(String::new()));
     };
     let view = ContractContext::new(visit, contract);
@@ -92,7 +92,7 @@ pub(crate) async fn section(
         versions: versions.map(|version| VersionRow::new(visit, version, &conditions)).collect(),
         runs,
         new: can_propose.then(|| urls::new_job(contract)),
-        output_key: (can_propose && workflows::terms::in_force(status).private_outputs)
+        output_key: (can_propose && tasks::agreement::terms::in_force(status).private_outputs)
             .then(|| view.part_url("output-key")),
         form_token: visit.site.form_token(),
     })
@@ -121,7 +121,7 @@ fn current_versions(job: &JobSummary) -> impl Iterator<Item = &JobVersion> {
 /// Returns whether the viewer is a party to a current contract without a budget, in which every reviewer must approve
 /// each result.
 fn can_propose(visit: &PageContext, status: &TermsStatus) -> bool {
-    let terms = workflows::terms::in_force(status);
+    let terms = tasks::agreement::terms::in_force(status);
     let me = visit.session.member_id();
     let results = terms.results.as_ref();
     status.replaced_by.is_none()

@@ -98,7 +98,7 @@ use std::sync::Arc;
 
 use agent::Agent;
 use axum::{Router, middleware, response::Redirect, routing::get};
-pub use toolkit::dry_run::{QueryDryRun, QueryDryRunError};
+pub use tasks::queries::test_run::{QueryDryRun, QueryDryRunError};
 
 pub use crate::auditor::{AuditReport, AuditVerdict, Auditor};
 pub use crate::colleagues::{AuthorLookup, AuthorNames};

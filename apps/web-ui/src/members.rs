@@ -10,7 +10,7 @@ use axum::extract::{Path, Query};
 use client::{Change, ChangeKind, Connection, Invitation, Member, RecoveryRole, TxId};
 use crypto::Certificate;
 use serde::Deserialize;
-use workflows::description::duties;
+use tasks::voting::description::duties;
 
 use crate::{
     FormPermission,
@@ -163,7 +163,7 @@ async fn show_member(visit: PageContext, Path(id): Path<String>) -> Result {
     let changed = last_change_times(visit.service().changes(ChangeKind::Members).await)?;
     let certificate = Certificate::from_pem(&member.certificate).ok();
     Ok(page(&MemberPage {
-        code: operations::admission::registered_code(member).map(|code| code.to_string()),
+        code: tasks::members::admission::registered_code(member).map(|code| code.to_string()),
         fingerprint: visit.service().connection().service().id(),
         frame: visit.frame(Section::Members),
         row: MemberRow::new(member, &visit, changed.get(&member.id).copied()),

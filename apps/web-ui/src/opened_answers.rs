@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use axum::body::Bytes;
 use client::{CleanRoomResult, ResultState};
 use parking_lot::Mutex;
-use workflows::jobs::output::{Entry, EntryContents, RunAnswer, RunOutput};
+use tasks::jobs::output::{Entry, EntryContents, RunAnswer, RunOutput};
 
 use crate::{output_layout::Layout, user};
 

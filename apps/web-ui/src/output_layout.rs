@@ -7,7 +7,7 @@ pub(crate) mod image;
 
 use std::{io::Read as _, ops::Range};
 
-use workflows::jobs::output::Entry;
+use tasks::jobs::output::Entry;
 
 use image::{Image, ImageError};
 

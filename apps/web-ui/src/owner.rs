@@ -1,11 +1,14 @@
-//! Runs the workflows of [`operations::data`] for the agent's member.
+//! Runs the tasks of [`tasks::data`] for the agent's member.
 
 use std::path::Path;
 
 use agent::Agent;
 use client::{ClientError, Profiles, Service};
-use operations::data::{AgentFiles, Owner};
-use toolkit::{error::CliError, reporter::Reporter};
+use tasks::{
+    data::{AgentFiles, Owner},
+    error::TaskError,
+    reporter::Reporter,
+};
 
 /// The error code of a failure in the owner's files, key service or storage.
 pub(crate) const FAILED: &str = "OwnerDataFailed";
@@ -41,14 +44,14 @@ impl AgentOwner {
     }
 }
 
-pub(crate) fn failed(why: CliError) -> ClientError {
+pub(crate) fn failed(why: TaskError) -> ClientError {
     to_client_error(why, FAILED)
 }
 
 /// Converts a workflow's error for a signed action. An error that is not the service's gets `code`.
-pub(crate) fn to_client_error(why: CliError, code: &str) -> ClientError {
+pub(crate) fn to_client_error(why: TaskError, code: &str) -> ClientError {
     match why {
-        CliError::Client(why) => why,
+        TaskError::Client(why) => why,
         // With a status of 500 or above, a team portal keeps the approval request open for another attempt.
         why => ClientError::Refused { status: 502, code: code.into(), message: why.to_string() },
     }

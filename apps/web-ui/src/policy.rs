@@ -4,8 +4,8 @@ use askama::{Template, filters::Safe};
 use itertools::Itertools;
 use serde_json::{Map, Value};
 use strict_input::json::unquoted;
-use workflows::policy_description::{ComparedRequirements, EvidenceRequirements, PolicyRequirement, accepted_values};
-pub(crate) use workflows::policy_description::{allows_any_program, alternatives, warnings};
+use tasks::policies::description::{ComparedRequirements, EvidenceRequirements, PolicyRequirement, accepted_values};
+pub(crate) use tasks::policies::description::{allows_any_program, alternatives, warnings};
 
 use crate::text::{escape, hash};
 

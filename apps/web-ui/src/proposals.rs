@@ -16,7 +16,7 @@ use axum::{
 use client::{Action, ChangeKind, Names, Proposal, ProposalState, Service, custody::Acceptance};
 use futures_util::future::join_all;
 use serde::Deserialize;
-use workflows::decisions::{
+use tasks::voting::decisions::{
     OwnCopy, OwnFiles, ProposalBallot, ProposalDecision, ProposalDetails, Viewer, VoteOutcome, Voter,
 };
 
@@ -102,7 +102,7 @@ async fn page(visit: PageContext, Query(wanted): Query<PageQuery>) -> Result {
 fn row(details: &ProposalDetails, visit: &PageContext) -> ProposalRow {
     ProposalRow {
         address: proposal_url(&details.proposal.id),
-        request: phrase(&workflows::request(&details.actions, &visit.names).capitalized()).0,
+        request: phrase(&tasks::request(&details.actions, &visit.names).capitalized()).0,
         by: name(visit.names.of(&details.proposal.proposer_id)),
         state: summary(details, &visit.names),
     }

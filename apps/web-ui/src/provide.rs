@@ -13,18 +13,22 @@ use axum::{
 };
 use client::{AccessWithdrawal, Service};
 use http::StatusCode;
-use operations::data::{
-    column_check,
-    provide::{
-        self, Content, CurrentData, Deleted, Delivery, Handling, PendingFiles, ProvidedData, Removal, Request, Source,
-        Wish,
+use tasks::{
+    TextKind,
+    agreement::purpose::Purpose,
+    data::{
+        column_check,
+        data_sets::other_contracts_note,
+        owner_store::ProfileStore,
+        provide::{
+            self, Content, CurrentData, Deleted, Delivery, Handling, PendingFiles, ProvidedData, Removal, Request,
+            Source, Wish,
+        },
+        services::KeyChoices,
+        tables::REMOVAL_EFFECT,
     },
-    services::KeyChoices,
-};
-use toolkit::error::CliError;
-use workflows::{
-    TextKind, data_sets::other_contracts_note, jobs::AffectedJob, owner_store::ProfileStore, purpose::Purpose,
-    tables::REMOVAL_EFFECT,
+    error::TaskError,
+    jobs::AffectedJob,
 };
 
 use crate::{
@@ -166,15 +170,15 @@ async fn receive(
     let mut host = HostPermission::read(visit.service(), &contract).await?;
     let mut prepared = match host.choose_for_upload(&file.fields.host_choice) {
         Ok(()) => read_current(&visit, &file).await,
-        Err(why) => Err(CliError::usage(why)),
+        Err(why) => Err(TaskError::usage(why)),
     };
     match prepared.as_ref().map(|(_, handling)| *handling) {
         Ok(Handling::Table(Purpose::Jobs)) => return Ok(redirect_to(&import::url(&contract, &file.id))),
-        Ok(Handling::Table(Purpose::Queries)) => prepared = Err(CliError::usage(FOR_QUERIES)),
+        Ok(Handling::Table(Purpose::Queries)) => prepared = Err(TaskError::usage(FOR_QUERIES)),
         Ok(Handling::Raw) if !file.fields.is_raw => {
             if let Some(why) = check(&file, |name, content| column_check::check_hidden_cells(name, content)).await? {
                 let cure = "Save it as CSV, or tick the box below to store it as it is, and choose the file again";
-                prepared = Err(CliError::usage(format!("Nothing was stored, because {why}. {cure}.")));
+                prepared = Err(TaskError::usage(format!("Nothing was stored, because {why}. {cure}.")));
             }
         }
         _ => {}
@@ -247,7 +251,7 @@ fn source(file: &PendingUpload) -> Result<Source> {
 }
 
 /// Returns the state of the data set for which a file is meant, and how the file is to be read.
-async fn read_current(visit: &PageContext, file: &Arc<PendingUpload>) -> Result<(CurrentData, Handling), CliError> {
+async fn read_current(visit: &PageContext, file: &Arc<PendingUpload>) -> Result<(CurrentData, Handling), TaskError> {
     provide::check_content(file.open()?, &file.name)?;
     let name = provide::data_name(&file.name, Some(file.fields.data_name.trim()).filter(|name| !name.is_empty()))?;
     let owner = AgentOwner::new(&visit.site.agent);

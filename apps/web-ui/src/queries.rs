@@ -32,7 +32,7 @@ use axum::extract::{Path, Query};
 use client::{Events, ListPage, Range, Service};
 use futures_util::future::try_join_all;
 use serde::Deserialize;
-use workflows::jobs::is_run;
+use tasks::jobs::is_run;
 
 use crate::{
     FormPermission,
@@ -96,7 +96,7 @@ fn query_runs_url(contract: &str) -> String {
 
 /// Returns the default value if the service responds with 404, as it does for contracts that are not accepted.
 fn default_if_missing<T: Default>(answer: client::Result<T>) -> client::Result<T> {
-    workflows::if_found(answer).map(Option::unwrap_or_default)
+    tasks::if_found(answer).map(Option::unwrap_or_default)
 }
 
 // The questions section of the Analyses tab.
@@ -214,7 +214,7 @@ impl QueryRow {
     ) -> client::Result<Self> {
         let consent = service.document_consent(contract, &approved.document).await?;
         Ok(Self {
-            is_allowed: !workflows::tables::is_withdrawn(&consent),
+            is_allowed: !tasks::data::tables::is_withdrawn(&consent),
             address: ask_url(contract, &approved.document),
             title: approved.analysis.title_or(&approved.document).to_owned(),
             sentence: approved.analysis.summary(&serde_json::Map::new()),
@@ -226,7 +226,7 @@ impl QueryRow {
 impl OpenRow {
     fn new(open: &PendingQuery) -> Self {
         Self {
-            address: workflows::TextKind::UserDocument.address(&open.document),
+            address: tasks::TextKind::UserDocument.address(&open.document),
             title: open.analysis.title_or(&open.document).to_owned(),
             sentence: open.analysis.summary(&serde_json::Map::new()),
             is_proposed: open.is_proposed,
@@ -283,7 +283,7 @@ async fn show_all(visit: PageContext, Path(contract): Path<String>, Query(query)
     Ok(page(&AllRunsPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
-        back: workflows::TextKind::Contract.address(&contract),
+        back: tasks::TextKind::Contract.address(&contract),
         total: loaded.questions.total,
         rows: render_part(&loaded.rows(view))?,
         older: loaded.questions.next.as_ref().map(older),
@@ -319,7 +319,7 @@ impl RunListData {
             questions,
             approved: approved?,
             results,
-            terms: workflows::terms::in_force(&terms).results.unwrap_or_default(),
+            terms: tasks::agreement::terms::in_force(&terms).results.unwrap_or_default(),
         })
     }
 

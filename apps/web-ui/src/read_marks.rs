@@ -10,10 +10,12 @@ use agent::Agent;
 use client::{ClientError, DraftId, EarlierDraft, Service, TxId, sealed_commitment};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use workflows::{
+use tasks::{
     TextKind,
-    draft_history::{DraftHistory, ReadKind},
-    purpose::Purpose,
+    agreement::{
+        draft_history::{DraftHistory, ReadKind},
+        purpose::Purpose,
+    },
 };
 
 /// Name of the member agent's note that stores the shown versions.

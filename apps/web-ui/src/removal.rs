@@ -5,9 +5,9 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use client::{Precondition, Service};
-use operations::data::provide::Removal;
 use protocol::results::Dependent;
 use serde::Deserialize;
+use tasks::data::provide::Removal;
 
 use crate::{
     FormPermission,

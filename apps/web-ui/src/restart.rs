@@ -3,7 +3,7 @@
 use askama::{Template, filters::Safe};
 use client::{PinPolicy, resume::Status};
 use serde::Deserialize;
-use workflows::restart::{RestartDoubt, doubts};
+use tasks::members::restart::{RestartDoubt, doubts};
 
 use crate::{
     FormPermission,

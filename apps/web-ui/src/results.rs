@@ -13,7 +13,7 @@ use axum::extract::{Path, Query};
 use client::{Change, ChangeKind, CleanRoomResult, ResultState, ResultTerms, TxId};
 use protocol::{Principal, PrincipalKind, terms::key};
 use serde::Deserialize;
-use workflows::jobs::output::{ReaderGroup, describe_reason_readers};
+use tasks::jobs::output::{ReaderGroup, describe_reason_readers};
 
 use crate::{
     FormPermission,
@@ -136,7 +136,7 @@ async fn poll_rows(
 
 /// Returns the part of the contract's terms that covers results, or `None` if there is no such part.
 async fn result_terms(view: ContractContext<'_>) -> Result<Option<ResultTerms>> {
-    let status = workflows::if_found(view.service().contract_terms(view.contract).await)?;
+    let status = tasks::if_found(view.service().contract_terms(view.contract).await)?;
     let terms = status.and_then(|status| status.terms.clone()).filter(|terms| terms.contains(key::RESULTS));
     Ok(terms.map(|terms| terms.known.results.unwrap_or_default()))
 }

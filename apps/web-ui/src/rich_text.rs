@@ -1,7 +1,7 @@
 //! Sentences that are needed both as HTML and as plain text.
 
 use askama::filters::Safe;
-use workflows::Phrase;
+use tasks::Phrase;
 
 use crate::text::{self, MAX_LISTED_NAMES, escape};
 

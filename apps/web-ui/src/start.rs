@@ -9,7 +9,7 @@ use client::Invitation;
 use crypto::Zeroizing;
 use http::StatusCode;
 use serde::Deserialize;
-use workflows::join_request::RequestCode;
+use tasks::members::join_request::RequestCode;
 
 use crate::{
     FormPermission,

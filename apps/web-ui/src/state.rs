@@ -11,7 +11,7 @@ use agent::{Agent, Failure, Session, SigningGuard};
 use client::{AccessWithdrawal, Service, SpareKey, assessment::assess_protection, protection::Protection};
 use crypto::Zeroizing;
 use parking_lot::Mutex;
-use workflows::answers::Answer;
+use tasks::queries::answers::Answer;
 
 use crate::{
     AuthorLookup, Tools,

@@ -22,13 +22,13 @@ mod wider_fields;
 use askama::{Template, filters::Safe};
 use axum::{Extension, extract::Path};
 use client::Precondition;
-
-use http::StatusCode;
-use tabular::ConversionSummary;
-use workflows::{
+use tasks::data::{
     data_sets::other_contracts_note,
     tables::{REMOVAL_EFFECT, TableState},
 };
+
+use http::StatusCode;
+use tabular::ConversionSummary;
 
 use crate::{
     FormPermission,
@@ -231,12 +231,12 @@ impl LoadedTable {
         Ok(approval_page(&TablePage {
             frame: visit.frame(Section::Contracts),
             contract,
-            back: workflows::TextKind::Contract.address(contract),
+            back: tasks::TextKind::Contract.address(contract),
             row,
             people: summary::people(&self.0.table),
             columns: summary::columns(&self.0.table),
-            document: workflows::TextKind::UserDocument.address(&self.0.document),
-            earlier: earlier.map(|version| workflows::TextKind::UserDocument.address(&version.document)).collect(),
+            document: tasks::TextKind::UserDocument.address(&self.0.document),
+            earlier: earlier.map(|version| tasks::TextKind::UserDocument.address(&version.document)).collect(),
             successor,
             own,
             waiting: waiting.first().map(|file| WaitingFile::new(file)),

@@ -5,12 +5,14 @@ use client::{Names, Service, TermsStatus};
 use itertools::Itertools;
 use protocol::terms::{Budget, BudgetUnit, Terms, TermsDocument};
 use serde_json::Value;
-use workflows::{
+use tasks::{
     Phrase,
-    purpose::Purpose,
-    terms::{
-        comparison::overview,
-        label::{BUDGETS, END, PURPOSE, REPLACES},
+    agreement::{
+        purpose::Purpose,
+        terms::{
+            comparison::overview,
+            label::{BUDGETS, END, PURPOSE, REPLACES},
+        },
     },
 };
 
@@ -24,7 +26,7 @@ const SECONDS_PER_DAY: i64 = 86_400;
 
 /// Returns a contract's terms, or `None` if it has not been accepted.
 pub(crate) async fn status(service: &Service, contract: &str) -> client::Result<Option<TermsStatus>> {
-    workflows::if_found(service.contract_terms(contract).await)
+    tasks::if_found(service.contract_terms(contract).await)
 }
 
 /// One contract term for display: a label, and a description of what the service enforces.
@@ -74,7 +76,7 @@ pub(crate) fn facts(
         let text = terms.map(Value::to_string).unwrap_or_default();
         return vec![fact("Terms", format!("<code>{}</code>", escape(&text)))];
     };
-    let shown = |term: workflows::terms::TermDescription| match (term.label.as_str(), &terms.known.replaces) {
+    let shown = |term: tasks::agreement::terms::TermDescription| match (term.label.as_str(), &terms.known.replaces) {
         (END, _) => fact(END, describe_end(&terms)),
         (REPLACES, Some(replaced)) => fact(
             REPLACES,

@@ -5,10 +5,10 @@ mod time;
 use std::fmt;
 
 use askama::filters::{Escaper, Safe};
-pub(crate) use toolkit::output::short;
-pub use workflows::answers::csv_field;
-use workflows::{Part, Phrase};
-pub(crate) use workflows::{format_list as list, format_number as count};
+pub use tasks::queries::answers::csv_field;
+pub(crate) use tasks::short;
+use tasks::{Part, Phrase};
+pub(crate) use tasks::{format_list as list, format_number as count};
 
 pub use time::moment;
 pub(crate) use time::{

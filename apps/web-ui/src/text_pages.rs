@@ -1,6 +1,6 @@
 //! URLs of the pages that show contracts and documents.
 
-use workflows::{CurrentText, TextKind};
+use tasks::{CurrentText, TextKind};
 
 use crate::text::segment;
 

@@ -15,9 +15,9 @@ use axum::extract::{Multipart, multipart::MultipartError};
 use client::Precondition;
 use crypto::age::Decryptor;
 use http::StatusCode;
-use operations::data::{Original, TableEncoding};
 use parking_lot::Mutex;
 use tabular::{ContractKey, ConversionSummary, FileError, Guess, HiddenChoice, Source};
+use tasks::data::{Original, TableEncoding};
 
 use self::sealed::{PREFIX, SealedContent, SealedFile, SealedPart};
 use crate::{

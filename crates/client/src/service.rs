@@ -13,7 +13,7 @@ use std::{
 
 use connection::{Connected, recovery::Recovered};
 use kv::TxId;
-use ledger::receipt::{self, Components, Receipt, ReceiptError};
+use ledger::receipt::{self, Components, ReceiptError};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 

@@ -7,7 +7,7 @@
 use base64::prelude::*;
 use crypto::{cose, hmac_sha256, sha256, sha256_parts};
 use serde_json::{Value, json};
-use workflows::jobs::{
+use tasks::jobs::{
     output::FileRecord,
     statement::{VerifiedStatement, is_statement, verify},
 };

@@ -28,7 +28,7 @@ use std::sync::Arc;
 use client::{Names, Service, UserBallot};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use workflows::jobs::{ApprovalFacts, Catalogue, JobVersion, changed_facts, changed_files, visible_script};
+use tasks::jobs::{ApprovalFacts, Catalogue, JobVersion, changed_facts, changed_files, visible_script};
 
 use self::request::JobRequest;
 use super::{member_names, names_for_list};
@@ -80,7 +80,7 @@ async fn propose(call: Call) -> EndpointResult {
         .parse()
         .map_err(|why| Failure::invalid("InvalidJob", format!("The job is invalid: {why}.")))?;
     let service = call.upstream.service().await?;
-    let prepared = Box::pin(toolkit::job_check::prepare(&service, contract, script, &options, None)).await;
+    let prepared = Box::pin(tasks::jobs::check::prepare(&service, contract, script, &options, None)).await;
     let prepared = prepared.map_err(|why| why.cause)?;
     let job = prepared.job;
     let proposing = call.upstream.signed(|service: Arc<Service>| async move { job.propose(&service).await });

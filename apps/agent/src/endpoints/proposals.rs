@@ -8,7 +8,7 @@ use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use strict_input::json::unquoted;
-use workflows::decisions::{OwnCopy, ProposedText, VoteOutcome, copy_obstacle};
+use tasks::voting::decisions::{OwnCopy, ProposedText, VoteOutcome, copy_obstacle};
 
 use super::{
     events::{load, rewrite_next_link},

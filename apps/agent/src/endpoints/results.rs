@@ -7,7 +7,10 @@ use base64::prelude::*;
 use client::{CleanRoomResult, Names, ReviewNotes, Service};
 use crypto::streaming_aead::PIECE;
 use serde_json::{Value, json};
-use workflows::{jobs::output::is_run, results::ResultVerdict};
+use tasks::{
+    jobs::output::is_run,
+    results::{OpenError, ResultVerdict, UnlockedResult},
+};
 
 use super::{member_names, names_for_list};
 use crate::{
@@ -17,7 +20,6 @@ use crate::{
     result_decryption::OpenFile,
     routes::{Route, routes},
 };
-use workflows::results::{OpenError, UnlockedResult};
 
 /// Maximum body size of a request to decrypt one chunk: the base64-encoded chunk plus the other JSON fields.
 const MAX_CHUNK_BODY_BYTES: usize = PIECE.div_ceil(3) * 4 + 256;

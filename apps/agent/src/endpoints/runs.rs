@@ -7,7 +7,7 @@ use base64::prelude::*;
 use client::{Names, Service};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use workflows::jobs::{
+use tasks::jobs::{
     Catalogue, Run, RunStage,
     output::{EntryContents, OutputError, PrivateFile, RunAnswer, RunOutput},
     statement::{self, StatementError},

@@ -40,7 +40,7 @@ async fn put_secret(call: Call) -> EndpointResult {
     let mut stored = parse(&answer)?;
     let service = call.upstream.service().await?;
     let id = stored.text("secretId").unwrap_or_default();
-    let note = workflows::pods::note_for_pods(&service, call.param("id"), id).await;
+    let note = tasks::policies::pods::note_for_pods(&service, call.param("id"), id).await;
     match (note, stored.as_object_mut()) {
         (Some(note), Some(members)) => {
             members.insert("note".into(), note.into());

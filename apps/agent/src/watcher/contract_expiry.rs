@@ -56,7 +56,7 @@ async fn earliest_end(service: &Service, actions: &[Action]) -> Option<i64> {
         let terms: Option<Terms> = match (new, args.get("contractId").and_then(|id| id.as_str())) {
             (Some(new), _) => TermsDocument::read(new).map(|document| document.known),
             (None, Some(contract)) => {
-                service.contract_terms(contract).await.ok().map(|status| workflows::terms::in_force(&status))
+                service.contract_terms(contract).await.ok().map(|status| tasks::agreement::terms::in_force(&status))
             }
             (None, None) => None,
         };

@@ -11,7 +11,7 @@ use crypto::sha256_parts;
 use lettre::message::Mailbox;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use workflows::Phrase;
+use tasks::Phrase;
 
 use super::{
     contract_expiry::ContractEnds,
@@ -212,7 +212,7 @@ impl Notifier {
         let names = Names::new(&members);
         for id in proposals {
             if let Ok(actions) = seen.service.proposal_actions(id).await {
-                requests.insert(id.to_owned(), workflows::request(&actions, &names));
+                requests.insert(id.to_owned(), tasks::request(&actions, &names));
             }
         }
         requests

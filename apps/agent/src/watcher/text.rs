@@ -3,8 +3,8 @@
 
 use client::{InboxItem, InboxKind, News, NewsKind};
 use serde_json::{Value, json};
+use tasks::Phrase;
 use time::OffsetDateTime;
-use workflows::Phrase;
 
 use super::pending::{PendingItem, Report};
 use crate::{
@@ -414,7 +414,7 @@ mod tests {
             assert_eq!(without_markup(typed), shown);
             let item = item(typed, typed);
             let action = Action::new("remove_jwt_issuer", json!({ "issuer": typed }));
-            let request = workflows::request(&[action], &Names::default());
+            let request = tasks::request(&[action], &Names::default());
             let notices = [Notice { request: Some(&request), ..notice(&item) }];
             assert_eq!(message(&[notice(&item)]).for_chat().lines().count(), 3);
             let mail = message(&notices);

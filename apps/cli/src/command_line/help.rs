@@ -30,7 +30,7 @@ pub(super) fn template(root: &Command) -> StyledStr {
 /// Returns the text of `cgs help TOPIC`, or `None` if there is no such topic.
 pub(super) fn topic(name: &str, definition: impl FnOnce() -> Command) -> Option<String> {
     if name == EXIT_CODES {
-        return Some(toolkit::error::help("").trim_start().to_owned());
+        return Some(tasks::error::help("").trim_start().to_owned());
     }
     let topics: Vec<_> = TOPICS.iter().filter(|topic| topic.name == name || name == ALL).collect();
     if topics.is_empty() {

@@ -12,11 +12,11 @@ use std::{
 use ::agent::{Agent, DockerAddress, DockerApi, Reminders, Settings};
 use clap::Subcommand;
 use process::{logging, signals::serve_until_stopped};
-use tokio::net::TcpListener;
-use toolkit::{
+use tasks::{
     error::{Result, bail, usage},
     files,
 };
+use tokio::net::TcpListener;
 use web_ui::QueryDryRun;
 
 use crate::context::Context;

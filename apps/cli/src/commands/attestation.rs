@@ -12,7 +12,7 @@ use ::attestation::{
     policy::{self, Explanation, Policy},
     statement::Ledgers,
 };
-use toolkit::error::{CliError, Result, usage};
+use tasks::error::{Result, TaskError, usage};
 
 use crate::{commands::software, context::Context};
 use files::{NamedPolicy, policies};
@@ -114,7 +114,7 @@ impl VerifyArgs {
 pub(crate) fn verify(args: &VerifyArgs, context: &Context) -> Result {
     let document = read(&args.file, &args.beside)?;
     let policies = args.policy.iter().map(|file| policies(file)).collect::<Result<Vec<_>, _>>()?.concat();
-    let key = args.key.as_deref().map(toolkit::files::bytes).transpose()?;
+    let key = args.key.as_deref().map(tasks::files::bytes).transpose()?;
     let endorsement = document.as_ref().ok().and_then(|evidence| endorsement_in(&evidence.to_json()));
     let mut verdict = Verdict::from_evidence(document);
     let ledgers = args.software.ledgers()?;
@@ -122,14 +122,14 @@ pub(crate) fn verify(args: &VerifyArgs, context: &Context) -> Result {
         verdict.add_registration(&endorsement, &ledgers);
     }
     if let Some(file) = &args.software.statement {
-        verdict.add_release(&toolkit::files::bytes(file)?, &ledgers);
+        verdict.add_release(&tasks::files::bytes(file)?, &ledgers);
     }
     if let Some(proven) = &verdict.proven {
         verdict.policy = explain(&policies, proven.platform.kind(), &proven.claims)?;
         verdict.key = key.map(|pem| proven.bound.check_key(&pem));
     }
     context.show(&verdict.to_json(), || text::format_verdict(&verdict, &args.file, context.verbose))?;
-    verdict.exit().map_or(Ok(()), |exit| Err(CliError::Verdict(exit)))
+    verdict.exit().map_or(Ok(()), |exit| Err(TaskError::Verdict(exit)))
 }
 
 /// Compares claims with the policies for this kind of evidence. Policy claims that exist only for other kinds of

@@ -9,22 +9,25 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use ::audit::{
+use audit::{
     AnsweredRow, AuditError, AuditInput, Budget, Checklist, ChecklistAnswer, ChecklistAnswers, CommandPaths,
-    Contradiction, MAX_CHECKLIST_BYTES, PageOptions, Report, TimeZone, Verdict,
+    Contradiction, MAX_CHECKLIST_BYTES, PageOptions, Report, TimeZone, Verdict, rendering,
 };
 use cgs_node::script_hosts;
 use crypto::shell_path;
 use itertools::Itertools;
 use serde_json::json;
-use toolkit::{
-    audit_report,
-    error::{CliError, Exit, Result, argument, bail},
+use tasks::{
+    error::{Exit, Result, TaskError, argument, bail},
     files::{self, has_extension},
-    output::{ProgressLine, Table, one_line, pluralise},
+    progress::ProgressLine,
 };
 
-use crate::{context::Context, support::expected_programs::ProgramArgs};
+use crate::{
+    context::Context,
+    output::{Table, one_line, pluralise},
+    support::expected_programs::ProgramArgs,
+};
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -164,7 +167,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     let source = source::AuditSource::open(args.dir.as_deref(), args.service_cert.as_deref(), context)?;
     let programs = programs.union(&source.programs);
     let service = &source.service;
-    let pool = audit_report::script_pool(script_hosts()).map_err(CliError::Audit)?;
+    let pool = rendering::script_pool(script_hosts()).map_err(TaskError::Audit)?;
     let directory = crate::commands::ledger::resolve_ledger_directory(&source.ledger)?;
     let ledger = args.dir.as_deref().map(shell_path);
     let service_cert = args.service_cert.as_deref().map(shell_path);
@@ -193,11 +196,11 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     crate::commands::ledger::note_strays(&directory, context);
     let report = report.map_err(|why| match why {
         AuditError::WrongService(wrong) => {
-            operations::recovery::service_identity::wrong_service(&wrong, &source.origin, service, &directory)
+            hosting::recovery::service_identity::wrong_service(&wrong, &source.origin, service, &directory)
         }
         AuditError::Incomplete { .. } => argument!("{}: {why}", directory.display()),
         AuditError::OtherPortal { .. } => argument!("{why}"),
-        other => CliError::Audit(other.to_string()),
+        other => TaskError::Audit(other.to_string()),
     })?;
     if let Some(entries) = &entries {
         entries.finish()?;
@@ -213,8 +216,8 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     }
     match report.verdict {
         Verdict::Agrees => Ok(()),
-        Verdict::NotFullyChecked => Err(CliError::Verdict(Exit::Failed)),
-        Verdict::Contradicts => Err(CliError::Verdict(Exit::Contradicted)),
+        Verdict::NotFullyChecked => Err(TaskError::Verdict(Exit::Failed)),
+        Verdict::Contradicts => Err(TaskError::Verdict(Exit::Contradicted)),
     }
 }
 
@@ -238,7 +241,7 @@ impl<'a> EntriesFile<'a> {
     }
 
     fn finish(&self) -> Result {
-        fs::rename(&self.unfinished, self.file).map_err(CliError::file(self.file))
+        fs::rename(&self.unfinished, self.file).map_err(TaskError::file(self.file))
     }
 }
 
@@ -251,8 +254,11 @@ impl Drop for EntriesFile<'_> {
 
 /// Writes the report as HTML or JSON, depending on the file extension.
 fn save(file: &Path, report: &Report, options: &PageOptions) -> Result {
-    let text =
-        if has_extension(file, &["json"]) { audit_report::json(report)? } else { audit_report::html(report, options)? };
+    let text = if has_extension(file, &["json"]) {
+        rendering::json(report).map_err(TaskError::Audit)?
+    } else {
+        rendering::html(report, options).map_err(TaskError::Audit)?
+    };
     files::save_private(file, &text)
 }
 

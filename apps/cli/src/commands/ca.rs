@@ -2,13 +2,11 @@
 
 use client::{Action, AuthorityStatus};
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, bail},
-    output::{short, show_file},
-};
+use tasks::error::{Result, TaskError, bail};
 
 use crate::{
     context::{Context, Session},
+    output::{short, show_file},
     support::{service_key, voting::ProposeOptions},
 };
 
@@ -76,7 +74,7 @@ pub(crate) async fn run(verb: &CaCommand, context: &Context) -> Result {
             CaCommand::Rotate(rotation) => rotate(rotation, session, context).await,
             CaCommand::GenerateKey { contract } => {
                 let made = session.generate_authority_key(contract).await;
-                let key = json!({ "requestId": made.map_err(CliError::for_object("ca enable", contract))? });
+                let key = json!({ "requestId": made.map_err(TaskError::for_object("ca enable", contract))? });
                 context.show(&key, || {
                     context.complete(&format!("{contract} has a certificate authority\nnext: cgs ca show {contract}"))
                 })

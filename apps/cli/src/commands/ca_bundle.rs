@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use client::Action;
-use toolkit::{
+use tasks::{
     error::{Result, bail},
-    key_files,
-    output::Table,
+    members::key_files,
 };
 
 use crate::{
     context::Context,
+    output::Table,
     support::voting::{self, ProposeOptions},
 };
 

@@ -6,13 +6,11 @@ use clap::{Arg, ArgAction, Command, ValueHint};
 use clap_complete::Shell;
 use client::{Profile, Profiles, Service};
 use protocol::jobs::parse_document_id;
-use toolkit::{
-    error::{CliError, Exit, Result},
-    output::{one_line, short, visible},
-};
+use tasks::error::{Exit, Result, TaskError};
 
 use crate::{
     context::Context,
+    output::{one_line, short, visible},
     support::known_names::{CachedName, NameCache},
 };
 
@@ -73,7 +71,7 @@ pub(crate) async fn complete(args: &CompleteArgs, mut command: clap::Command, co
     let candidates = match cursor.expected() {
         CompletionKind::Words(candidates) => candidates,
         CompletionKind::Names(kind) => candidates(kind, &cursor, context).await,
-        CompletionKind::File => return Err(CliError::Verdict(Exit::Failed)),
+        CompletionKind::File => return Err(TaskError::Verdict(Exit::Failed)),
     };
     for candidate in candidates.iter().filter(|candidate| candidate.word.starts_with(cursor.typed())) {
         context.output.line(candidate.line(cursor.before()))?;

@@ -5,16 +5,16 @@ mod countersigner;
 use client::{AccessWithdrawal, Status, Switch};
 use itertools::Itertools;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result},
-    members::MemberDirectory,
-    output::one_line,
+use tasks::{
+    error::{Result, TaskError},
+    members::directory::MemberDirectory,
 };
 
 use crate::{
     commands::user_document,
     context::{Context, Session},
     error_hints::with_advice,
+    output::one_line,
     support::guarantee,
 };
 
@@ -118,7 +118,7 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
             countersigner::resume(&one.contract, session, context).await?;
         }
         None => {
-            let refused = CliError::for_object("contract show", &one.contract);
+            let refused = TaskError::for_object("contract show", &one.contract);
             session.set_consent(&one.contract, to).await.map_err(refused)?;
         }
     }
@@ -131,7 +131,7 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
     let one = moved.as_ref().unwrap_or(one);
     show(one, to == Switch::Disabled, session, context).await?;
     if let Some(document) = &one.document {
-        match workflows::tables::consent_note(session, &one.contract, document).await {
+        match tasks::data::tables::consent_note(session, &one.contract, document).await {
             Ok(Some(note)) => context.remark(&format!("note: {}", one_line(&note))),
             Ok(None) => {}
             Err(why) => context.note(format!("warning: could not read the table's state: {why}")),
@@ -186,7 +186,7 @@ async fn withdrawn_documents(contract: &str, session: &Session) -> Result<Vec<St
         }
         let mut kinds = ["table", "analysis"].into_iter();
         let kind = kinds.find(|kind| document.data.get(kind).is_some()).unwrap_or("document");
-        let kind = if workflows::jobs::is_job(&document.data) { "job" } else { kind };
+        let kind = if tasks::jobs::is_job(&document.data) { "job" } else { kind };
         let names = consent.disabled_by.iter().map(|id| people.name(id)).join(", ");
         let line = format!(
             "clean rooms are not allowed to use the {kind} {}: consent was withdrawn by {}",

@@ -7,8 +7,8 @@ use client::Action;
 use itertools::Itertools;
 use sandbox::{Budget, DEFAULT_CONSTITUTION_FILES, Pool, check_constitution};
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, bail, usage},
+use tasks::{
+    error::{Result, TaskError, bail, usage},
     files,
 };
 
@@ -189,8 +189,8 @@ fn read(paths: &[PathBuf]) -> Result<String> {
 /// is an error, because its position is undefined.
 fn read_parts(directory: &Path) -> Result<String> {
     let mut there = Vec::new();
-    for entry in std::fs::read_dir(directory).map_err(CliError::file(directory))? {
-        let name = entry.map_err(CliError::file(directory))?.file_name().to_string_lossy().into_owned();
+    for entry in std::fs::read_dir(directory).map_err(TaskError::file(directory))? {
+        let name = entry.map_err(TaskError::file(directory))?.file_name().to_string_lossy().into_owned();
         if Path::new(&name).extension().is_some_and(|extension| extension == "js") {
             there.push(name);
         }

@@ -9,12 +9,15 @@ mod write;
 use std::path::PathBuf;
 
 use client::ContractState;
-use operations::terms::{args::TermsArgs, purpose::PurposeArgs};
-use toolkit::{error::Result, files::Source};
-use workflows::TextKind;
+use tasks::{
+    TextKind,
+    agreement::terms::{args::TermsArgs, purpose::PurposeArgs},
+    error::Result,
+    files::Source,
+};
 
 use crate::{
-    context::Context,
+    context::{Context, Session},
     support::{
         draft::{AtVersion, Base, OutputFile, TextTarget},
         gate::AcceptArgs,

@@ -17,7 +17,7 @@ mod setup;
 mod store;
 mod table;
 
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use crate::context::Context;
 

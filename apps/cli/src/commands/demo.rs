@@ -13,11 +13,10 @@ mod state;
 mod training;
 
 use crypto::shell_path;
-use operations::local_service::utf8;
+use hosting::{child_process::Process, local_service::utf8};
 use process::signals::stop_requested;
-use toolkit::{
-    child_process::Process,
-    error::{CliError, Result, bail},
+use tasks::{
+    error::{Result, TaskError, bail},
     manual,
 };
 
@@ -99,7 +98,7 @@ pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
     let mut environment = Environment::set_up(args.dir.as_deref(), args.keep, args.machine)?;
     let played = tokio::select! {
         played = scenario::play(&mut environment, timeline, args.nodes != "1") => played,
-        stopped = stop_requested() => stopped.map_err(CliError::from).and(Err(CliError::Interrupted)),
+        stopped = stop_requested() => stopped.map_err(TaskError::from).and(Err(TaskError::Interrupted)),
     };
     if played.is_err() || !args.keep {
         environment.stop().await;

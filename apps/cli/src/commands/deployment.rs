@@ -17,14 +17,14 @@ use client::{Action, Deployment};
 use deployment::{Level, Plan, references_in};
 use itertools::Itertools;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Exit, Result, usage},
+use tasks::{
+    error::{Exit, Result, TaskError, usage},
     files,
-    output::short,
 };
 
 use crate::{
     context::{Context, Session},
+    output::short,
     support::{
         deployment_check::CheckedDeployment,
         expected_programs::measure_clean_rooms,
@@ -263,9 +263,9 @@ async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Re
     let mut judged = Vec::new();
     for plan in plans {
         let findings = if guests.is_empty() && !plan.admits_guests() {
-            workflows::deployments::trust_template(&plan, check_template(&plan)?, session)?
+            tasks::policies::deployments::trust_template(&plan, check_template(&plan)?, session)?
         } else {
-            Box::pin(workflows::deployments::check_plan(&plan, &guests, session)).await?
+            Box::pin(tasks::policies::deployments::check_plan(&plan, &guests, session)).await?
         };
         judged.push(CheckedDeployment { plan, findings });
     }
@@ -281,7 +281,7 @@ async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Re
     context.show(&json!({ "contractId": args.contract, "deployments": value }), text)?;
     for (level, exit) in [(Level::Wrong, Exit::NotAsExpected), (Level::Unknown, Exit::NotVerifiable)] {
         if judged.iter().any(|judged| judged.has(level)) {
-            return Err(CliError::Verdict(exit));
+            return Err(TaskError::Verdict(exit));
         }
     }
     Ok(())

@@ -19,26 +19,24 @@ use std::{
 use ::agent::{Agent, Settings};
 use client::{Events, Profiles, Range, Service};
 use futures_util::future::{join_all, select_all};
-use operations::{
-    local_api,
+use hosting::{
+    address, child_process, local_api,
     local_service::{self, Founder, LocalNode, Sidecar, SidecarSetup, WorkingDirectory},
 };
 use process::signals::stop_requested;
+use tasks::{
+    error::{Result, TaskError, argument, usage},
+    jobs::{Lock, runner},
+    new_file::make_directory,
+    program::Program,
+    python::PythonWorkload,
+    queries::engine::QUERY_ENGINE,
+};
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
 };
-use toolkit::{
-    address, child_process,
-    error::{CliError, Result, argument, usage},
-    job_runner,
-    new_file::make_directory,
-    program::Program,
-    python::PythonWorkload,
-    query_engine::QUERY_ENGINE,
-};
 use web_ui::{QueryDryRun, SampleQuery, SimulatedParty, Simulation};
-use workflows::jobs::Lock;
 
 use crate::{
     commands::{
@@ -228,9 +226,9 @@ impl DevEnvironment {
         };
         let runner = match args.jobs {
             true => {
-                let lock = Lock::select(args.environment.as_deref()).map_err(CliError::Argument)?;
+                let lock = Lock::select(args.environment.as_deref()).map_err(TaskError::Argument)?;
                 *spark = Some(SparkPool::new(&lock, self.place.path.join("spark"), self.output_directory(), port)?);
-                Some(job_runner::install(&lock, &sources, context.reporter()).await?)
+                Some(runner::install(&lock, &sources, context.reporter()).await?)
             }
             false => None,
         };
@@ -323,7 +321,7 @@ impl DevEnvironment {
             Ok(())
         };
         let waited = tokio::time::timeout(ANNOUNCEMENT_TIMEOUT, announced).await;
-        waited.map_err(|_| CliError::Node("the job runner did not become ready".into()))?
+        waited.map_err(|_| TaskError::Node("the job runner did not become ready".into()))?
     }
 
     /// Starts the clean room of the contract `sample`, while the first two parties publish its tables.
@@ -490,7 +488,7 @@ impl DevEnvironment {
             let sidecars = self.sidecars.iter_mut().map(|sidecar| ("the sidecar", &mut sidecar.process));
             for (what, process) in node.into_iter().chain(sidecars) {
                 if let Some(status) = process.exit_status()? {
-                    return Err(self.with_node_log(&CliError::Node(format!("{what} exited unexpectedly ({status})"))));
+                    return Err(self.with_node_log(&TaskError::Node(format!("{what} exited unexpectedly ({status})"))));
                 }
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -498,9 +496,9 @@ impl DevEnvironment {
     }
 
     /// Adds the last lines of the node's log to an error.
-    fn with_node_log(&self, error: &CliError) -> CliError {
+    fn with_node_log(&self, error: &TaskError) -> TaskError {
         let log = self.node.as_ref().map(LocalNode::log_tail).unwrap_or_default();
-        CliError::Node(format!("{error}\nlast lines of the node log:\n{log}"))
+        TaskError::Node(format!("{error}\nlast lines of the node log:\n{log}"))
     }
 
     async fn stop(&mut self, spark: Option<SparkPool>) {

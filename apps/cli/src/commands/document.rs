@@ -2,8 +2,7 @@
 
 use client::ChangeKind;
 use serde_json::{Value, json};
-use toolkit::{error::Result, files::Source};
-use workflows::{DraftDetails, TextKind};
+use tasks::{DraftDetails, TextKind, error::Result, files::Source};
 
 use crate::{
     context::{Context, Session},

@@ -1,7 +1,7 @@
 //! `cgs event`: audit events that clean rooms record.
 
 use client::{Event, Events};
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use crate::{
     context::Context,

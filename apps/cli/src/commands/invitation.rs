@@ -4,10 +4,11 @@ use client::{Action, ChangeKind, UserInvitation};
 use itertools::Itertools;
 use protocol::{api::InvitationState, without_nulls};
 use serde_json::{Value, json};
-use toolkit::{error::Result, output::Table};
+use tasks::error::Result;
 
 use crate::{
     context::{Context, Session},
+    output::Table,
     support::{
         dates::RecordList,
         personal_data::PublishPersonalDataArgs,
@@ -122,7 +123,7 @@ async fn list(session: &Session, context: &Context) -> Result {
         head: ["INVITATION", "STATUS", "CHANGED", "REQUIRED CLAIMS"],
         row: |invitation, changed| {
             let UserInvitation { id, status, .. } = invitation;
-            [id.clone(), status.clone(), changed, format_required_claims(invitation)]
+            [id.clone(), status.to_string(), changed, format_required_claims(invitation)]
         },
     };
     list.show(session.user_invitations(), session, context).await

@@ -12,7 +12,7 @@ mod statement;
 pub(crate) mod text;
 mod try_out;
 
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use crate::context::Context;
 

@@ -7,15 +7,16 @@ use std::{
 
 use client::{Invitation, Member, Profile, custody::RecoveryKey};
 use crypto::Certificate;
-use operations::admission::registered_code;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, argument, bail},
-    files, key_files,
-    members::name_in_column,
-    output::{Table, confirmation, one_line},
+use tasks::{
+    error::{Result, TaskError, argument, bail},
+    files,
+    members::{
+        admission::registered_code,
+        join_request::{InvalidCode, RequestCode},
+        key_files,
+    },
 };
-use workflows::join_request::{InvalidCode, RequestCode};
 
 use crate::{
     commands::{
@@ -29,6 +30,7 @@ use crate::{
         service::verify,
     },
     context::{Context, Results, Session},
+    output::{Table, confirmation, name_in_column, one_line},
     support::{expected_programs::ProgramArgs, gate::StandingRisks},
 };
 
@@ -229,7 +231,7 @@ fn check_fingerprint(found: &str, given: Option<&str>, context: &Context) -> Res
     if matches {
         return Ok(());
     }
-    Err(CliError::NotAsExpected(
+    Err(TaskError::NotAsExpected(
         "you have not joined, because the invitation does not have the fingerprint that you expect. Call the member \
          that invited you, and ask for the file again"
             .into(),
@@ -251,14 +253,14 @@ fn check_members(members: &[Member], me: &str, given: &[NamedCode]) -> Result {
     }
     let is_known = |member: &&Member| member.id == me || given.iter().any(|code| code.identifies(member));
     if let Some(other) = members.iter().find(|member| !is_known(member)) {
-        return Err(CliError::NotAsExpected(format!(
+        return Err(TaskError::NotAsExpected(format!(
             "you have not joined, because no --code matches the member {}. Call that member, and compare its code",
             one_line(&name_in_column(other))
         )));
     }
     match given.iter().find(|code| !members.iter().any(|member| code.identifies(member))) {
         None => Ok(()),
-        Some(absent) => Err(CliError::NotAsExpected(format!(
+        Some(absent) => Err(TaskError::NotAsExpected(format!(
             "you have not joined, because the service has no member {} with the given code. Ask your inviter to admit \
              that member first",
             one_line(&absent.name)

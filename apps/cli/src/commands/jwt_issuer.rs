@@ -6,15 +6,15 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use client::{Action, IssuerTrust, TokenIssuers};
 use governance::jwt::{is_entra, is_github};
-use operations::{issuer_entry::IssuerEntry, key_set};
 use serde_json::json;
-use toolkit::{
+use tasks::{
     error::{Result, bail},
-    output::Table,
+    members::{issuer_entry::IssuerEntry, key_set},
 };
 
 use crate::{
     context::Context,
+    output::Table,
     support::voting::{self, ProposeOptions},
 };
 

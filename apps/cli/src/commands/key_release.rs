@@ -2,10 +2,11 @@
 
 use client::ReleaseDetails;
 use protocol::owner_access::describe_access;
-use toolkit::{error::Result, output::short};
+use tasks::error::Result;
 
 use crate::{
     context::Context,
+    output::short,
     support::history::{self, Entry, FollowOptions, RangeArgs},
 };
 

@@ -19,17 +19,20 @@ use ::ledger::{
     verify::{Options, Progress, Report, ServiceSeen, Voucher, verify_and_read_with},
 };
 use crypto::Certificate;
+use hosting::recovery::service_identity::{check_service, missing_certificate};
 use itertools::Itertools;
-use operations::recovery::service_identity::{check_service, missing_certificate};
 use regex::Regex;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, usage},
+use tasks::{
+    error::{Result, TaskError, usage},
     files::extend,
-    output::{ProgressLine, Table, one_line, pluralise, visible, visible_in_json},
+    progress::ProgressLine,
 };
 
-use crate::context::Context;
+use crate::{
+    context::Context,
+    output::{Table, one_line, pluralise, visible, visible_in_json},
+};
 use checkpoint::SignedRoots;
 use directory::resolve_directories;
 pub(crate) use directory::resolve_ledger_directory;
@@ -359,14 +362,14 @@ fn show(args: &ShowArgs, context: &Context) -> Result {
 }
 
 /// Returns an error that explains an empty result: the sequence numbers are out of range, or no table matches.
-fn nothing_to_show(args: &ShowArgs) -> Result<CliError> {
+fn nothing_to_show(args: &ShowArgs) -> Result<TaskError> {
     let Some(there) = seqnos_of(&resolve_ledger_directory(&args.dir)?, Selection::default())? else {
         return Ok(usage!("{}: this ledger has no transactions yet", args.dir.display()));
     };
     let first = *args.seqno.start().max(there.start());
     let last = *args.seqno.end().min(there.end());
     let dir = args.dir.display();
-    Ok(CliError::usage(match &args.table {
+    Ok(TaskError::usage(match &args.table {
         Some(table) if first <= last => {
             format!("{dir}: transactions {first} to {last} did not write to any table matching {:?}", table.as_str())
         }

@@ -4,8 +4,8 @@ use std::str::FromStr;
 
 use client::{ApproverKind, LogEntry, LogFilter};
 use serde::Serialize;
+use tasks::{error::Result, format_minute, members::directory::MemberDirectory};
 use time::{Date, macros::format_description};
-use toolkit::{error::Result, members::MemberDirectory, time_format::format_minute};
 
 use crate::{
     context::Context,
@@ -105,7 +105,7 @@ impl Row {
     fn new(entry: LogEntry, people: &MemberDirectory) -> Self {
         let member = entry.by.as_ref().filter(|_| entry.by_type != Some(ApproverKind::User));
         let by_name = member.map(|id| people.name(id).to_owned());
-        let what = people.replace_ids_with_names(&workflows::log::line(&entry));
+        let what = people.replace_ids_with_names(&tasks::log::line(&entry));
         Self { entry, by_name, what }
     }
 }
@@ -138,7 +138,7 @@ pub(crate) async fn run(args: &LogArgs, context: &Context) -> Result {
         .online(async |session| {
             let people = session.people().await?;
             let mut pages = session.log(&filter)?;
-            let mut grants = workflows::log::Grants::read(session, &filter, people.names()).await?;
+            let mut grants = tasks::log::Grants::read(session, &filter, people.names()).await?;
             let mut listing = ListPrinter::new(context.output);
             while left > 0
                 && let Some(page) = grants.merge(pages.next().await?)

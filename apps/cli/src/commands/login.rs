@@ -13,9 +13,9 @@ use crypto::Certificate;
 use process::arguments::hex;
 use serde_json::json;
 use signer::KeyReference;
-use toolkit::{
-    error::{CliError, Result, argument, usage},
-    key_files,
+use tasks::{
+    error::{Result, TaskError, argument, usage},
+    members::key_files,
 };
 
 use crate::{
@@ -192,7 +192,7 @@ pub(crate) async fn run_with(
     context: &Context,
 ) -> Result {
     let outcome = log_in(args, invitation, &expected.trusted, context).await;
-    if let Err(CliError::Client(ClientError::NotProven { url, .. })) = &outcome
+    if let Err(TaskError::Client(ClientError::NotProven { url, .. })) = &outcome
         && !expected.trusted.images.is_empty()
         && let Ok(reported) = reported_software(url).await
         && let Some(measurement) = &reported.measurement
@@ -262,7 +262,7 @@ async fn create_profile(
                 file.display()
             ));
         }
-        CliError::from(error)
+        TaskError::from(error)
     };
     let nodes = match &profile.nodes {
         None => {
@@ -500,7 +500,7 @@ fn service_certificate(file: &Path, args: &LoginArgs) -> Result<Certificate> {
 fn absolute(path: Option<&Path>) -> Result<Option<PathBuf>> {
     let absolute = |path: &Path| match KeyReference::parse(path) {
         Some(reference) => reference.map(|_| path.to_path_buf()).map_err(|why| ClientError::from(why).into()),
-        None => std::path::absolute(path).map_err(CliError::file(path)),
+        None => std::path::absolute(path).map_err(TaskError::file(path)),
     };
     path.map(absolute).transpose()
 }

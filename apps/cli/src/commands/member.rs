@@ -17,7 +17,7 @@ pub(crate) mod spare;
 
 use clap::Subcommand;
 use serde_json::json;
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use crate::context::Context;
 pub(crate) use keygen::{check_name, generate_files};

@@ -7,7 +7,7 @@ pub(crate) mod init;
 pub(crate) mod list;
 mod replace;
 
-use toolkit::error::{CliError, Result};
+use tasks::error::{Result, TaskError};
 
 use crate::context::Context;
 
@@ -50,7 +50,7 @@ enum NodeCommand {
 
 pub(crate) fn run(args: &NodeArgs, context: &Context) -> Result {
     let Some(verb) = &args.verb else {
-        return cgs_node::run(&args.run, Some(operations::file_store::open)).map_err(node_error);
+        return cgs_node::run(&args.run, Some(hosting::file_store::open)).map_err(node_error);
     };
     match verb {
         NodeCommand::Init(args) => init::run(args, context),
@@ -66,15 +66,15 @@ pub(crate) fn run(args: &NodeArgs, context: &Context) -> Result {
 
 /// Runs a subcommand that connects to a service. A node cannot run in this runtime, because it has its own.
 fn block_on(work: impl Future<Output = Result>) -> Result {
-    toolkit::runtime::async_runtime()?.block_on(work)
+    crate::runtime::async_runtime()?.block_on(work)
 }
 
-fn node_error(error: cgs_node::CommandError) -> CliError {
+fn node_error(error: cgs_node::CommandError) -> TaskError {
     let advice = match error {
-        cgs_node::CommandError::Io(source) => return CliError::Io(source),
+        cgs_node::CommandError::Io(source) => return TaskError::Io(source),
         cgs_node::CommandError::Config(_) => None,
         cgs_node::CommandError::NoConfig(_) => Some("To create a configuration, run `cgs node init my-service`".into()),
         cgs_node::CommandError::Node(ref why) | cgs_node::CommandError::Check { ref why, .. } => hints::advice(why),
     };
-    CliError::Node(advice.map_or_else(|| error.to_string(), |advice| format!("{error}. {advice}")))
+    TaskError::Node(advice.map_or_else(|| error.to_string(), |advice| format!("{error}. {advice}")))
 }

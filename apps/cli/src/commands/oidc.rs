@@ -6,16 +6,15 @@ use std::path::{Path, PathBuf};
 
 use client::{Action, ClientError, Issuer};
 use serde_json::{Value, json};
-use toolkit::{
+use tasks::{
     error::{Result, usage},
-    files,
+    files, format_minute,
     new_file::make_directory,
-    output::Table,
-    time_format::format_minute,
 };
 
 use crate::{
     context::{Context, Session},
+    output::Table,
     support::{
         service_key::{self, ServiceKeyKind},
         voting::{self, ProposeOptions},

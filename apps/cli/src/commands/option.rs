@@ -1,15 +1,15 @@
 //! `cgs option`: options that members enable and disable by vote.
 
 use client::{Action, Status, Switch};
-use operations::consortium::text::CONTRACT_OPTIONS;
-use toolkit::{
-    error::{CliError, Result},
-    output::short,
+use tasks::{
+    consortium::text::CONTRACT_OPTIONS,
+    error::{Result, TaskError},
 };
 
 use crate::{
     context::{Context, Session},
     error_hints::with_advice,
+    output::short,
     support::{
         gate::AcceptArgs,
         voting::{self, ProposeOptions},
@@ -105,7 +105,7 @@ impl OptionArgs {
             ),
             _ => return Ok(()),
         };
-        Err(CliError::Argument(why))
+        Err(TaskError::Argument(why))
     }
 }
 

@@ -9,14 +9,13 @@ use std::path::PathBuf;
 use ::attestation::EvidenceKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{Action, Judgement};
-use operations::nonce;
-use operations::{policy_input::InitialPolicyArgs, terms::parse};
 use serde_json::{Map, Value, json};
-use toolkit::{
-    error::{CliError, Exit, Result, bail, usage},
+use tasks::{
+    agreement::terms::parse,
+    error::{Exit, Result, TaskError, bail, usage},
     files,
+    policies::{change::Operation, input::InitialPolicyArgs, nonce},
 };
-use workflows::policy_change::Operation;
 
 use crate::{
     commands::attestation::{self, SignedSoftware, SupportingFiles, VerifyArgs, policy},
@@ -179,8 +178,8 @@ async fn run_explain(args: &ExplainArgs, session: &Session, context: &Context) -
     let judgement = session.explain_policy(&args.contract, evidence).await?;
     context.show(&judgement, || context.complete(&text(&args.contract, &judgement)))?;
     match &judgement.policy {
-        None => Err(CliError::Verdict(Exit::ProofFailed)),
-        Some(explained) if !explained.met => Err(CliError::Verdict(Exit::NotAsExpected)),
+        None => Err(TaskError::Verdict(Exit::ProofFailed)),
+        Some(explained) if !explained.met => Err(TaskError::Verdict(Exit::NotAsExpected)),
         Some(_) => Ok(()),
     }
 }

@@ -2,12 +2,13 @@ use clap::Subcommand;
 use process::environment::variable;
 use serde::Serialize;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result},
-    output::{Table, confirmation, one_line},
-};
+use tasks::error::{Result, TaskError};
 
-use crate::{context::Context, support::known_names::NameCache};
+use crate::{
+    context::Context,
+    output::{Table, confirmation, one_line},
+    support::known_names::NameCache,
+};
 
 /// Subcommands.
 #[derive(Debug, Subcommand)]
@@ -96,7 +97,7 @@ fn remove(name: &str, context: &Context) -> Result {
     let deletes = asks && confirmation::ask(&question)? == Some(true);
     profiles.remove(name)?;
     if deletes {
-        std::fs::remove_dir_all(&directory).map_err(CliError::file(&directory))?;
+        std::fs::remove_dir_all(&directory).map_err(TaskError::file(&directory))?;
     } else if directory.exists() {
         context.note(format!(
             "warning: the countersigning keys and state stay in {}. Clean rooms wait until you log in as {name} again",

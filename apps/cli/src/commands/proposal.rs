@@ -7,15 +7,15 @@ use std::path::PathBuf;
 
 use client::{Action, Ballot, ChangeKind, Proposal, summarize_actions};
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, usage},
+use tasks::{
+    error::{Result, TaskError, usage},
     files,
-    members::MemberDirectory,
-    output::{Table, short},
+    members::directory::MemberDirectory,
 };
 
 use crate::{
     context::{Context, Session},
+    output::{Table, short},
     support::{
         dates::ChangeDates,
         gate::AcceptArgs,
@@ -106,7 +106,7 @@ pub(crate) async fn run(verb: &ProposalCommand, context: &Context) -> Result {
 
 async fn withdraw(target: &ProposalSelector, session: &Session, context: &Context) -> Result {
     let proposal = target.find(DefaultSelection::Mine, session, context).await?;
-    let refused = CliError::for_object("proposal show", short(&proposal.id));
+    let refused = TaskError::for_object("proposal show", short(&proposal.id));
     let after = session.withdraw(&proposal.id).await.map_err(refused)?;
     ProposalOutcome::fetch(session, after).await?.print(context)
 }

@@ -1,6 +1,6 @@
 //! `cgs query`: private queries on the parties' tables, from the first try to the answer.
 
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use crate::{
     commands::{

@@ -8,14 +8,11 @@ mod text;
 use client::ContractState;
 use crypto::shell_word;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, bail},
+use tasks::{
+    error::{Result, TaskError, bail},
     files,
-};
-use workflows::{
-    answers::warnings_for_approvers,
     jobs::list_members,
-    queries::{NewQuery, QueryDefinition},
+    queries::{NewQuery, QueryDefinition, answers::warnings_for_approvers},
 };
 
 use crate::context::{Context, Session};
@@ -49,14 +46,14 @@ pub(crate) async fn propose(
     // A new query could never run under a replaced contract. This failure moves the command to the later version.
     if let Some(versions) = context.versions(session).await
         && versions.latest_voted() != contract.as_str()
-        && workflows::if_found(session.user_document(&id).await)?.is_none()
+        && tasks::if_found(session.user_document(&id).await)?.is_none()
     {
         bail!("{contract} has been replaced");
     }
     let checked = CheckedQuery::new(args, "propose", session, context).await?;
     let people = session.people().await?;
     let taken = || {
-        CliError::Conflict(format!(
+        TaskError::Conflict(format!(
             "nothing was proposed: the document {id} exists with other content. Choose another name with --name"
         ))
     };

@@ -12,12 +12,9 @@ use client::{ClientError, ContractState, ResultState, RunState, RunStatus, UserD
 use crypto::shell_word;
 use protocol::{jobs::parse_document_id, terms::BudgetUnit};
 use serde_json::{Map, Value, json};
-use toolkit::{
-    error::{CliError, Result, argument, bail, usage},
+use tasks::{
+    error::{Result, TaskError, argument, bail, usage},
     files::extend,
-    output::{Table, one_line},
-};
-use workflows::{
     jobs::{Catalogue, is_job, is_run},
     parameters::split_assignment,
     queries::run::{BudgetCharge, RunPlan, budget_charges, values_from_text, withdrawn_tables},
@@ -27,6 +24,7 @@ use workflows::{
 use crate::{
     commands::{review, user_document},
     context::{Context, Session},
+    output::{Table, one_line},
     support::{
         countersigning::OwnerWatch,
         outage::despite_outage,
@@ -55,7 +53,8 @@ pub(crate) struct AskArgs {
 
 impl AskArgs {
     fn values_for(&self, document: &UserDocument) -> Result<Map<String, Value>> {
-        values_from_text(document, &[self.values.as_slice(), &self.options.values].concat()).map_err(CliError::Argument)
+        values_from_text(document, &[self.values.as_slice(), &self.options.values].concat())
+            .map_err(TaskError::Argument)
     }
 }
 
@@ -87,7 +86,7 @@ pub(crate) async fn list(args: &ListArgs, session: &Session, context: &Context) 
             [
                 question.id.clone(),
                 if rejected.contains(&question.id) { "Rejected".to_owned() } else { format_state(question) },
-                workflows::format_moment(&question.time),
+                tasks::format_moment(&question.time),
                 people.name(&question.by).to_owned(),
                 format_run(question),
                 titles.get(&question.analysis).cloned().unwrap_or_default(),
@@ -129,7 +128,7 @@ fn format_state(question: &RunStatus) -> String {
 
 /// Returns an analysis's title for appending to its ID, or an empty string if it has none.
 fn quoted_title(analysis: &UserDocument) -> String {
-    workflows::title(&analysis.data).map(|title| format!(" ({title:?})")).unwrap_or_default()
+    tasks::title(&analysis.data).map(|title| format!(" ({title:?})")).unwrap_or_default()
 }
 
 pub(crate) async fn ask(args: &AskArgs, session: &Session, context: &Context) -> Result {
@@ -171,7 +170,7 @@ async fn contract_of_last_run(args: &AskArgs, session: &Session, context: &Conte
     for version in versions.into_iter().flat_map(|versions| versions.voted().iter().skip(1).rev()) {
         let document = match fetch_query(version, &args.analysis, session).await {
             Ok(document) => document,
-            Err(why @ CliError::Client(_)) => return Err(why),
+            Err(why @ TaskError::Client(_)) => return Err(why),
             Err(_) => continue,
         };
         let parameters = args.values_for(&document)?;
@@ -210,7 +209,7 @@ pub(crate) async fn fetch_query(contract: &str, named: &str, session: &Session) 
         }
         Err(why) if is_unknown(&why) => {
             let choices = approved_queries(contract, session).await;
-            return Err(CliError::Named {
+            return Err(TaskError::Named {
                 source: Box::new(why.into()),
                 text: format!("{contract} has no analysis {named:?}{choices}"),
             });
@@ -236,7 +235,7 @@ async fn has_job(contract: &str, name: &str, session: &Session) -> bool {
     }
 }
 
-fn job_error(contract: &str, name: &str) -> CliError {
+fn job_error(contract: &str, name: &str) -> TaskError {
     let contract = shell_word(contract);
     argument!("{name} is a job, not a query. To run it, use `cgs job run {contract} {name}`")
 }
@@ -255,7 +254,7 @@ async fn approved_queries(contract: &str, session: &Session) -> String {
         return format!(
             ". Only approved analyses can be run, and {contract} has none yet. See \"Run queries\" in the \
              manual. {}",
-            toolkit::manual::location()
+            tasks::manual::location()
         );
     }
     format!(". The approved analyses in {contract} are: {}", ids.join(", "))
@@ -275,8 +274,8 @@ fn format_submission(question: &RunStatus, analysis: &UserDocument, is_new: bool
     };
     for BudgetCharge { budget, amount, left, unit } in charge.iter().filter(|_| is_new) {
         let unit = unit.as_deref().map(BudgetUnit::from_name);
-        let amount = workflows::privacy::describe(*amount, unit.as_ref());
-        let left = workflows::privacy::describe(*left, unit.as_ref()).amount;
+        let amount = tasks::queries::privacy::describe(*amount, unit.as_ref());
+        let left = tasks::queries::privacy::describe(*left, unit.as_ref()).amount;
         text += &format!("\nthe answer will charge {amount} to the budget {budget:?}, which currently has {left} left");
     }
     text
@@ -305,7 +304,7 @@ async fn wait(
     loop {
         owners.poll(contract, session, context).await?;
         if let Some(closed) = &question.closed {
-            return Err(CliError::NotAsExpected(format!("{}: {}", question.id, one_line(&closed.message))));
+            return Err(TaskError::NotAsExpected(format!("{}: {}", question.id, one_line(&closed.message))));
         }
         let stage = match question.state {
             RunState::Asked => "is waiting for a clean room".to_owned(),
@@ -331,11 +330,11 @@ async fn wait(
                         format!("has been answered and has {} of {} approvals", result.approvals.len(), result.needs)
                     }
                     state => {
-                        return Err(CliError::NotAsExpected(format!("the answer to {} is {state:?}", question.id)));
+                        return Err(TaskError::NotAsExpected(format!("the answer to {} is {state:?}", question.id)));
                     }
                 }
             }
-            _ => return Err(CliError::NotAsExpected(explain_unanswered(&question))),
+            _ => return Err(TaskError::NotAsExpected(explain_unanswered(&question))),
         };
         if stage != last {
             context.remark(&format!("{} {stage}", question.id));
@@ -369,7 +368,7 @@ fn explain_unanswered(question: &RunStatus) -> String {
     let Some(code) = &question.failure else {
         return format!("{id} expired before a clean room answered it. Ask again once a clean room is running");
     };
-    let why = workflows::answers::explain_start_failure(code);
+    let why = tasks::queries::answers::explain_start_failure(code);
     format!("{id} was not answered, and nothing was charged: {why}")
 }
 

@@ -15,17 +15,17 @@ use client::{
 use crypto::{Certificate, shell_path};
 use ledger::receipt::ReceiptError;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, argument, bail, usage},
-    files, key_files,
-    output::{Table, one_line},
-    time_format,
+use tasks::{
+    error::{Result, TaskError, argument, bail, usage},
+    files,
+    jobs::statement::{StatementError, VerifiedStatement, is_statement},
+    members::key_files,
 };
-use workflows::jobs::statement::{StatementError, VerifiedStatement, is_statement};
 
 use crate::{
     commands::statement,
     context::{Context, Session},
+    output::{Table, one_line},
 };
 
 /// Subcommands.
@@ -235,7 +235,7 @@ pub(crate) fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
 }
 
 fn profile_service_certificate(context: &Context) -> Result<Certificate> {
-    let missing = |why: CliError| usage!("pass the service certificate with --service-cert ({why})");
+    let missing = |why: TaskError| usage!("pass the service certificate with --service-cert ({why})");
     let profile = context.profile().map_err(missing)?;
     Ok(context.profiles()?.load(&profile)?.service()?)
 }
@@ -278,7 +278,7 @@ fn print(proven: &Proven, service: &Certificate, context: &Context) -> Result {
                     format!("a previous identity of this service (key {})", one_line(&statement.signed_by)),
                 );
             }
-            table.pair("registered", time_format::format_minute(statement.registered_at));
+            table.pair("registered", tasks::format_minute(statement.registered_at));
             table.pair("stated by", who);
             describe(&statement.facts(), &mut table);
             return table.to_string();
@@ -313,17 +313,17 @@ fn describe(facts: &[Fact], table: &mut Table) {
 const MAX_FILE_BYTES: u64 = 64 << 20;
 
 fn verify_job_statement(file: &[u8], path: &Path, service: &Certificate, whose: &str) -> Result<VerifiedStatement> {
-    workflows::jobs::statement::verify(file, service).map_err(|why| match why {
+    tasks::jobs::statement::verify(file, service).map_err(|why| match why {
         StatementError::Receipt(why) => explain(why, path, whose),
         StatementError::UnknownFormat(_) => usage!("{}: {why}", path.display()),
-        other => CliError::Receipt { path: path.to_path_buf(), source: ReceiptError::Content(other.to_string()) },
+        other => TaskError::Receipt { path: path.to_path_buf(), source: ReceiptError::Content(other.to_string()) },
     })
 }
 
 /// Explains why the receipt in `path` failed verification. `whose` describes the certificate's source.
-fn explain(why: VerifyError, path: &Path, whose: &str) -> CliError {
+fn explain(why: VerifyError, path: &Path, whose: &str) -> TaskError {
     match why {
-        VerifyError::Receipt(source) if source.is_of_other_service() => CliError::OtherService(format!(
+        VerifyError::Receipt(source) if source.is_of_other_service() => TaskError::OtherService(format!(
             "{}: the receipt is internally consistent, but its signer does not match {whose}. Either the receipt is \
              from a different service, or the certificate belongs to a member or is from before or after a recovery. \
              For a receipt fetched after a recovery, use the current service certificate; the previous one works only \
@@ -333,7 +333,7 @@ fn explain(why: VerifyError, path: &Path, whose: &str) -> CliError {
         VerifyError::Certificate(owner) => {
             argument!("{whose} belongs to {owner}, not to the service, so {} was not checked", path.display())
         }
-        VerifyError::Receipt(source) => CliError::Receipt { path: path.to_path_buf(), source },
+        VerifyError::Receipt(source) => TaskError::Receipt { path: path.to_path_buf(), source },
         VerifyError::Other(_) if key_files::read_service_certificate(path).is_ok() => {
             usage!("{} is a certificate, not a receipt. Pass it with --service-cert", path.display())
         }
@@ -347,7 +347,7 @@ fn read(path: &Path) -> Result<Vec<u8>> {
     let read = if path == Path::new("-") {
         read_at_most(io::stdin().lock())
     } else {
-        let file = File::open(path).map_err(CliError::file(path))?;
+        let file = File::open(path).map_err(TaskError::file(path))?;
         if path.is_dir() {
             let why = "is a directory, not a receipt file. To verify a ledger, run `cgs ledger verify`";
             bail!("{} {why}", path.display());
@@ -357,7 +357,7 @@ fn read(path: &Path) -> Result<Vec<u8>> {
         }
         read_at_most(file)
     };
-    read.map_err(CliError::file(path))?.ok_or_else(too_long)
+    read.map_err(TaskError::file(path))?.ok_or_else(too_long)
 }
 
 /// Reads all of `input`, or returns `None` if it is longer than [`MAX_FILE_BYTES`] bytes.

@@ -14,11 +14,11 @@ use node::api::{
     routes::{ApiRoute, RouteHandler, RouteMethod, RouteTable, all},
 };
 use serde_json::json;
-use toolkit::{
-    error::{self, CliError, Result},
+use tasks::{
+    error::{self, Result, TaskError},
+    format_number,
     new_file::make_directory,
 };
-use workflows::format_number;
 
 use crate::{context::Context, tree};
 
@@ -76,7 +76,7 @@ pub(crate) fn run(args: &ReferenceArgs, command: clap::Command, context: &Contex
 /// Writes the man pages. `command` is the definition of the whole CLI.
 pub(crate) fn write_manual(args: &ManArgs, command: clap::Command, context: &Context) -> Result {
     make_directory(&args.dir)?;
-    clap_mangen::generate_to(command, &args.dir).map_err(CliError::file(&args.dir))?;
+    clap_mangen::generate_to(command, &args.dir).map_err(TaskError::file(&args.dir))?;
     let value = json!({ "directory": args.dir });
     context.show(&value, || format!("wrote man pages to {}", args.dir.display()))
 }

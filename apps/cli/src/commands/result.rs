@@ -10,20 +10,18 @@ use std::collections::BTreeMap;
 
 use client::{ChangeKind, CleanRoomResult, ResultState, ResultStep};
 use protocol::jobs::parse_document_id;
-use toolkit::{
+use tasks::{
     error::{Result, bail},
-    members::MemberDirectory,
-    output::{Table, one_line, short},
-};
-use workflows::{
-    decisions::Subject,
     jobs::Run,
+    members::directory::MemberDirectory,
     results::{ResultVerdict, is_inline},
+    voting::decisions::Subject,
 };
 
 use crate::{
     commands::{job, query_run::arguments::format_values, receipt},
     context::{Context, Session},
+    output::{Table, one_line, short},
     support::{
         dates::ChangeDates,
         history::{self, Entry, FollowOptions},
@@ -199,7 +197,7 @@ fn run_text(
     add_review(&mut table, result, people);
     let description = result.description.as_ref();
     if let Some(operator) = description.and_then(|description| description.trusted_host.as_ref()) {
-        table.pair("origin", workflows::policy_lint::describe_trusted_host_result(operator));
+        table.pair("origin", tasks::policies::lint::describe_trusted_host_result(operator));
     }
     let next = job::text::next_step_of_run(run, session.me(), people, context);
     let next = next.unwrap_or_else(|| one_line(&run.describe(people.names())).into_owned());
@@ -321,7 +319,7 @@ fn text(contract: &str, result: &CleanRoomResult, me: Option<&str>, people: &Mem
     table.pair("SHA-256", &description.digest);
     table.pair("summary", &description.summary);
     if let Some(operator) = &description.trusted_host {
-        table.pair("origin", workflows::policy_lint::describe_trusted_host_result(operator));
+        table.pair("origin", tasks::policies::lint::describe_trusted_host_result(operator));
     }
     if let Some(location) = &description.location {
         table.pair("location", location);

@@ -12,18 +12,16 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 use deployment::MeasuredGuest;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, argument, usage},
-    output::one_line,
-};
-use workflows::{
-    decisions::{OwnCopy, Subject},
-    tasks::{Agenda, Checklist},
+use tasks::{
+    error::{Result, TaskError, argument, usage},
+    status::{Agenda, Checklist},
+    voting::decisions::{OwnCopy, Subject},
 };
 
 use crate::{
     commands::result::lookup,
     context::{Context, Results, Session},
+    output::one_line,
     support::{countersigning, draft::read_copy, gate::AcceptArgs, next_steps::review_command, voting},
 };
 use decision::{Decision, Verdict};
@@ -223,7 +221,7 @@ impl<'a> Review<'a> {
             let people = shared.people().await?;
             // The argument can also be a proposal's ID.
             let checklist = Checklist::read(shared, contract, people.members(), people.names()).await;
-            let checklist = workflows::check::unless_refused(checklist)?;
+            let checklist = tasks::voting::check::unless_refused(checklist)?;
             Ok(checklist.map(|checklist| Agenda::from_checklist(checklist, session)).unwrap_or_default())
         };
         let (inbox, agenda) = tokio::join!(Box::pin(shared.recent_inbox()), Box::pin(agenda));
@@ -296,12 +294,12 @@ impl<'a> Review<'a> {
                         waiting = self.waiting().await?;
                     }
                 }
-                Err(error @ (CliError::Interrupted | CliError::Io(_))) => return Err(error),
+                Err(error @ (TaskError::Interrupted | TaskError::Io(_))) => return Err(error),
                 Err(error) if waiting.len() == 1 => return Err(error),
                 Err(error) => {
                     let name = one_line(item.1.name(item.0.as_deref()));
                     self.display.remark(&format!("error: {name}: {error}"));
-                    failure = Some(CliError::Verdict(error.exit()));
+                    failure = Some(TaskError::Verdict(error.exit()));
                 }
             }
             seen.insert(item);
@@ -374,7 +372,7 @@ impl<'a> Review<'a> {
             (Some((item, decision)), true) => self.decide(item, decision, &verdict).await,
             (Some(_), false) => Err(ambiguous(&items)),
             (None, _) if items.is_empty() => Err(not_waiting(named)),
-            (None, _) => Err(CliError::Conflict(format!(
+            (None, _) => Err(TaskError::Conflict(format!(
                 "nothing was signed, because {} does not have this digest. Review it again",
                 one_line(named)
             ))),
@@ -409,11 +407,11 @@ fn to_json((contract, subject): &Item, decision: &Decision, verdict: Option<&Ver
     })
 }
 
-fn not_waiting(named: &str) -> CliError {
+fn not_waiting(named: &str) -> TaskError {
     usage!("nothing named {:?} waits for your decision. To see what does, run `cgs status`", one_line(named))
 }
 
-fn ambiguous(items: &[Item]) -> CliError {
+fn ambiguous(items: &[Item]) -> TaskError {
     let names: Vec<&str> = items.iter().map(|(contract, subject)| subject.name(contract.as_deref())).collect();
     argument!("nothing was signed. Name one of these items after its contract: {}", one_line(&names.join(", ")))
 }

@@ -14,7 +14,7 @@ mod supervisor;
 mod work_directory;
 mod workload;
 
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use crate::context::Context;
 

@@ -12,21 +12,21 @@ use base64::{
 };
 use client::{AccessWithdrawal, ChangeKind, SecretOptions};
 use crypto::{Zeroizing, shell_word};
-use operations::data::{
-    secret::store_with,
-    trusted_hosts::{TrustedHosts, warn_if_replaced},
-};
 use protocol::consent::DepositState;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, bail},
+use tasks::{
+    agreement::versions::Versions,
+    data::{
+        secret::store_with,
+        trusted_hosts::{TrustedHosts, warn_if_replaced},
+    },
+    error::{Result, TaskError, bail},
     files,
-    output::one_line,
 };
-use workflows::versions::Versions;
 
 use crate::{
     context::{Context, Session},
+    output::one_line,
     support::{
         dates::ChangeDates,
         gate::AcceptArgs,
@@ -237,7 +237,7 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
         ))
     })?;
     guarantee::note_deposit(contract, session, context).await;
-    if let Some(note) = workflows::pods::note_for_pods(session, contract, &id).await {
+    if let Some(note) = tasks::policies::pods::note_for_pods(session, contract, &id).await {
         context.note(format!("note: {}", one_line(&note)));
     }
     Ok(())
@@ -331,7 +331,7 @@ fn value(args: &PutArgs, context: &Context) -> Result<Zeroizing<String>> {
         }
         return Ok(Zeroizing::new(STANDARD.encode(&bytes)));
     }
-    let text = std::str::from_utf8(&bytes).map_err(|_| CliError::usage(explain_invalid_text(&bytes)))?;
+    let text = std::str::from_utf8(&bytes).map_err(|_| TaskError::usage(explain_invalid_text(&bytes)))?;
     if text.starts_with('\u{feff}') {
         context.note(
             "warning: the value starts with a byte order mark, which is stored as part of the secret. Some editors \

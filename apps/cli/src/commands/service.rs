@@ -13,14 +13,12 @@ use client::{Action, Body, ClientError, assessment::expiry};
 use crypto::Certificate;
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
-use toolkit::{
-    error::Result,
-    output::{Table, date, pluralise, show_file},
-};
+use tasks::error::Result;
 
 use crate::{
     commands::{ledger::backup, member::activate},
     context::{Context, Session},
+    output::{Table, date, pluralise, show_file},
     support::{
         restart,
         voting::{self, ProposeOptions},

@@ -1,10 +1,11 @@
 //! `cgs signing`: manages the key with which the service signs payloads for clean rooms.
 
 use client::Signing;
-use toolkit::{error::Result, output::show_file};
+use tasks::error::Result;
 
 use crate::{
     context::Context,
+    output::show_file,
     support::{
         service_key::{self, ServiceKeyKind},
         voting::ProposeOptions,

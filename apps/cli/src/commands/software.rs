@@ -7,16 +7,16 @@ use ::attestation::{EvidenceKind, did, statement::LedgerKey};
 use client::{Action, SoftwareRelease, SoftwareStatus, Withdrawal};
 use protocol::{JsonFields as _, without_nulls};
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, argument, bail, usage},
+use tasks::{
+    agreement::versions::Versions,
+    error::{Result, TaskError, argument, bail, usage},
     files,
-    output::{Table, date, one_line, short},
 };
-use workflows::versions::Versions;
 
 use crate::{
     commands::statement,
     context::{Context, Session},
+    output::{Table, date, one_line, short},
     support::voting::{self, ProposeOptions},
 };
 
@@ -285,7 +285,7 @@ fn describe_withdrawal(one: &Withdrawal) -> String {
 impl SoftwareVersionArgs {
     fn digest(&self) -> Result<Option<String>> {
         let Some(text) = &self.digest else { return Ok(None) };
-        match workflows::policy_lint::digest(text).filter(|digest| (32..=64).contains(&digest.len())) {
+        match tasks::policies::lint::digest(text).filter(|digest| (32..=64).contains(&digest.len())) {
             Some(digest) => Ok(Some(hex::encode(digest))),
             None => {
                 Err(argument!("invalid --digest {text:?}: expected a hexadecimal digest, such as 64-digit host data"))
@@ -375,7 +375,7 @@ fn resolve_version(
         );
     };
     if let Some(other) = lines.iter().find(|release| (&release.issuer, &release.feed) != (&first.issuer, &first.feed)) {
-        return Err(CliError::usage(one_line(&format!(
+        return Err(TaskError::usage(one_line(&format!(
             "the contract's clean rooms run both {} and {}. Select a product line with --feed, and its publisher \
              with --issuer",
             first.feed, other.feed

@@ -18,19 +18,22 @@ use crypto::{
     random_bytes, sha256_of, shell_path,
 };
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, argument, bail, usage},
+use tasks::{
+    error::{Result, TaskError, argument, bail, usage},
     files,
-    key_files::{self, write_new},
+    members::key_files::{self, write_new},
     new_file::make_directory,
-    output::{Table, one_line},
 };
 
 use crate::{
     commands::member::check_name,
     context::{Context, Session},
-    support::history::{Entry, ListPrinter},
-    support::sidecar::sidecar_error,
+    output::{Table, one_line},
+    passphrase,
+    support::{
+        history::{Entry, ListPrinter},
+        sidecar::sidecar_error,
+    },
 };
 
 /// Validity of a publisher's CA certificate in days. The period is long because the publisher's statements identify it
@@ -182,7 +185,7 @@ pub(crate) fn keygen(args: &KeygenArgs, context: &Context) -> Result {
             earlier.display()
         );
     }
-    let passphrase = args.passphrase.then(|| key_files::new_passphrase(&file("privk")));
+    let passphrase = args.passphrase.then(|| passphrase::new_passphrase(&file("privk")));
     let passphrase = passphrase.transpose()?;
     let passphrase = passphrase.as_ref().map(|passphrase| passphrase.as_str());
     make_directory(dir)?;
@@ -263,7 +266,7 @@ pub(crate) fn sign(args: &SignArgs, context: &Context) -> Result {
 
 fn sha256_of_file(path: &Path) -> Result<Vec<u8>> {
     let digest = std::fs::File::open(path).and_then(sha256_of);
-    Ok(digest.map_err(CliError::file(path))?.to_vec())
+    Ok(digest.map_err(TaskError::file(path))?.to_vec())
 }
 
 /// Signs a statement with a key from a file, a hardware token or a vault.
@@ -348,7 +351,7 @@ impl Entry for StatementEntry {
 
 fn verify(statement: &[u8], service: &Certificate) -> Result<Proven> {
     receipts::verify(statement.to_vec(), service).map_err(|why| match why {
-        VerifyError::Receipt(source) => CliError::Statement(source),
+        VerifyError::Receipt(source) => TaskError::Statement(source),
         other => usage!("the service's response is not a signed statement: {other}"),
     })
 }
@@ -381,9 +384,9 @@ pub(crate) fn save(file: Option<&Path>, statement: &[u8], session: &Session, con
 #[cfg(test)]
 mod tests {
     use crypto::cose::{sign_governance, sign_ledger_root};
+    use tasks::error::Exit;
 
     use super::*;
-    use toolkit::error::Exit;
 
     fn receipt(key: &SigningKey, time: i64) -> Vec<u8> {
         sign_ledger_root(key, &[1; 32], "2.2", time, "ledger.example", "ledger.signature").unwrap()

@@ -2,18 +2,17 @@ use std::time::Duration;
 
 use client::{AccessWithdrawal, Inbox, InboxKind, Member, Network, ServiceStatus, assessment::expiry, resume};
 use crypto::Certificate;
-use operations::nodes::health::ClusterStatus;
+use hosting::nodes::health::ClusterStatus;
 use serde_json::{Value, json};
-use toolkit::{
+use tasks::{
     error::Result,
-    members::{MemberDirectory, roles},
-    output::{Table, pluralise, short},
+    members::directory::{MemberDirectory, roles},
+    status::{Agenda, ListedTask},
 };
-
-use workflows::tasks::{Agenda, ListedTask};
 
 use crate::{
     context::{Context, Session},
+    output::{Table, pluralise, short},
     support::{
         countersigning,
         hosted_rooms::HostedRooms,
@@ -53,14 +52,13 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                 let (shown, chains) = tokio::join!(Box::pin(showing), session.countersigners());
                 countersigning::note_waiting(
                     contract,
-                    workflows::check::unless_refused(chains)?.unwrap_or_default(),
+                    tasks::voting::check::unless_refused(chains)?.unwrap_or_default(),
                     session,
                     context,
                 )
                 .await?;
                 return shown;
             }
-            let service = &session.service;
             let (network, people, inbox, resume, nodes, agenda, chains) = {
                 let session = &session.sharing_reads();
                 let service = &session.service;
@@ -88,7 +86,7 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                 nodes: nodes?,
                 inbox,
                 agenda,
-                chains: workflows::check::unless_refused(chains)?.unwrap_or_default(),
+                chains: tasks::voting::check::unless_refused(chains)?.unwrap_or_default(),
                 hosted: HostedRooms::read(context),
                 chosen: Box::pin(carry_over::describe_due(None, session, context)).await,
                 withdrawals: context.profiles()?.pending_withdrawals(&session.profile)?,

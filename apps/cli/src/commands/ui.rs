@@ -11,8 +11,8 @@ use ::agent::{Agent, AgentError, Settings, login_link};
 use client::{ClientError, Profiles};
 use process::{environment::variable, logging};
 use serde_json::json;
+use tasks::error::{Result, TaskError, usage};
 use tokio::net::TcpListener;
-use toolkit::error::{CliError, Result, usage};
 
 use crate::{
     commands::agent::{agent_directory, agent_error, until_stopped},
@@ -125,7 +125,7 @@ pub(crate) async fn wait_for_ui_url(directory: &Path) -> Option<String> {
 }
 
 /// Returns an error for an unknown profile name, listing the available profiles in case of a typo.
-fn unknown_profile_error(profiles: &Profiles, name: &str) -> Result<CliError> {
+fn unknown_profile_error(profiles: &Profiles, name: &str) -> Result<TaskError> {
     let others = match profiles.names()?.as_slice() {
         [] => "no profiles exist yet".to_owned(),
         names => format!("available profiles: {}", names.join(", ")),
@@ -215,7 +215,7 @@ fn open_browser(address: &str) -> bool {
         false if variable("DISPLAY").or_else(|| variable("WAYLAND_DISPLAY")).is_some() => "xdg-open",
         false => return false,
     };
-    let mut opener = toolkit::program::tool(opener);
+    let mut opener = tasks::program::tool(opener);
     let opened = opener.arg(address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();
     opened.is_ok_and(|status| status.success())
 }

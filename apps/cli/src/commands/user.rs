@@ -6,15 +6,16 @@ use std::path::PathBuf;
 
 use client::{Action, ChangeKind, User};
 use serde_json::Value;
-use toolkit::{
+use tasks::{
     error::{Result, bail},
-    files, key_files, members,
-    output::short,
+    files,
+    members::{directory, key_files},
 };
 
 use crate::{
     commands::invitation,
     context::Context,
+    output::short,
     support::{
         dates::RecordList,
         voting::{self, ProposeOptions},
@@ -89,7 +90,7 @@ pub(crate) async fn run(verb: &UserCommand, context: &Context) -> Result {
         UserCommand::SetData { id, data, proposing } => {
             let data = files::object(data)?;
             let action = |id: &str, now: &Value| {
-                context.note_each(members::removed_fields(now, &data));
+                context.note_each(directory::removed_fields(now, &data));
                 Action::set_user_data(id, &data.into())
             };
             change(context, id, *proposing, action).await
@@ -131,7 +132,7 @@ async fn change(
     context
         .online(async |session| {
             let users = session.users().await?;
-            let id = members::find_id("user", "cgs user list", users.iter().map(|user| user.id.as_str()), who)?;
+            let id = directory::find_id("user", "cgs user list", users.iter().map(|user| user.id.as_str()), who)?;
             let now = users.iter().find(|user| user.id == id).map_or(&Value::Null, User::data);
             voting::propose(session, context, &[action(id, now)], proposing).await
         })

@@ -10,21 +10,19 @@ use futures_util::future::join_all;
 use itertools::Itertools;
 use serde_json::{Value, json};
 use strict_input::json::unquoted;
-use toolkit::{
+use tasks::{
+    CurrentText, DraftDetails, TextKind,
     error::{Result, argument},
     files::Source,
-    members::MemberDirectory,
-    output::{Table, one_line, quoted, short},
-};
-use workflows::{
-    CurrentText, DraftDetails, TextKind,
-    decisions::DocumentDecision,
+    members::directory::MemberDirectory,
     queries::{QueryDefinition, SQL_LABEL, SqlSource},
+    voting::decisions::DocumentDecision,
 };
 
 use crate::{
     commands::{job::approval::JobReview, query_proposal},
     context::{Context, Session},
+    output::{Table, one_line, quoted, short},
     support::{
         dates::ChangeDates,
         draft::{AtVersion, Base, OutputFile, TextTarget},
@@ -300,7 +298,7 @@ pub(crate) async fn titles<'a>(
     for some in ids.chunks(MAX_CONCURRENT_TITLES) {
         let documents = join_all(some.iter().map(|id| session.user_document(id))).await;
         for document in documents.into_iter().flatten() {
-            titles.extend(workflows::title(&document.data).map(|title| (document.id.clone(), title.to_owned())));
+            titles.extend(tasks::title(&document.data).map(|title| (document.id.clone(), title.to_owned())));
         }
     }
     titles

@@ -2,13 +2,15 @@
 
 use client::{Names, recovery::Anchor};
 use itertools::Itertools;
-use toolkit::{
+use tasks::{
+    agreement::parties::contract_parties,
     error::{Result, usage},
+};
+
+use crate::{
+    context::{Context, Session},
     output::{confirmation, one_line},
 };
-use workflows::parties::contract_parties;
-
-use crate::context::{Context, Session};
 
 /// Asks at a terminal whether to anchor a clean room, if the service supports that.
 pub(crate) async fn offer(session: &Session, context: &Context) -> Result<bool> {

@@ -6,13 +6,14 @@
 use clap::ArgMatches;
 use client::Service;
 use futures_util::future::try_join_all;
-use tokio::sync::OnceCell;
-use toolkit::{
-    error::{CliError, Exit},
-    output::one_line,
+use tasks::{
+    agreement::versions::Versions,
+    error::{Exit, TaskError},
     reporter::Reporter,
 };
-use workflows::versions::Versions;
+use tokio::sync::OnceCell;
+
+use crate::output::one_line;
 
 /// When a command that has failed on a replaced contract runs again, and on which version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,10 +51,12 @@ impl Rule {
     }
 
     /// An outage, a failed proof and a command that has printed its outcome say nothing about the contract.
-    fn applies_to(self, error: &CliError) -> bool {
+    fn applies_to(self, error: &TaskError) -> bool {
         match (self, error) {
             (Self::Never | Self::Withdrawal, _)
-            | (_, CliError::Io(_) | CliError::Done { .. } | CliError::Verdict(_) | CliError::Program { .. }) => false,
+            | (_, TaskError::Io(_) | TaskError::Done { .. } | TaskError::Verdict(_) | TaskError::Program { .. }) => {
+                false
+            }
             (Self::Lookup, _) => error.status() == Some(404),
             (Self::Action, _) => {
                 matches!(error.exit(), Exit::Failed | Exit::Arguments | Exit::Refused | Exit::Conflict)
@@ -101,7 +104,7 @@ impl ContractName {
     }
 
     /// Names each successor, and returns the argument with which a command that ended with `error` must run again.
-    pub(crate) fn follow(&self, error: Option<&CliError>, reporter: &Reporter) -> Option<String> {
+    pub(crate) fn follow(&self, error: Option<&TaskError>, reporter: &Reporter) -> Option<String> {
         let follows = error.is_some_and(|error| self.rule.applies_to(error));
         let has_withdrawn = self.rule == Rule::Withdrawal && error.is_none();
         let mut targets = Vec::new();
@@ -200,12 +203,12 @@ mod tests {
     #[test]
     fn d188_only_a_refusal_repeats_a_command() {
         let refused = |status| client::ClientError::Refused { status, code: "Code".into(), message: String::new() };
-        let rules = |error: CliError| [Rule::Never, Rule::Lookup, Rule::Action].map(|rule| rule.applies_to(&error));
+        let rules = |error: TaskError| [Rule::Never, Rule::Lookup, Rule::Action].map(|rule| rule.applies_to(&error));
         assert_eq!(rules(refused(404).into()), [false, true, true]);
         assert_eq!(rules(refused(403).into()), [false, false, true]);
         // A rejected answer must not cause a new query, which would be charged.
-        assert_eq!(rules(CliError::NotAsExpected(String::new())), [false; 3]);
-        for error in [CliError::Interrupted, CliError::Rewritten(String::new()), CliError::Verdict(Exit::Failed)] {
+        assert_eq!(rules(TaskError::NotAsExpected(String::new())), [false; 3]);
+        for error in [TaskError::Interrupted, TaskError::Rewritten(String::new()), TaskError::Verdict(Exit::Failed)] {
             assert_eq!(rules(error), [false; 3]);
         }
     }

@@ -7,9 +7,12 @@ use client::{
     countersigning::{ChainStatus, Verdict},
 };
 use crypto::shell_word;
-use toolkit::{error::Result, members::MemberDirectory, output::one_line};
+use tasks::{error::Result, members::directory::MemberDirectory};
 
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::one_line,
+};
 
 /// How long `cgs review` waits for a clean room's next request after it has signed one.
 const QUIET_TIME: Duration = Duration::from_secs(7);

@@ -5,14 +5,12 @@ use std::{cmp::Reverse, collections::HashMap, io::IsTerminal};
 use client::{Change, ChangeKind, ClientError, Names, TxId};
 use serde::Serialize;
 use serde_json::{Value, json};
-use toolkit::{
-    error::Result,
-    files::extend,
-    output::Table,
-    time_format::{format_minute, timestamp},
-};
+use tasks::{error::Result, files::extend, format_minute, format_timestamp};
 
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::Table,
+};
 
 /// The most recent change to each record in a list.
 #[derive(Debug, Default)]
@@ -107,7 +105,7 @@ impl ChangeDates {
     pub(crate) fn with_time<T: Serialize>(&self, record: &T, id: &str, name: &str) -> Value {
         let mut record = serde_json::to_value(record).unwrap_or_default();
         if let Some(time) = self.time(id) {
-            extend(&mut record, "", json!({ name: timestamp(time) }));
+            extend(&mut record, "", json!({ name: format_timestamp(time) }));
         }
         record
     }

@@ -3,9 +3,11 @@
 use deployment::{DeploymentFinding, Level, Plan};
 use itertools::Itertools;
 use serde_json::{Value, json};
-use toolkit::output::{indent_continuation_lines, short};
 
-use crate::context::Context;
+use crate::{
+    context::Context,
+    output::{indent_continuation_lines, short},
+};
 
 const MAX_LISTED_PROPOSALS: usize = 5;
 
@@ -87,5 +89,5 @@ impl CheckedDeployment {
 /// Warns if a contract describes a clean room that cannot be deployed, because the contract's text cannot change once
 /// it is accepted.
 pub(crate) fn warn_if_undeployable(id: &str, data: &Value, context: &Context) {
-    context.note_each(workflows::check::check_deployable(id, data));
+    context.note_each(tasks::voting::check::check_deployable(id, data));
 }

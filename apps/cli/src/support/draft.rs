@@ -11,23 +11,23 @@ mod version_lookup;
 mod versions;
 
 use client::{ContractState, TxId};
-use operations::terms::purpose::PurposeChoice;
 use protocol::terms::key;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, bail, usage},
+use tasks::{
+    CurrentText, DraftDetails, Seal, TextKind,
+    agreement::{
+        purpose::{Purpose, join},
+        terms::{is_sealed, purpose::PurposeChoice},
+    },
+    error::{Result, TaskError, bail, usage},
     files::Form,
-    members::MemberDirectory,
-    output::{Table, short},
-};
-use workflows::{
-    CurrentText, DraftDetails, Seal, TextKind, if_found,
-    purpose::{Purpose, join},
-    terms::is_sealed,
+    if_found,
+    members::directory::MemberDirectory,
 };
 
 use crate::{
     context::{Context, Session},
+    output::{Table, short},
     support::{deployment_check, review::ReviewText, terms},
 };
 pub(crate) use output_file::OutputFile;
@@ -226,7 +226,7 @@ impl<'a> TextTarget<'a> {
         let version = &now.version;
         if let Some(wanted) = at.version.as_ref().filter(|wanted| *wanted != version) {
             let show = context.command(&format!("{noun} show {id}"));
-            return Err(CliError::Conflict(format!(
+            return Err(TaskError::Conflict(format!(
                 "nothing was deleted, because {id} is now at version {version}, not {wanted}. To review it, run: \
                  {show}"
             )));
@@ -257,7 +257,7 @@ impl<'a> TextTarget<'a> {
             ContractState::Accepted => bail!("{id} is {state} and can no longer be changed{}", self.amend_hint()),
         }
         if let Some(wanted) = at.version.as_ref().filter(|wanted| *wanted != version) {
-            return Err(CliError::Conflict(format!(
+            return Err(TaskError::Conflict(format!(
                 "{id} is now at version {version}, not {wanted}. Review it again with `cgs {noun} show {id}`"
             )));
         }

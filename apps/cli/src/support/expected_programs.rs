@@ -10,10 +10,9 @@ use deployment::MeasuredGuest;
 use itertools::Itertools;
 use measurement::machines::{GuestImage, GuestRole};
 use process::arguments::hex;
-use toolkit::{
-    error::{Result, argument, usage},
-    output::{one_line, pluralise},
-};
+use tasks::error::{Result, argument, usage};
+
+use crate::output::{one_line, pluralise};
 
 /// The vCPU counts that a release lists, and that are tried to explain a mismatch. Each one hashes the whole image.
 const COMMON_PROCESSOR_COUNTS: [u32; 12] = [1, 2, 4, 8, 16, 3, 6, 12, 24, 32, 48, 64];

@@ -8,13 +8,16 @@ use client::{
     custody::{Acceptance, Concern, Refusal, Risk, RiskFinding, RiskOwner},
 };
 use parking_lot::Mutex;
-use toolkit::{
-    error::{CliError, Result},
+use tasks::{
+    data::risks::RiskQuestion,
+    error::{Result, TaskError},
+    voting::check::ProposalFinding,
+};
+
+use crate::{
+    context::{Context, Session},
     output::{Printer, confirmation, one_line},
 };
-use workflows::{check::ProposalFinding, risks::RiskQuestion};
-
-use crate::context::{Context, Session};
 
 /// Length of the digest of a refusal's causes.
 const DIGEST_CHARS: usize = 32;
@@ -145,10 +148,10 @@ pub(crate) fn ask(question: RiskQuestion, causes: &[&str], output: Printer) -> R
 }
 
 /// Makes a refusal also name the digest of its causes, which accepts nothing else.
-fn offer_digest(error: CliError) -> CliError {
+fn offer_digest(error: TaskError) -> TaskError {
     let source = match &error {
-        CliError::Client(source) => source,
-        CliError::About { source, .. } => &**source,
+        TaskError::Client(source) => source,
+        TaskError::About { source, .. } => &**source,
         _ => return error,
     };
     let ClientError::Blocked { refusal } = source else {
@@ -164,7 +167,7 @@ fn offer_digest(error: CliError) -> CliError {
     } else {
         ""
     };
-    CliError::Named {
+    TaskError::Named {
         text: format!("{error}{standing}. To accept only these causes, pass --accept {digest}"),
         source: Box::new(error),
     }

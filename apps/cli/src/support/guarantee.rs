@@ -4,10 +4,12 @@ use client::{
     AccessWithdrawal, ClientError,
     custody::{Condition, Guarantee},
 };
-use toolkit::output::one_line;
-use workflows::data_sets::other_contracts_note;
+use tasks::data::data_sets::other_contracts_note;
 
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::one_line,
+};
 
 /// What can undo a withdrawal that no countersigning profile has.
 const HIDDEN_COPY: &str =

@@ -5,12 +5,12 @@ use std::io;
 use client::{Follow, Pages, Range, Update};
 use process::{logging, signals::stop_requested};
 use serde::{Serialize, de::DeserializeOwned};
-use toolkit::{
-    error::{CliError, Result},
+use tasks::error::{Result, TaskError};
+
+use crate::{
+    context::{Context, Session},
     output::{Columns, Printer, visible, visible_in_json},
 };
-
-use crate::context::{Context, Session};
 
 /// Options that select a range of entries.
 #[derive(Debug, Clone, Copy, clap::Args)]
@@ -143,7 +143,7 @@ pub(crate) async fn follow<T: Entry + DeserializeOwned>(
             update = entries.next() => update?,
             interrupted = stop_requested() => {
                 interrupted?;
-                return Err(CliError::Interrupted);
+                return Err(TaskError::Interrupted);
             }
         };
         match update {

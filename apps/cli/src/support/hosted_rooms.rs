@@ -6,15 +6,14 @@ use std::{
     path::PathBuf,
 };
 
+use hosting::background::Background;
 use serde::{Deserialize, Serialize};
-use toolkit::{
-    background::Background,
-    error::Result,
-    output::{one_line, quoted},
-    time_format::timestamp,
-};
+use tasks::{error::Result, format_timestamp};
 
-use crate::context::Context;
+use crate::{
+    context::Context,
+    output::{one_line, quoted},
+};
 
 /// The supervisor's file with the [`HostedRooms`].
 pub(crate) const STATE_FILE: &str = "state.json";
@@ -110,8 +109,8 @@ impl HostedRooms {
 impl HostedRoom {
     fn text(&self, contract: &str) -> String {
         let state = match self.retry_at {
-            Some(time) => format!("has failed, and starts again at {}", timestamp(time)),
-            None => format!("running since {}", timestamp(self.started_at)),
+            Some(time) => format!("has failed, and starts again at {}", format_timestamp(time)),
+            None => format!("running since {}", format_timestamp(self.started_at)),
         };
         let mut text = format!("clean room {}: {state}\n", one_line(contract));
         if let Some(error) = &self.last_error {

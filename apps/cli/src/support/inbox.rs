@@ -3,14 +3,16 @@
 use client::{Inbox, InboxItem, InboxKind};
 use crypto::shell_word;
 use serde_json::{Value, json};
-use toolkit::{
-    output::{one_line, short},
-    time_format::{format_minute, timestamp},
+use tasks::{
+    format_minute, format_timestamp, jobs::describe_runs, policies::deployments::needs_image, status::is_notice,
+    voting::decisions::Subject,
 };
-use workflows::{decisions::Subject, deployments::needs_image, jobs::describe_runs, tasks::is_notice};
 
 use super::next_steps;
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::{one_line, short},
+};
 
 /// Reads the caller's inbox, and describes the `most` items that [`text`] prints. With a limit, it omits older results.
 pub(crate) async fn read(session: &Session, most: usize) -> client::Result<Inbox> {
@@ -40,7 +42,7 @@ pub(crate) fn item_json(item: &InboxItem, context: &Context) -> Value {
     let mut value = json!(item);
     if let Some(members) = value.as_object_mut() {
         members.remove("since");
-        members.extend(item.since.map(|since| ("since".to_owned(), timestamp(since).into())));
+        members.extend(item.since.map(|since| ("since".to_owned(), format_timestamp(since).into())));
         members.insert("next".into(), json!(commands(item, context)));
     }
     value

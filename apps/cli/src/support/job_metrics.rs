@@ -6,8 +6,8 @@
 use std::path::Path;
 
 use crypto::Certificate;
-use toolkit::{
-    error::{CliError, Result},
+use tasks::{
+    error::{Result, TaskError},
     files,
 };
 
@@ -38,7 +38,7 @@ impl MonitoredJob {
                 file.display()
             ));
         }
-        let directory = std::path::absolute(directory).map_err(CliError::file(directory))?;
+        let directory = std::path::absolute(directory).map_err(TaskError::file(directory))?;
         files::save(file, &self.page(&service.public_key()?.id(), &directory, started))
     }
 

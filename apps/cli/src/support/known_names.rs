@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use client::{Member, Names, Profile, Profiles, Proposal, Service, summarize_actions};
 use serde::{Deserialize, Serialize};
-use toolkit::output::short;
+
+use crate::output::short;
 
 const FILE: &str = "names.json";
 

@@ -3,19 +3,19 @@
 use client::{Inbox, Names};
 use crypto::shell_word;
 use serde_json::{Value, json};
-use toolkit::{
+use tasks::{
     error::Result,
     files::extend,
-    output::{Table, one_line, short},
-};
-use workflows::{
-    decisions::Subject,
     jobs::Run,
-    tasks::{Agenda, Checklist, JobTask, ListedTask, QueryTask, Task, TaskAction},
+    status::{Agenda, Checklist, JobTask, ListedTask, QueryTask, Task, TaskAction},
+    voting::decisions::Subject,
 };
 
 use super::{guarantee, hosted_rooms::HostedRooms, restart::describe_pending_confirmations, voting::carry_over};
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::{Table, one_line, short},
+};
 
 pub(crate) const SETTLED: &str = "nobody needs to act\n";
 

@@ -5,9 +5,10 @@ use std::{fs, os::unix::fs::DirBuilderExt as _, path::PathBuf};
 use attestation::TrustedOperator;
 use client::Service;
 use crypto::{Curve, PublicKey, SigningKey};
-use toolkit::{
-    error::{CliError, Result},
-    files, key_files,
+use tasks::{
+    error::{Result, TaskError},
+    files,
+    members::key_files,
 };
 
 use crate::context::Context;
@@ -38,7 +39,7 @@ impl OperatorKey {
         }
         let directory = keys_directory(context)?;
         let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);
-        created.map_err(CliError::file(&directory))?;
+        created.map_err(TaskError::file(&directory))?;
         let key = SigningKey::generate(Curve::P256)?;
         let file = file_of(profile, context)?;
         key_files::write_private(&file, &key.to_pem()?, None)?;
@@ -61,7 +62,7 @@ impl OperatorKey {
 
 pub(crate) fn keys_directory(context: &Context) -> Result<PathBuf> {
     let directory = context.profiles()?.directory().join(KEYS_DIR);
-    std::path::absolute(&directory).map_err(CliError::file(&directory))
+    std::path::absolute(&directory).map_err(TaskError::file(&directory))
 }
 
 fn file_of(profile: &str, context: &Context) -> Result<PathBuf> {

@@ -2,7 +2,7 @@
 
 use client::{Action, PrivateActions};
 use serde_json::Value;
-use toolkit::error::Result;
+use tasks::error::Result;
 
 /// Option of the commands that propose people.
 #[derive(Debug, Clone, Copy, clap::Args)]

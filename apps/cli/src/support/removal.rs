@@ -3,13 +3,13 @@
 use std::cell::Cell;
 
 use serde_json::json;
+use tasks::error::{Result, TaskError, bail};
 use text_diff::one_line;
-use toolkit::{
-    error::{CliError, Result, bail},
+
+use crate::{
+    context::{Context, Session},
     output::confirmation,
 };
-
-use crate::context::{Context, Session};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RemovalOptions {
@@ -51,7 +51,7 @@ impl<'a> RemovalDecision<'a> {
         }
         let why = match context.online(asking).await {
             // A host that blocks the pause, or an older node, must not prevent the removal.
-            Err(why @ CliError::Client(_))
+            Err(why @ TaskError::Client(_))
                 if !self.is_paused.get() && !options.keep && !why.is_contract_not_found() =>
             {
                 why

@@ -2,7 +2,7 @@
 
 use client::resume::Status;
 use itertools::Itertools;
-use toolkit::members::MemberDirectory;
+use tasks::members::directory::MemberDirectory;
 
 /// Describes which members have yet to confirm a restart and what is blocked until they do. Returns `None` if no
 /// confirmation is pending.

@@ -1,8 +1,11 @@
 //! Reports where an opened result comes from, or why it could not be opened.
 
 use client::ResultDescription;
-use toolkit::error::{CliError, usage};
-use workflows::{policy_lint::describe_trusted_host_result, results::OpenError};
+use tasks::{
+    error::{TaskError, usage},
+    policies::lint::describe_trusted_host_result,
+    results::OpenError,
+};
 
 use crate::context::Context;
 
@@ -12,13 +15,13 @@ pub(crate) fn note_origin(description: &ResultDescription, context: &Context) {
     }
 }
 
-pub(crate) fn open_error(error: OpenError) -> CliError {
+pub(crate) fn open_error(error: OpenError) -> TaskError {
     match error {
-        OpenError::Service(source) => CliError::Client(source),
-        OpenError::Io(source) => CliError::Io(source),
+        OpenError::Service(source) => TaskError::Client(source),
+        OpenError::Io(source) => TaskError::Io(source),
         OpenError::NoDescription(_) => usage!("{error}"),
         OpenError::Undecryptable | OpenError::NotAsAnnounced { .. } => {
-            CliError::NotAsExpected(format!("{error}. Nothing was written"))
+            TaskError::NotAsExpected(format!("{error}. Nothing was written"))
         }
     }
 }

@@ -5,7 +5,7 @@
 
 use client::{Action, ClientError};
 use serde_json::{Value, json};
-use toolkit::error::{CliError, Result, usage};
+use tasks::error::{Result, TaskError, usage};
 
 use crate::{
     context::{Context, Session},
@@ -58,7 +58,7 @@ impl<'a> ReviewText<'a> {
     /// Checks that this text matches the text that the profile was last shown or last wrote.
     ///
     /// # Errors
-    /// Returns [`CliError::Usage`] if the text was never reviewed, or [`CliError::Conflict`] if it has changed since.
+    /// Returns [`TaskError::Usage`] if the text was never reviewed, or [`TaskError::Conflict`] if it has changed since.
     pub(crate) fn check(&self, session: &Session, context: &Context) -> Result {
         let now = self.value()?;
         let id = self.id;
@@ -70,7 +70,7 @@ impl<'a> ReviewText<'a> {
             return Ok(());
         }
         let difference = text_diff::documents("the version you read", "the current version", &read, &now);
-        Err(CliError::Conflict(format!(
+        Err(TaskError::Conflict(format!(
             "nothing was signed: {id} has changed since you last read or edited it.\n\n{difference}\nRead it again \
              before you continue: {show}"
         )))

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use toolkit::error::{CliError, Exit};
-use workflows::parameters::split_assignment;
+use tasks::{
+    error::{Exit, TaskError},
+    parameters::split_assignment,
+};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RunOptions {
@@ -33,7 +35,7 @@ impl RunOptions {
 }
 
 /// Returns the error for a run that has outlasted `--timeout`. The command `list` shows its progress.
-pub(crate) fn timed_out(id: &str, list: &str) -> CliError {
+pub(crate) fn timed_out(id: &str, list: &str) -> TaskError {
     let text = format!("stopped waiting for {id}, which was not cancelled. To see its progress, run: {list}");
-    CliError::Done { text, exit: Exit::NotYet }
+    TaskError::Done { text, exit: Exit::NotYet }
 }

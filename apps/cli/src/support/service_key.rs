@@ -2,12 +2,12 @@
 
 use client::{Action, GeneratedKey};
 use serde_json::json;
-use toolkit::{
+use tasks::{
     error::{Result, bail},
     files::extend,
-    time_format::format_minute,
+    format_minute,
+    voting::service_keys::{KeyGeneration, NewKey, ServiceKey},
 };
-use workflows::service_keys::{KeyGeneration, NewKey, ServiceKey};
 
 use crate::{
     context::{Context, Session},

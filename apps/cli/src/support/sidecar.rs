@@ -1,16 +1,16 @@
 //! Converts the errors of the sidecar command, whose code other commands share.
 
 use cgs_sidecar::error::CommandError;
-use toolkit::error::CliError;
+use tasks::error::TaskError;
 
-pub(crate) fn sidecar_error(error: CommandError) -> CliError {
+pub(crate) fn sidecar_error(error: CommandError) -> TaskError {
     match error {
-        CommandError::Client(source) => CliError::Client(source),
-        CommandError::CleanRoom(source) => CliError::CleanRoom(source),
-        CommandError::Usage(message) => CliError::Usage(message),
-        CommandError::Argument(message) => CliError::Argument(message),
-        CommandError::File { path, source } => CliError::File { path, source },
-        CommandError::Io(source) => CliError::Io(source),
-        CommandError::Interrupted => CliError::Interrupted,
+        CommandError::Client(source) => TaskError::Client(source),
+        CommandError::CleanRoom(source) => TaskError::CleanRoom(source),
+        CommandError::Usage(message) => TaskError::Usage(message),
+        CommandError::Argument(message) => TaskError::Argument(message),
+        CommandError::File { path, source } => TaskError::File { path, source },
+        CommandError::Io(source) => TaskError::Io(source),
+        CommandError::Interrupted => TaskError::Interrupted,
     }
 }

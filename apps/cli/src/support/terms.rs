@@ -3,14 +3,14 @@
 use client::TermsStatus;
 use protocol::terms::TermsDocument;
 use serde_json::Value;
-use toolkit::{
-    members::MemberDirectory,
+use tasks::{agreement::terms::comparison::overview, members::directory::MemberDirectory};
+
+use crate::{
+    context::Context,
+    error_hints::with_advice,
     output::{Table, one_line},
 };
-use workflows::terms::comparison::overview;
-
-use crate::{context::Context, error_hints::with_advice};
-pub(crate) use workflows::format_moment;
+pub(crate) use tasks::format_moment;
 
 /// Extracts the terms from a contract's JSON, or returns `None` if they are missing or empty.
 pub(crate) fn from_contract(contract: &Value) -> Option<&Value> {

@@ -5,20 +5,18 @@ mod proposing;
 mod sections;
 
 use client::{Ballot, custody::is_released_constitution};
-use operations::nodes::node_changes;
+use hosting::nodes::node_changes;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result},
-    members::MemberDirectory,
-    output::{one_line, short},
-};
-use workflows::{
+use tasks::{
     Phrase,
-    decisions::{Content, OwnFiles, ProposalDecision, Section, Viewer},
+    error::{Result, TaskError},
+    members::directory::MemberDirectory,
+    voting::decisions::{Content, OwnFiles, ProposalDecision, Section, Viewer},
 };
 
 use crate::{
     context::{Context, Session},
+    output::{one_line, short},
     support::{deployment_check::CheckedDeployment, gate, review, service_key},
 };
 pub(crate) use proposing::{
@@ -96,7 +94,7 @@ impl LoadedProposal {
         let details = &self.decision.details;
         let actions = &details.actions;
         let after =
-            ballot.sign(session).await.map_err(CliError::for_object("proposal show", short(&details.proposal.id)))?;
+            ballot.sign(session).await.map_err(TaskError::for_object("proposal show", short(&details.proposal.id)))?;
         let outcome = ProposalOutcome::from_vote(actions, after, session).await?;
         outcome.show(json!({ "actions": actions }), context)?;
         service_key::report(&outcome.keys, context);

@@ -6,7 +6,7 @@ use axum::extract::{Path, Query, State};
 use client::{AccessWithdrawal, Consent, Policy, Precondition, Switch, TermsStatus, countersigning::Verdict};
 use protocol::terms::TermsDocument;
 use serde::Deserialize;
-use workflows::{data_sets::other_contracts_note, versions::Versions};
+use tasks::{agreement::versions::Versions, data::data_sets::other_contracts_note};
 
 use crate::{
     context::{ContractContext, PartContext},
@@ -287,7 +287,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
 
 /// Returns the terms in force, or `None` if the contract has none.
 fn terms_of(answer: client::Result<TermsStatus>) -> client::Result<Option<TermsDocument>> {
-    Ok(workflows::if_found(answer)?.and_then(|status| status.terms.clone()))
+    Ok(tasks::if_found(answer)?.and_then(|status| status.terms.clone()))
 }
 
 /// Returns the terms and policy to which a member consents.

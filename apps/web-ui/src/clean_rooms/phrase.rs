@@ -10,7 +10,7 @@ use protocol::{
 use serde::Deserialize as _;
 use serde_json::Value;
 use strict_input::visible::shorten;
-use workflows::{deliveries::MissingFiles, execution::ExecutionEvent, log};
+use tasks::{data::deliveries::MissingFiles, jobs::execution::ExecutionEvent, log};
 
 use crate::text::{self, escape};
 

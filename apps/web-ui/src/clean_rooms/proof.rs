@@ -5,7 +5,7 @@ use askama::{Template, filters::Safe};
 use axum::extract::{Path, State};
 use client::receipts;
 use http::StatusCode;
-use workflows::CurrentText;
+use tasks::CurrentText;
 
 use crate::{
     context::ContractContext,

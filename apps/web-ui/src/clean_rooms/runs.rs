@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use client::{LogEntry, ReleaseDetails, ResultState};
 use protocol::owner_access::RENEWAL_KIND;
-use workflows::execution::ExecutionEvent;
+use tasks::jobs::execution::ExecutionEvent;
 
 use super::phrase::LogPhrase;
 

@@ -5,12 +5,11 @@ use client::{
     ContractState, EarlierDraft, InboxItem, InboxKind, LogEntry, Names, PolicyStatus, TermsStatus, TxId, Vote,
 };
 use itertools::Itertools;
-use operations::data::trusted_hosts::TrustedHosts;
 use protocol::JsonFields as _;
 use serde::Deserialize;
 use serde_json::Value;
+use tasks::{CurrentText, agreement::annexes::InheritedAnnex, data::trusted_hosts::TrustedHosts};
 use tokio::join;
-use workflows::{CurrentText, annexes::InheritedAnnex};
 
 use super::{
     annexes::{Annex, AnnexCache},
@@ -243,7 +242,7 @@ impl AgreementPage<'_> {
 async fn inherited_annexes(now: &CurrentText, visit: &PageContext) -> client::Result<Vec<InheritedAnnex>> {
     let proposal = Some(now.proposal.as_str()).filter(|id| !id.is_empty());
     let Some(replaced) = now.known_terms().replaces else { return Ok(Vec::new()) };
-    let mut annexes = workflows::annexes::inherited(visit.service(), proposal, &replaced).await?;
+    let mut annexes = tasks::agreement::annexes::inherited(visit.service(), proposal, &replaced).await?;
     annexes.retain(|annex| !annex.is_late);
     Ok(annexes)
 }
@@ -254,8 +253,8 @@ async fn risks_html(
     status: Option<&TermsStatus>,
     visit: &PageContext,
 ) -> client::Result<Safe<String>> {
-    let known = status.map_or_else(|| now.known_terms(), workflows::terms::in_force);
-    let signers = workflows::terms::fetch_countersigners(visit.service(), &now.id, &known, &visit.names);
+    let known = status.map_or_else(|| now.known_terms(), tasks::agreement::terms::in_force);
+    let signers = tasks::agreement::terms::fetch_countersigners(visit.service(), &now.id, &known, &visit.names);
     let (risks, signers) = tokio::try_join!(terms::risks(&visit.site, visit.service()), signers)?;
     Ok(Safe(std::iter::once(risks.0).chain(signers.into_iter().map(terms::sentence)).join("<br>")))
 }

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use client::{Change, ChangeKind, Service};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use workflows::{TextKind, jobs::is_job, title};
+use tasks::{TextKind, jobs::is_job, title};
 
 use crate::{context::MAX_CONCURRENT_FETCHES, queries::catalog::is_for_queries};
 

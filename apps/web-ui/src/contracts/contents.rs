@@ -8,8 +8,8 @@ use std::{
 use client::{ChangeKind, ContractState, Service};
 use futures_util::future::join_all;
 use protocol::terms::TermsDocument;
+use tasks::TextKind;
 use tokio::sync::Mutex;
-use workflows::TextKind;
 
 use crate::context::MAX_CONCURRENT_FETCHES;
 

@@ -2,9 +2,8 @@
 
 use askama::{Template, filters::Safe};
 use client::ContractState;
-use operations::data::provide::data_name;
 use serde::Deserialize;
-use workflows::{CurrentText, purpose::is_for_queries};
+use tasks::{CurrentText, agreement::purpose::is_for_queries, data::provide::data_name};
 
 use super::{data_sets, header, in_force, policy_notice, secrets::SecretRow};
 use crate::{
@@ -118,7 +117,7 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText, notice: &DataNo
         removed: notice.removed.as_deref().filter(|name| data_name("", Some(name)).is_ok() && !is_stored(name)),
         stored,
         note_for_pods: match stored {
-            Some(name) => workflows::pods::note_for_pods(service, id, &secret_id(name)).await,
+            Some(name) => tasks::policies::pods::note_for_pods(service, id, &secret_id(name)).await,
             None => None,
         },
     };

@@ -2,9 +2,9 @@
 
 use askama::{Template, filters::Safe};
 use client::{ContractState, Names};
-use workflows::{
+use tasks::{
     CurrentText,
-    data_sets::{DataKind, DataSet, DataSets},
+    data::data_sets::{DataKind, DataSet, DataSets},
 };
 
 use crate::{context::PageContext, error_page::Result, page::render_part};

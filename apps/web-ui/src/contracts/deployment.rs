@@ -9,7 +9,7 @@ use client::{ContractState, Deployment, Service};
 use deployment::Plan;
 use protocol::JsonFields as _;
 use serde_json::Value;
-use workflows::TextKind;
+use tasks::TextKind;
 
 use crate::{
     context::PageContext,

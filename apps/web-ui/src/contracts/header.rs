@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use client::ContractState;
-use workflows::CurrentText;
+use tasks::CurrentText;
 
 use crate::{contract_tabs::Tab, page::render};
 

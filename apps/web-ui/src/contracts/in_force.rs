@@ -5,7 +5,7 @@ use askama::filters::Safe;
 use client::{ContractState, PolicyStatus, Service, Switch, TermsStatus};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use workflows::CurrentText;
+use tasks::CurrentText;
 
 use super::deployment::AgreedImages;
 use crate::{

@@ -12,7 +12,7 @@ use crypto::{
 };
 use http::StatusCode;
 use protocol::owner_access::OwnGrant;
-use workflows::TextKind;
+use tasks::TextKind;
 
 use crate::{
     context::PageContext,

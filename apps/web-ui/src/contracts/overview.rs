@@ -3,7 +3,7 @@
 
 use askama::{Template, filters::Safe};
 use client::{TermsStatus, custody::Guarantee};
-use workflows::CurrentText;
+use tasks::CurrentText;
 
 use super::{
     header,
@@ -131,7 +131,7 @@ async fn consent_only(visit: &PageContext, now: &CurrentText) -> Result {
 
 async fn allowances(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<Vec<Allowance>> {
     let is_usable =
-        |status: &TermsStatus| status.reason.is_none() && workflows::terms::in_force(status).results.is_some();
+        |status: &TermsStatus| status.reason.is_none() && tasks::agreement::terms::in_force(status).results.is_some();
     if !status.is_some_and(is_usable) {
         return Ok(Vec::new());
     }

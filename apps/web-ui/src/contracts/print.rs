@@ -7,7 +7,7 @@ use axum::{
 };
 use http::{StatusCode, header};
 use serde::Deserialize;
-use workflows::CurrentText;
+use tasks::CurrentText;
 
 use crate::text::segment;
 

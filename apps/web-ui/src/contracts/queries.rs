@@ -1,7 +1,7 @@
 //! A contract's Analyses tab: its jobs and queries.
 
 use askama::{Template, filters::Safe};
-use workflows::{CurrentText, purpose::is_for_queries};
+use tasks::{CurrentText, agreement::purpose::is_for_queries};
 
 use super::header;
 use crate::{

@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use serde::Deserialize;
-use workflows::CurrentText;
+use tasks::CurrentText;
 
 use super::header;
 use crate::{

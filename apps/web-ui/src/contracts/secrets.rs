@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::extract::{Path, Query};
 use client::Names;
-use workflows::TextKind;
+use tasks::TextKind;
 
 use crate::{
     context::PageContext,

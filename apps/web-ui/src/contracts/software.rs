@@ -21,7 +21,7 @@ pub(super) async fn html(service: &Service, id: &str, is_agreed: bool) -> Result
     if !is_agreed {
         return Ok(none());
     }
-    let Some(mut status) = workflows::if_found(service.software(id).await)? else {
+    let Some(mut status) = tasks::if_found(service.software(id).await)? else {
         return Ok(none());
     };
     if status.releases.is_empty() && status.held_by.is_none() {

@@ -41,7 +41,7 @@ pub(super) async fn html(service: &Service, id: &str, status: Option<&TermsStatu
 impl ChargeRow {
     fn new(charge: Charge, status: &TermsStatus) -> Self {
         Self {
-            text: phrase(&workflows::terms::charge(&charge, &status.budgets)),
+            text: phrase(&tasks::agreement::terms::charge(&charge, &status.budgets)),
             time: parse(&charge.time).map_or_else(|| Safe(escape(&charge.time)), moment),
             transaction: charge.transaction_id,
         }

@@ -6,7 +6,7 @@ use axum::{
     response::Response,
 };
 use client::ContractState;
-use workflows::{CurrentText, TextKind};
+use tasks::{CurrentText, TextKind};
 
 use super::{
     agreement::{self, PageNote},

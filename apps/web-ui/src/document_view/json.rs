@@ -7,7 +7,7 @@ use itertools::Itertools;
 use serde_json::Value;
 use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
 use strict_input::visible::shorten;
-use workflows::decisions::SignedFile;
+use tasks::voting::decisions::SignedFile;
 
 use super::{
     Difference, SheetFrame, TimeLimit,

@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use strict_input::visible::shorten;
+use tasks::{CurrentText, Seal, TextKind};
 use text_diff::{Clause, is_rewording};
-use workflows::{CurrentText, Seal, TextKind};
 
 use crate::{
     authors::TransactionAuthors,
@@ -352,7 +352,7 @@ pub(super) async fn remove(visit: PageContext, Path(id): Path<String>, Form(name
         .signed(|service| async move {
             let draft = DraftId::MemberDocument { contract, id: comment };
             // If the comment is already gone, the form was submitted twice.
-            workflows::if_found(service.delete_draft(draft, None).await).map(drop)
+            tasks::if_found(service.delete_draft(draft, None).await).map(drop)
         })
         .await?;
     Ok(redirect_to(&format!("{}#comments", TextKind::Contract.address(&id))))

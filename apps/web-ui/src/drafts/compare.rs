@@ -4,7 +4,11 @@ use askama::{Template, filters::Safe};
 use client::{ClientError, ContractState};
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::{CurrentText, Seal, TextKind, check::unless_refused, decisions::SignedFile, purpose::Purpose};
+use tasks::{
+    CurrentText, Seal, TextKind,
+    agreement::purpose::Purpose,
+    voting::{check::unless_refused, decisions::SignedFile},
+};
 
 use super::removed;
 use crate::{

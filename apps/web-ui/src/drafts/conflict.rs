@@ -7,8 +7,8 @@ use axum::response::Response;
 use http::StatusCode;
 use itertools::Itertools;
 use serde_json::Value;
+use tasks::{Seal, TextKind};
 use text_diff::{Conflict, Decision, combine};
-use workflows::{Seal, TextKind};
 
 use super::merge::{EditConflict, EditedText, TextChange, merge, merge_base, parse};
 use crate::{

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use askama::{Template, filters::Safe};
 use client::ContractState;
 use serde_json::Value;
-use workflows::{CurrentText, Seal};
+use tasks::{CurrentText, Seal};
 
 use super::comments::{ClauseAnchor, CommentView, MAX_SHOWN, list_comments, read};
 use crate::{

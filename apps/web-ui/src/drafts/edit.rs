@@ -6,11 +6,13 @@ use client::{Approver, ClientError, ContractState, PrivateActions, sealed_commit
 use http::StatusCode;
 use serde::Deserialize;
 use strict_input::visible::collapse_whitespace;
-use workflows::{
+use tasks::{
     CurrentText, Seal, TextKind,
-    check::check_actions,
-    decisions::{ProposalBallot, SignedFile},
-    terms::amendment,
+    agreement::terms::amendment,
+    voting::{
+        check::check_actions,
+        decisions::{ProposalBallot, SignedFile},
+    },
 };
 
 use super::{

@@ -9,10 +9,12 @@ use protocol::{
     terms::{Limit, LimitedKind, MAX_NUMBER, Terms, key},
 };
 use serde_json::{Map, Value, json};
-use workflows::{
+use tasks::{
     CurrentText,
-    purpose::{MissingTerm, Purpose},
-    terms::presets::add_owner,
+    agreement::{
+        purpose::{MissingTerm, Purpose},
+        terms::presets::add_owner,
+    },
 };
 
 use super::queries::BudgetFields;

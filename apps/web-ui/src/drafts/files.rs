@@ -6,8 +6,8 @@ use crypto::ExposedKey;
 use futures_util::future::join_all;
 use http::StatusCode;
 use serde_json::Value;
+use tasks::{CurrentText, Seal, TextKind, voting::decisions::SignedFile};
 use text_diff::sentence;
-use workflows::{CurrentText, Seal, TextKind, decisions::SignedFile};
 
 use super::{
     edit,

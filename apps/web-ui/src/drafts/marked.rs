@@ -3,9 +3,9 @@
 
 use askama::filters::Safe;
 use client::ContractState;
-use workflows::{
+use tasks::{
     CurrentText, Seal,
-    draft_history::{ClosedProposal, load_history},
+    agreement::draft_history::{ClosedProposal, load_history},
 };
 
 use crate::{

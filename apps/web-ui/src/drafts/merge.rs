@@ -4,8 +4,8 @@ use client::{ClientError, ContractState, Service, TxId};
 use serde::Deserialize;
 use serde_json::Value;
 use strict_input::json::StorableJsonError;
+use tasks::{CurrentText, Seal, TextKind};
 use text_diff::{Conflict, Decision, combine};
-use workflows::{CurrentText, Seal, TextKind};
 
 use super::effect::UploadPreview;
 

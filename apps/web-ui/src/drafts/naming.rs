@@ -2,7 +2,7 @@
 //! a restricted character set.
 
 use client::{ClientError, Service};
-use workflows::TextKind;
+use tasks::TextKind;
 
 use crate::document_view::language;
 

@@ -7,12 +7,14 @@ use itertools::Itertools;
 use protocol::codes;
 use serde::{Deserialize, de::value::MapDeserializer};
 use serde_json::Value;
-use workflows::{
+use tasks::{
     DraftDetails, TextKind,
-    purpose::Purpose,
-    terms::{
-        amendment::{has_reviewers, next_id},
-        is_sealed,
+    agreement::{
+        purpose::Purpose,
+        terms::{
+            amendment::{has_reviewers, next_id},
+            is_sealed,
+        },
     },
     title,
 };

@@ -7,11 +7,10 @@ use protocol::{
     terms::{Budget, Terms, key},
 };
 use serde_json::{Map, Value};
-use workflows::{
-    privacy::{describe, format_amount},
-    purpose::Purpose,
-    tables::DEFAULT_BUDGET,
-    terms::default_budget,
+use tasks::{
+    agreement::{purpose::Purpose, terms::default_budget},
+    data::tables::DEFAULT_BUDGET,
+    queries::privacy::{describe, format_amount},
 };
 
 use crate::{error_page::Result, form::value_of, page::render};

@@ -5,7 +5,7 @@ use axum::response::Response;
 use client::{ClientError, Service};
 use protocol::terms::key;
 use serde_json::Value;
-use workflows::{TextKind, terms::is_sealed};
+use tasks::{TextKind, agreement::terms::is_sealed};
 
 use crate::{
     context::PageContext,

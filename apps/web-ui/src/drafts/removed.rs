@@ -3,7 +3,7 @@
 
 use askama::{Template, filters::Safe};
 use client::{ClientError, EarlierDraft, LogEntry, LogFilter, Service, sealed_commitment};
-use workflows::{TextKind, purpose::Purpose};
+use tasks::{TextKind, agreement::purpose::Purpose};
 
 use crate::{
     FormPermission,

@@ -5,7 +5,7 @@ use axum::{extract::Path, response::Response};
 use client::{ClientError, ContractState, Member, Service};
 use protocol::{JsonFields as _, terms::key};
 use serde_json::Value;
-use workflows::{CurrentText, TextKind, terms::amendment::has_reviewers};
+use tasks::{CurrentText, TextKind, agreement::terms::amendment::has_reviewers};
 
 use super::{
     fields::TermFields,

@@ -10,8 +10,10 @@ use std::{
 
 use ::agent::MemberKey;
 use crypto::Certificate;
-use operations::nodes::init::{FounderName, NewNode, SERVICE_CERT_FILE, ServiceKind};
-use toolkit::child_process::{NODE_ARGS, Process};
+use hosting::{
+    child_process::{NODE_ARGS, Process},
+    nodes::init::{FounderName, NewNode, SERVICE_CERT_FILE, ServiceKind},
+};
 
 use super::FoundedService;
 
@@ -58,7 +60,7 @@ impl Founder {
             require_tee: false,
         };
         let written = node.write_founding(&founder, ServiceKind::Standard, Some([&certificate, encryption_key]));
-        let written = written.and_then(|_| operations::file_store::enable(&directory));
+        let written = written.and_then(|_| hosting::file_store::enable(&directory));
         let started = written.map_err(|why| why.to_string()).and_then(|_| start(&directory, &own_addresses(listen)));
         // The directory is new, and would otherwise look like that of the service that a later attempt starts.
         let service_certificate = started.inspect_err(|_| drop(fs::remove_dir_all(&directory)))?;
@@ -70,7 +72,7 @@ impl Founder {
 /// local, and otherwise all interfaces. Returns `None` unless `address` is `HOST:PORT`, with any IPv6 address in
 /// brackets.
 fn listen_address(address: &str) -> Option<SocketAddr> {
-    let address = toolkit::address::parse_address(address).ok()?;
+    let address = hosting::address::parse_address(address).ok()?;
     let (host, port) = address.rsplit_once(':')?;
     let port = port.parse().ok().filter(|port| *port > 0)?;
     let ip: IpAddr = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
@@ -177,7 +179,7 @@ mod tests {
 
     #[test]
     fn node_with_host_name_is_reachable_over_ipv4_and_ipv6() {
-        let port = toolkit::address::free_port().unwrap();
+        let port = hosting::address::free_port().unwrap();
         let listen = listen_address(&format!("cgs.ada.example:{port}")).unwrap();
         let _listener = TcpListener::bind(listen).unwrap();
         for own in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {

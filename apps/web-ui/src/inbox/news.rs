@@ -107,7 +107,7 @@ async fn describe_decision(news: &News, service: &Service, names: &Names) -> Str
         None => None,
     };
     let request = match actions {
-        Some(actions) => phrase(&workflows::request(&actions, names)).0,
+        Some(actions) => phrase(&tasks::request(&actions, names)).0,
         None => escape(news.summary.as_deref().unwrap_or_default()),
     };
     format!("{state}: your proposal to {request}")

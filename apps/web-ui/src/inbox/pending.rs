@@ -93,7 +93,7 @@ impl SearchableItem {
             InboxKind::Proposal => service.proposal_actions(&item.id).await.unwrap_or_default(),
             _ => Vec::new(),
         };
-        let request = (!actions.is_empty()).then(|| workflows::request(&actions, names).capitalized());
+        let request = (!actions.is_empty()).then(|| tasks::request(&actions, names).capitalized());
         let terms = actions.iter().find_map(|action| action.args.as_ref()?.get("contract")?.get("terms"));
         let terms = terms.map(Terms::from_json_lossy).unwrap_or_default();
         let parties = terms.parties.iter().flatten().map(|id| names.of(id).to_owned());

@@ -1,6 +1,6 @@
 //! A row in one of the inbox's lists.
 
-use workflows::tasks::{ListedTask, TaskAction};
+use tasks::status::{ListedTask, TaskAction};
 
 use crate::{
     checklist::task_url,

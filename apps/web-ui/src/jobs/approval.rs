@@ -4,7 +4,7 @@ use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
 use client::{Names, Service};
 use itertools::Itertools;
-use workflows::{
+use tasks::{
     CurrentText,
     jobs::{ApprovalFacts, Catalogue, JobVersion, VersionState},
 };

@@ -1,7 +1,7 @@
 //! Shows how a job differs from one of its previous versions.
 
 use askama::{Template, filters::Safe};
-use workflows::jobs::{Fact, FileChange, FileChangeKind, JobDefinition, JobVersion, changed_facts, changed_files};
+use tasks::jobs::{Fact, FileChange, FileChangeKind, JobDefinition, JobVersion, changed_facts, changed_files};
 
 use super::{listing, urls};
 use crate::{context::PartContext, error_page::Result, page::render_part};

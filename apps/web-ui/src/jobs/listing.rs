@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use askama::filters::Safe;
 use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline, group_diff_ops};
-use workflows::jobs::visible_script;
+use tasks::jobs::visible_script;
 
 use crate::text::escape;
 

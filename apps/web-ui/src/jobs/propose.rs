@@ -8,7 +8,7 @@ use axum::extract::{Path, Query};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::Value;
-use workflows::jobs::{ApprovalFacts, CarriedJob, Catalogue, JobDefinition, NewJob, name_members};
+use tasks::jobs::{ApprovalFacts, CarriedJob, Catalogue, JobDefinition, NewJob, name_members};
 
 use super::{
     approval::find_version,
@@ -105,7 +105,7 @@ pub(super) async fn check(visit: PageContext, Path(contract): Path<String>, form
     let mut fields = JobFields::from_form(&form);
     let problem = match (fields.take_uploads(&form), fields.options()) {
         (Ok(script), Ok(options)) => {
-            let preparing = toolkit::job_check::prepare(visit.service(), &contract, script, &options, None);
+            let preparing = tasks::jobs::check::prepare(visit.service(), &contract, script, &options, None);
             match preparing.await {
                 Ok(prepared) => return preview(&visit, &prepared.job, &prepared.notes).await,
                 Err(why) => name_members(&user_message(&why.cause.into()), &visit.names),

@@ -9,7 +9,7 @@ use client::{Names, RunStatus};
 use http::StatusCode;
 use serde::Deserialize;
 use strict_input::json::unquoted;
-use workflows::jobs::{Run, RunStage, explain_start_failure};
+use tasks::jobs::{Run, RunStage, explain_start_failure};
 
 use super::{
     summary::{JobStep, label},

@@ -6,7 +6,7 @@ use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
 use client::Precondition;
 use http::StatusCode;
-use workflows::{
+use tasks::{
     jobs::{ApprovalFacts, Catalogue, Fact, FactKind, JobVersion, RunConditions, VersionState, name_members},
     parameters::Parameter,
 };

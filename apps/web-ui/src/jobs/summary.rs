@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use itertools::Itertools;
-use workflows::jobs::{
+use tasks::jobs::{
     ApprovalFacts, Fact, FactKind, JobDefinition, JobVersion, RunConditions, RunObstacle, VersionState, Warning,
 };
 

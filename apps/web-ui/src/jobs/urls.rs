@@ -1,6 +1,6 @@
 //! The URLs of the pages about jobs.
 
-use workflows::{
+use tasks::{
     TextKind,
     jobs::{JobVersion, Run},
 };

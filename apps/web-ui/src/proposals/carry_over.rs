@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use workflows::decisions::{CarryOffer, ProposalDetails};
+use tasks::voting::decisions::{CarryOffer, ProposalDetails};
 
 use crate::{context::PartContext, user};
 

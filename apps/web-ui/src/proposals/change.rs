@@ -7,12 +7,13 @@ use askama::{Template, filters::Safe};
 use client::Names;
 use itertools::Itertools;
 use serde_json::{Map, Value};
-use workflows::{
+use tasks::{
     Phrase,
-    decisions::{ChangedRecord, Content, ProposalDecision, Section},
-    description::{ProposalDescription, SignedValue},
-    purpose::Purpose,
-    terms::comparison::pair_up,
+    agreement::{purpose::Purpose, terms::comparison::pair_up},
+    voting::{
+        decisions::{ChangedRecord, Content, ProposalDecision, Section},
+        description::{ProposalDescription, SignedValue},
+    },
 };
 
 use crate::{
@@ -167,7 +168,7 @@ pub(crate) fn policy_part(
     before: Map<String, Value>,
     after: Map<String, Value>,
 ) -> Option<ChangeSection> {
-    let mistakes = workflows::policy_lint::check_policy(&after);
+    let mistakes = tasks::policies::lint::check_policy(&after);
     let mut part = proposed_policy_part(contract, before, after)?;
     part.body.0.extend(mistakes.iter().map(|mistake| format!("<p class=\"no\">{}</p>", escape(&warning(mistake)))));
     Some(part)

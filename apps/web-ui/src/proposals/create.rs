@@ -19,11 +19,13 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 use strict_input::visible::collapse_whitespace;
-use workflows::decisions::{ProposalBallot, required_approvers};
-use workflows::{
+use tasks::{
     Phrase,
-    description::{ProposalDescription, SignedValue},
-    policy_change::as_whole_policy,
+    policies::change::as_whole_policy,
+    voting::{
+        decisions::{ProposalBallot, required_approvers},
+        description::{ProposalDescription, SignedValue},
+    },
 };
 
 use crate::{
@@ -209,7 +211,7 @@ impl ApprovalPage for ConfirmProposalPage<'_> {
 }
 
 async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Option<String>) -> Result {
-    let request = workflows::request(&headline_actions(actions), &visit.names);
+    let request = tasks::request(&headline_actions(actions), &visit.names);
     let (others, words, similar, judged) = tokio::join!(
         describe_other_signers(visit, actions),
         meaning::describe_and_check(visit, actions),
@@ -274,7 +276,7 @@ async fn describe_other_signers(visit: &PageContext, actions: &[Action]) -> clie
 
 /// Returns whether a single party can pass these actions alone, as is the case for actions that stop processing.
 pub(crate) fn needs_one_party(actions: &[Action]) -> bool {
-    !actions.is_empty() && actions.iter().all(workflows::needs_one_party)
+    !actions.is_empty() && actions.iter().all(tasks::needs_one_party)
 }
 
 /// Returns the actions to mention in the headline, omitting those that only prepare or restrict another action.
@@ -414,7 +416,7 @@ impl SimilarProposal {
         let mut similar = Vec::new();
         for (proposal, actions) in open.iter().zip(join_all(requests).await) {
             let actions: Vec<Action> = headline_actions(&actions?);
-            if workflows::request(&actions, &visit.names) == *request {
+            if tasks::request(&actions, &visit.names) == *request {
                 let is_mine = visit.is_me(&proposal.proposer_id);
                 let by = (!is_mine).then(|| visit.names.of(&proposal.proposer_id).to_owned());
                 similar.push(Self { id: proposal.id.clone(), by });

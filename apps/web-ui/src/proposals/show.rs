@@ -8,7 +8,7 @@ use client::{Ballot, ProposalState};
 use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::json;
-use workflows::decisions::{CARRY_OVER_NOTE, CarryOffer, ProposalDecision, ProposalDetails};
+use tasks::voting::decisions::{CARRY_OVER_NOTE, CarryOffer, ProposalDecision, ProposalDetails};
 
 use super::{
     carry_over,

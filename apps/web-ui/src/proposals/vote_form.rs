@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use client::Member;
 use itertools::Itertools;
 use serde::Deserialize;
-use workflows::decisions::{ProposalDecision, ProposalDetails};
+use tasks::voting::decisions::{ProposalDecision, ProposalDetails};
 
 use crate::{context::PageContext, form};
 
@@ -83,7 +83,7 @@ impl VoteForm {
                 "This service's custom rules determine whose signatures are required. You cannot undo your signature."
             }
         };
-        let reject = match (visit.has_shipped_rules, workflows::ends_with_rejection(&details.actions)) {
+        let reject = match (visit.has_shipped_rules, tasks::ends_with_rejection(&details.actions)) {
             (false, _) => "This service's custom rules determine what happens next. You cannot undo your signature.",
             (true, true) => "This ends the vote for everyone.",
             (true, false) => "This prevents the proposal from being accepted. You cannot undo your signature.",

@@ -6,9 +6,11 @@ use agent::Agent;
 use askama::Template;
 use axum::extract::Path;
 use client::Service;
-use operations::data::provide::{Delivery, PendingFiles, ProvidedData, is_outbox};
 use serde::Deserialize;
-use workflows::owner_store::ProfileStore;
+use tasks::data::{
+    owner_store::ProfileStore,
+    provide::{Delivery, PendingFiles, ProvidedData, is_outbox},
+};
 
 use super::page_url;
 use crate::{

@@ -5,15 +5,18 @@ use std::sync::Arc;
 use askama::{Template, filters::Safe};
 use axum::{Extension, extract::Path};
 use itertools::Itertools;
-use operations::data::{
-    import::{describe_question, merge_choices, parse_choice},
-    provide::{Content, CurrentData, Handling, NAME_TAKEN},
-};
 use tabular::{
     HiddenCells, Setting,
     typed::{ImportError, Options, Question},
 };
-use workflows::{jobs::AffectedJob, purpose::Purpose};
+use tasks::{
+    agreement::purpose::Purpose,
+    data::{
+        import::{describe_question, merge_choices, parse_choice},
+        provide::{Content, CurrentData, Handling, NAME_TAKEN},
+    },
+    jobs::AffectedJob,
+};
 
 use super::{page_url, provided_url, read_current, send, table_to_refresh};
 use crate::{
@@ -213,7 +216,7 @@ impl<'a> ImportDraft<'a> {
         Ok(draft)
     }
 
-    async fn inspect(&mut self, options: Options) -> toolkit::error::Result {
+    async fn inspect(&mut self, options: Options) -> tasks::error::Result {
         match self.current.inspect(self.file.original(), options).await? {
             Ok(mut table) => {
                 table.shares_columns = self.fields.shares_columns;

@@ -3,7 +3,7 @@
 
 use askama::Template;
 use serde_json::{Map, Value};
-use workflows::queries::Accuracy;
+use tasks::queries::Accuracy;
 
 use super::{
     catalog::DescribedTable,

@@ -3,7 +3,7 @@
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
 use client::{Approver, ContractState, Service, UserDocument};
-use workflows::TextKind;
+use tasks::TextKind;
 
 use super::ask_url;
 use crate::{

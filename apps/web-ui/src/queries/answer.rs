@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 
 use askama::{Template, filters::Safe};
 use serde::{Deserialize, Serialize};
-use workflows::answers::{
+use tasks::queries::answers::{
     Answer, COUNT_TOO_HIGH, Caveat, CellText, Detail, PROBABLY_TOO_HIGH, ROUNDING_NOTE, Report, Row, TOO_FEW,
 };
 

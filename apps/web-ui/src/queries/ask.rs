@@ -9,7 +9,7 @@ use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::{Map, Value};
 use strict_input::json::unquoted;
-use workflows::{
+use tasks::{
     TextKind,
     parameters::ParameterText,
     queries::run::{RunPlan, new_run_id},

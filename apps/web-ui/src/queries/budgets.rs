@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use askama::{Template, filters::Safe};
 use client::{BudgetStatus, ChargedRuns, Names, RunState, RunStatus};
 use strict_input::amount::Amount;
-use workflows::{
+use tasks::queries::{
+    cost::{BudgetTotal, describe_charge},
     privacy,
-    queries::cost::{BudgetTotal, describe_charge},
 };
 
 use super::{

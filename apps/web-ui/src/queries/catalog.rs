@@ -10,10 +10,10 @@ use client::{ChangeKind, ContractState, RunState, Service, UserBallot, UserDocum
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde_json::Value;
-pub(crate) use workflows::queries::{DescribedTable, as_pinned};
-use workflows::{
-    answers::QueryText,
-    tables::{PublishedTable, TableState, read_terms},
+pub(crate) use tasks::queries::{DescribedTable, as_pinned};
+use tasks::{
+    data::tables::{PublishedTable, TableState, read_terms},
+    queries::answers::QueryText,
 };
 
 use super::query::QueryDefinition;
@@ -144,7 +144,7 @@ pub(crate) async fn open_queries(service: &Service, contract: &str) -> client::R
     let mut found = Vec::new();
     for document in join_all(read.collect::<Vec<_>>()).await {
         // A document can be removed after it was listed.
-        let Some(document) = workflows::if_found(document)? else {
+        let Some(document) = tasks::if_found(document)? else {
             continue;
         };
         let analysis = QueryDefinition::from_document(&document.data).filter(|_| document.contract_id == contract);

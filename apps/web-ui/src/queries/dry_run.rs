@@ -8,9 +8,9 @@ use std::{
 
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
+use tasks::queries::{AvailableTables, SqlQuery, Translation, engine_request};
+pub(super) use tasks::queries::{DryRun, QueryMistake};
 use tokio::sync::Semaphore;
-use workflows::queries::{AvailableTables, SqlQuery, Translation, engine_request};
-pub(super) use workflows::queries::{DryRun, QueryMistake};
 
 use super::{catalog::DescribedTable, query::QueryDefinition};
 use crate::{QueryDryRunError, state::Site};

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
 use serde_json::{Map, Value};
-use workflows::{
+use tasks::{
     TextKind,
     queries::{AvailableTables, Draft, SqlQuery, SqlSource, Translation, is_sql},
 };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use client::{InboxItem, InboxKind, RunStatus, Service};
 use futures_util::future::join_all;
 use protocol::jobs::parse_document_id;
-use workflows::jobs::is_job;
+use tasks::jobs::is_job;
 
 use super::{
     ask_url,

@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::extract::{Path, Query};
-use workflows::{TextKind, queries::AvailableTables};
+use tasks::{TextKind, queries::AvailableTables};
 
 use super::{
     budgets::Budgets,

@@ -4,7 +4,7 @@
 
 use askama::filters::Safe;
 use tabular::{Column, Rows};
-use workflows::parameters::Parameter;
+use tasks::parameters::Parameter;
 
 use super::catalog::DescribedTable;
 use crate::{

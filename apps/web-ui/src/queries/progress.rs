@@ -11,7 +11,7 @@ use client::{CleanRoomResult, ResultState, ResultTerms, RunState, RunStatus, Ser
 use http::StatusCode;
 use itertools::Itertools;
 use strict_input::json::unquoted;
-use workflows::{TextKind, answers::explain_start_failure, jobs::Run};
+use tasks::{TextKind, jobs::Run, queries::answers::explain_start_failure};
 
 use super::{
     ask_url,

@@ -4,7 +4,7 @@ use askama::{Template, filters::Safe};
 use axum::extract::Path;
 use client::{ContractState, Service};
 use serde::Deserialize;
-use workflows::{
+use tasks::{
     TextKind,
     queries::{Accuracy, MAX_TITLE_CHARS, NewQuery, SqlSource, clean_title},
 };

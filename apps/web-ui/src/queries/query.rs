@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use askama::filters::Safe;
 use serde_json::{Map, Value};
 use strict_input::json::unquoted;
-pub(super) use workflows::queries::QueryDefinition;
-use workflows::{
-    answers::{Language, QueryText},
+pub(super) use tasks::queries::QueryDefinition;
+use tasks::{
     parameters::Parameter,
+    queries::answers::{Language, QueryText},
 };
 
 use super::parameters::{SelectOption, select};
@@ -179,7 +179,7 @@ fn split_line<'a>(analysis: &QueryDefinition, line: &'a str) -> Vec<LineSegment<
     let offsets: Vec<usize> = match analysis.language {
         Language::People1 | Language::People2 => line.match_indices('$').map(|(index, _)| index).collect(),
         Language::People3 => {
-            workflows::queries::parameter_uses::in_query_text(line).into_iter().map(|(index, _)| index).collect()
+            tasks::queries::parameter_uses::in_query_text(line).into_iter().map(|(index, _)| index).collect()
         }
     };
     for index in offsets {

@@ -5,7 +5,7 @@ use askama::{Template, filters::Safe};
 use axum::extract::Path;
 use client::{ContractState, TermsStatus};
 use serde::Deserialize;
-use workflows::{CurrentText, TextKind, answers::QueryText, parameters::ParameterText};
+use tasks::{CurrentText, TextKind, parameters::ParameterText, queries::answers::QueryText};
 
 use super::{
     accuracy::AccuracyFacts,
@@ -111,7 +111,7 @@ impl<'a> QueryView<'a> {
 
 /// Returns the members that review a contract's answers.
 pub(super) fn reviewers(terms: Option<&TermsStatus>) -> Vec<String> {
-    let results = terms.and_then(|terms| workflows::terms::in_force(terms).results);
+    let results = terms.and_then(|terms| tasks::agreement::terms::in_force(terms).results);
     results.map(|results| results.reviewers).unwrap_or_default()
 }
 

@@ -1,6 +1,6 @@
 //! Writes the names of tables and columns in the SQL of templates and examples.
 
-use workflows::queries::AvailableTables;
+use tasks::queries::AvailableTables;
 
 use super::parameters::ColumnRef;
 

@@ -3,10 +3,9 @@
 
 use askama::{Template, filters::Safe};
 use client::UserDocument;
-use workflows::{
+use tasks::{
     TextKind,
-    answers::tables_of_query,
-    queries::{CheckedSql, QueryDefinition, SqlSource},
+    queries::{CheckedSql, QueryDefinition, SqlSource, answers::tables_of_query},
 };
 
 use super::dry_run::{NoResponse, ask_translator};

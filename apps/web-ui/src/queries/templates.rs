@@ -5,7 +5,7 @@
 pub(super) mod tests;
 
 use tabular::{Column, Rows};
-use workflows::{parameters::ParameterText, queries::AvailableTables};
+use tasks::{parameters::ParameterText, queries::AvailableTables};
 
 use super::{
     catalog::DescribedTable,

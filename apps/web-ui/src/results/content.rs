@@ -1,8 +1,8 @@
 //! Opens answers and inline results. The service stores their encrypted content, so the user uploads no file.
 
 use axum::extract::{Path, State};
-use workflows::{
-    answers::{Answer, ExportFormat, Provenance},
+use tasks::{
+    queries::answers::{Answer, ExportFormat, Provenance},
     results::is_inline,
 };
 

@@ -9,7 +9,7 @@ use client::{ChangeKind, CleanRoomResult, ResultState, ReviewNotes};
 use http::StatusCode;
 use protocol::jobs::OutputStore;
 use serde::Deserialize;
-use workflows::{
+use tasks::{
     jobs::output::readers_after_approval,
     results::{ResultVerdict, is_opened_by_approval},
 };
@@ -117,7 +117,7 @@ impl<'a> ReviewPanel<'a> {
     fn open_form(&self) -> Option<String> {
         let (step, is_offered) = if let Some(run) = &self.shown.run {
             ("output", self.answer.is_none() && !run.is_too_large())
-        } else if self.shown.result.has_content || workflows::results::is_inline(&self.shown.result) {
+        } else if self.shown.result.has_content || tasks::results::is_inline(&self.shown.result) {
             ("content", self.answer.is_none())
         } else {
             ("file", !self.shown.is_too_large())
@@ -191,7 +191,7 @@ async fn load_result(view: ContractContext<'_>, id: &str) -> Result<ResultView> 
     let (kind, ids) = (ChangeKind::Results(contract.to_owned()), [id]);
     let (result, terms, changes) =
         tokio::join!(service.result(contract, id), service.contract_terms(contract), service.changes_to(&kind, &ids));
-    let terms = workflows::terms::in_force(&terms?).results.unwrap_or_default();
+    let terms = tasks::agreement::terms::in_force(&terms?).results.unwrap_or_default();
     let change = changes?.pop();
     let time = change.as_ref().and_then(|change| change.time);
     let result = result?;
@@ -387,7 +387,7 @@ fn obstacle(
         return Ok(is_blank.then(|| "Enter a reason for the other reviewers, or a message for the requester.".into()));
     }
     let has_reviewed = view.service().has_reviewed(view.contract, result)?;
-    let how = if result.has_content || workflows::results::is_inline(result) {
+    let how = if result.has_content || tasks::results::is_inline(result) {
         "Open and review it before you approve it."
     } else {
         "Choose the encrypted file below and review it before you approve it."

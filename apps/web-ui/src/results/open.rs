@@ -12,11 +12,11 @@ use axum::{
 };
 use client::{CleanRoomResult, ResultState};
 use http::StatusCode;
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
-use workflows::{
+use tasks::{
     jobs::output::is_run,
     results::{OpenError, UnlockedResult, VerifiedResult},
 };
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 
 use super::size;
 use crate::{

@@ -12,8 +12,8 @@ use axum::{
 };
 use client::{CleanRoomResult, ClientError, Names, ResultState};
 use protocol::{Principal, jobs::OutputStore};
-use workflows::{
-    deliveries::fetch_output,
+use tasks::{
+    data::deliveries::fetch_output,
     jobs::{
         JobVersion, Run,
         output::{Outcome, OutputError, PrivateContent, RunAnswer},

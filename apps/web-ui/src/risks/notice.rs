@@ -3,7 +3,7 @@
 use askama::{Template, filters::Safe};
 use client::{PolicyStatus, custody::RiskFinding};
 use protocol::terms::key;
-use workflows::CurrentText;
+use tasks::CurrentText;
 
 use super::risks_url;
 use crate::{context::PartContext, user};

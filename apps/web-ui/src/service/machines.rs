@@ -10,7 +10,7 @@ use client::{
 use crypto::Certificate;
 use protocol::{JsonFields as _, nodes::NodeStatus};
 use serde::Deserialize;
-use toolkit::output::pluralise;
+use tasks::pluralise;
 
 use super::if_allowed;
 
@@ -203,10 +203,10 @@ mod tests {
 
     #[test]
     fn admitted_software_is_parsed_from_join_policy() {
-        let policy = json!({"sgx": {}, "snp": {"hostData": {"ab": "program"}, "measurements": [], "tcbVersions": {}}});
-        let policy: JoinPolicy = serde_json::from_value(policy).unwrap();
-        assert_eq!((policy.snp.host_data.keys().next().unwrap().as_str(), policy.snp.is_empty()), ("ab", false));
-        assert!(serde_json::from_value::<JoinPolicy>(json!({"virtual": {}})).unwrap().snp.is_empty());
+        let policy = json!({"hostData": {"ab": "program"}, "measurements": [], "tcbVersions": {}});
+        let policy: SnpPolicy = serde_json::from_value(policy).unwrap();
+        assert_eq!((policy.host_data.keys().next().unwrap().as_str(), policy.is_empty()), ("ab", false));
+        assert!(SnpPolicy::default().is_empty());
     }
 
     #[test]

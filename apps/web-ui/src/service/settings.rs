@@ -2,7 +2,7 @@
 
 use client::{Service, ServiceInfo, Switch};
 use futures_util::future::join_all;
-use workflows::delegations::{DELEGATIONS, Delegation};
+use tasks::voting::delegations::{DELEGATIONS, Delegation};
 
 use super::if_allowed;
 use crate::error_page::Result;

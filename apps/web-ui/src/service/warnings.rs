@@ -6,8 +6,8 @@ use client::{
     assessment::{Assessment, Finding, Level, PRIVATE_KEYS, expiry},
 };
 use crypto::Certificate;
+use tasks::voting::delegations::Delegation;
 use text_diff::sentence;
-use workflows::delegations::Delegation;
 
 use super::{
     Settings,

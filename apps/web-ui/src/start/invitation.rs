@@ -151,8 +151,9 @@ pub(super) async fn show_assessment(State(site): State<Site>, Extension(cases): 
 
 fn codes(members: &[client::Member]) -> Vec<(String, String)> {
     let names = crate::names::display_names(members);
-    let code =
-        |member| operations::admission::registered_code(member).map_or_else(|| "none".into(), |code| code.to_string());
+    let code = |member| {
+        tasks::members::admission::registered_code(member).map_or_else(|| "none".into(), |code| code.to_string())
+    };
     members.iter().map(|member| (names.of(&member.id).to_owned(), code(member))).collect()
 }
 

@@ -4,7 +4,7 @@ use askama::Template;
 use axum::extract::Path;
 use client::UserDocument;
 use protocol::JsonFields as _;
-use workflows::{TextKind, tables::CarryOver};
+use tasks::{TextKind, data::tables::CarryOver};
 
 use crate::{
     context::PageContext,
@@ -59,7 +59,7 @@ pub(super) async fn form(visit: &PageContext, contract: &str) -> Result<FormSect
 }
 
 /// Returns an analysis's title, or otherwise its name.
-fn title(analysis: &workflows::tables::CarriedQuery) -> &str {
+fn title(analysis: &tasks::data::tables::CarriedQuery) -> &str {
     let title = analysis.data.get("analysis").and_then(|fields| fields.text("title"));
     title.unwrap_or(&analysis.name)
 }

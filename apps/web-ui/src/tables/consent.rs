@@ -23,7 +23,7 @@ pub(super) async fn give(
     LoadedTable::read_own(&visit, &contract, &name).await?;
     let address = table_url(&contract, &name);
     let signing = visit.session.signed(|service| async move {
-        workflows::tables::allow(&contract, &name, &service.unchanged_since(fields.read_at)).await
+        tasks::data::tables::allow(&contract, &name, &service.unchanged_since(fields.read_at)).await
     });
     signing.await?;
     Ok(redirect_to(&address))

@@ -2,10 +2,14 @@
 
 use agent::{Agent, Failure};
 use client::ClientError;
-use operations::data::provide::{ProvidedData, RecordedData};
 use protocol::owner_access::OwnGrant;
-use toolkit::error::CliError;
-use workflows::owner_store::ProfileStore;
+use tasks::{
+    data::{
+        owner_store::ProfileStore,
+        provide::{ProvidedData, RecordedData},
+    },
+    error::TaskError,
+};
 
 use crate::{
     context::PageContext,
@@ -68,7 +72,7 @@ impl Destination {
     pub(super) fn store(&self, agent: &Agent) -> Result<ProfileStore, Failure> {
         Ok(match (self, agent.data_store()) {
             (Self::Store(store) | Self::Service(store), _) => store.clone(),
-            (Self::Unreadable(why), _) => return Err(to_client_error(CliError::usage(why), UPLOAD_FAILED).into()),
+            (Self::Unreadable(why), _) => return Err(to_client_error(TaskError::usage(why), UPLOAD_FAILED).into()),
             (_, Some(shared)) => ProfileStore::Folder(shared.to_owned()),
             (_, None) => ProfileStore::Folder(agent.page_files()?),
         })

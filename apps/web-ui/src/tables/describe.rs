@@ -9,12 +9,12 @@ use axum::{
     extract::{Multipart, Path, State},
     response::{Html, IntoResponse as _},
 };
-use operations::data::{
+use protocol::terms::Budget;
+use tabular::{ConversionSummary, Guess, Table, convert_leaving_out};
+use tasks::data::{
     provide::KnownExclusions,
     table::{self, Publication},
 };
-use protocol::terms::Budget;
-use tabular::{ConversionSummary, Guess, Table, convert_leaving_out};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -216,7 +216,7 @@ impl<'a> DescriptionDraft<'a> {
     ) -> Result<Self> {
         crate::proposals::create::require_membership(visit)?;
         let file = files.get(contract, None, file)?;
-        let declared = workflows::tables::contract_key(visit.service(), contract).await?;
+        let declared = tasks::data::tables::contract_key(visit.service(), contract).await?;
         let guess = infer_structure(&file, form, declared.clone()).await?;
         let budgets = own_budgets(visit, contract).await?;
         let mut fields = TableFields::new(&guess, &file.name, &budgets);
@@ -253,7 +253,7 @@ impl<'a> DescriptionDraft<'a> {
             frame: self.visit.frame(Section::Contracts),
             contract: self.contract,
             here: new_table_url(self.contract, &self.file.id),
-            address: workflows::TextKind::Contract.address(self.contract),
+            address: tasks::TextKind::Contract.address(self.contract),
             file: &self.file.name,
             refreshed,
             countersigning: self.file.intent_suffix(),
@@ -430,7 +430,7 @@ pub(super) async fn sign_for(
 #[cfg(test)]
 mod tests {
     use tabular::guess;
-    use workflows::owner_store::ProfileStore;
+    use tasks::data::owner_store::ProfileStore;
 
     use super::*;
     use crate::{

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use axum::extract::Path;
 use serde::Deserialize;
-use workflows::owner_store::ProfileStore;
+use tasks::data::owner_store::ProfileStore;
 
 use crate::{
     context::PageContext,

@@ -2,8 +2,7 @@
 
 use askama::filters::Safe;
 use client::{InboxKind, Service};
-use operations::data::provide::ProvidedData;
-use workflows::tables::TableState;
+use tasks::data::{provide::ProvidedData, tables::TableState};
 
 use super::{
     TableRow,

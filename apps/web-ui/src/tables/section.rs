@@ -2,7 +2,10 @@
 
 use askama::{Template, filters::Safe};
 use client::TermsStatus;
-use workflows::{TextKind, owner_store::ProfileStore, tables::TableState};
+use tasks::{
+    TextKind,
+    data::{owner_store::ProfileStore, tables::TableState},
+};
 
 use super::{TableRow, carry_over, delivery::Destination, owner_view::is_undelivered, tables_url, usage::OpenedFiles};
 use crate::{
@@ -78,7 +81,7 @@ pub(crate) async fn sections(
     status: Option<&TermsStatus>,
     asks_delivery: bool,
 ) -> Result<TableSections> {
-    let terms = status.map(workflows::terms::in_force).unwrap_or_default();
+    let terms = status.map(tasks::agreement::terms::in_force).unwrap_or_default();
     if terms.budgets.is_empty() || terms.results.is_none() {
         let obstacle = match status {
             None => "The parties can add tables once the contract is in force.",

@@ -1,4 +1,4 @@
-//! Passes a table's file and description to [`operations::data::provide`].
+//! Passes a table's file and description to [`tasks::data::provide`].
 //!
 //! The upload is part of the signed action, so a team portal authorises and logs it before the organisation's storage
 //! credentials are used.
@@ -7,13 +7,15 @@ use std::sync::Arc;
 
 use agent::Failure;
 use client::Precondition;
-use operations::data::{
-    provide::{self, Content, KnownExclusions, RecordedData, Request},
-    services::KeyChoices,
-    table::CheckedTable,
-};
 use tabular::Table;
-use toolkit::error::{CliError, usage};
+use tasks::{
+    data::{
+        provide::{self, Content, KnownExclusions, RecordedData, Request},
+        services::KeyChoices,
+        table::CheckedTable,
+    },
+    error::{TaskError, usage},
+};
 
 use super::{
     delivery::{Destination, UPLOAD_FAILED},
@@ -59,7 +61,7 @@ impl NewVersion<'_> {
             read_at: self.read_at,
         };
         let explain = move |why| match why {
-            CliError::File { .. } => usage!(
+            TaskError::File { .. } => usage!(
                 "The encrypted file did not reach {store}. Writing or reading failed: {why}. Check that the folder is \
                  mounted and writable, or choose another store with `cgs data store`."
             ),

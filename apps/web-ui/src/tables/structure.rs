@@ -2,8 +2,8 @@
 
 use std::{io, sync::Arc};
 
-use operations::data::table::own_key;
 use tabular::{ContractKey, FileError, Guess, KeyHints, Table, guess_with_hints};
+use tasks::data::table::own_key;
 use tokio::task::spawn_blocking;
 
 use super::{

@@ -9,10 +9,14 @@ use axum::{
 use client::Precondition;
 use futures_util::future::join;
 use http::request::Parts;
-use operations::data::provide::{Deleted, delete_withdrawn};
 use serde::Deserialize;
-use toolkit::error::CliError;
-use workflows::tables::{TableState, data_name, withdrawals};
+use tasks::{
+    data::{
+        provide::{Deleted, delete_withdrawn},
+        tables::{TableState, data_name, withdrawals},
+    },
+    error::TaskError,
+};
 
 use super::{
     LoadedTable,
@@ -160,7 +164,7 @@ pub(super) async fn take_back(
     let deleted = match delete_withdrawn(&contract, &name, &owner.on(visit.service())).await {
         Ok(deleted) => deleted,
         // The table's page lists the files that remain.
-        Err(CliError::Done { .. }) => Deleted::default(),
+        Err(TaskError::Done { .. }) => Deleted::default(),
         Err(why) => return Err(failed(why).into()),
     };
     Ok(after_removal(deleted, &table_url(&contract, &name)))

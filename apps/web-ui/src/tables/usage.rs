@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::{Events, Range, Service};
 use protocol::JsonFields as _;
-use workflows::tables::read_terms;
+use tasks::data::tables::read_terms;
 
 use crate::queries::catalog;
 

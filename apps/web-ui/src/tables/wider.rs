@@ -9,8 +9,8 @@ use axum::{
 };
 use client::Precondition;
 use futures_util::future::join;
-use operations::data::table::Publication;
 use tabular::Table;
+use tasks::data::table::Publication;
 
 use super::{
     LoadedTable,

@@ -1,7 +1,7 @@
 //! The fields of the form for a wider description: the values and ranges of each column, and the columns to add.
 
-use operations::data::table::widen_to;
 use tabular::{Column, Table};
+use tasks::data::table::widen_to;
 
 use crate::form::value_of;
 

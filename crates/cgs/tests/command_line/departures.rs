@@ -9,7 +9,7 @@ mod votes;
 use std::fs;
 
 use serde_json::{Value, json};
-use workflows::join_request::RequestCode;
+use tasks::members::join_request::RequestCode;
 
 use crate::support::{
     Node, TestUser,

@@ -80,7 +80,7 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     assert_eq!(wider["document"], "study.patients.v2");
     let versions = digests(&me, "study");
     let signed = me.online("me", async |service| service.user_document("study.patients.v2").await);
-    assert_eq!(versions[1], workflows::tables::digest(&signed.data["table"]));
+    assert_eq!(versions[1], tasks::data::tables::digest(&signed.data["table"]));
 
     let analysis = json!({"language": "people_3", "text": "people in patients", "amounts": {"privacy": 500}});
     me.write("wards.json", &json!({ "analysis": analysis }));
@@ -97,7 +97,8 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     approve("patients", "study", "wards.json");
     let pinned = json!({"language": "people_3", "text": "people in patients", "tables": {"patients": versions[1]}});
     let pinned = json!({ "analysis": pinned });
-    let read = me.online("me", async |service| workflows::answers::tables_of_query(service, "study", &pinned).await);
+    let read =
+        me.online("me", async |service| tasks::queries::answers::tables_of_query(service, "study", &pinned).await);
     assert!(read["patients"].to_document().to_string().contains("lungs"));
 
     create("study-2", "--replaces study");

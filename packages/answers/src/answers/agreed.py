@@ -218,7 +218,7 @@ def description_in(document: Mapping[str, Any]) -> object:
 def digest(description: object) -> str:
     """Returns the digest by which analyses pin a description: the SHA-256 of its JSON with sorted keys and no spaces.
 
-    The web UI and the command line compute the same digest (`workflows::tables::digest`).
+    The web UI and the command line compute the same digest (`tasks::data::tables::digest`).
     """
     text = json.dumps(description, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
     return hashlib.sha256(text.encode(errors="surrogatepass")).hexdigest()

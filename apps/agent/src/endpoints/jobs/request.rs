@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use protocol::jobs::JobLimits;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use workflows::{
+use tasks::{
     jobs::{Engine, EnvironmentChoice, FileSelection, InputName, JobOptions, Lock, Script},
     parameters::{Parameter, ParameterText},
 };

@@ -9,8 +9,8 @@ use ::agent::{Agent, AgentError, Settings, busy_profile};
 use portal::{Config, EXAMPLE, Portal, PortalError, verify_audit_log};
 use process::{logging, signals::serve_until_stopped};
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, bail, usage},
+use tasks::{
+    error::{Result, TaskError, bail, usage},
     files,
     new_file::refuse_existing,
 };
@@ -92,7 +92,7 @@ pub(super) async fn check(args: &CheckArgs, context: &Context) -> Result {
 
 pub(super) fn verify(args: &VerifyArgs, context: &Context) -> Result {
     let verified = verify_audit_log(&args.record).map_err(|why| match why {
-        why @ PortalError::Record { .. } => CliError::NotAsExpected(why.to_string()),
+        why @ PortalError::Record { .. } => TaskError::NotAsExpected(why.to_string()),
         why => usage_error(why),
     })?;
     let value = json!({
@@ -169,18 +169,18 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
         .await
 }
 
-fn usage_error(why: PortalError) -> CliError {
+fn usage_error(why: PortalError) -> TaskError {
     usage!("{why}")
 }
 
 /// Converts a portal error into a CLI error, adding the file name if a setting is at fault.
-fn config_error(file: &Path, why: PortalError) -> CliError {
+fn config_error(file: &Path, why: PortalError) -> TaskError {
     match why {
         PortalError::Setting(why) => in_file(file, &why),
         why => usage_error(why),
     }
 }
 
-fn in_file(file: &Path, why: &str) -> CliError {
+fn in_file(file: &Path, why: &str) -> TaskError {
     usage!("{}: {why}", file.display())
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use ::agent::AgentError;
 use client::Profiles;
-use toolkit::error::{CliError, usage};
+use tasks::error::{TaskError, usage};
 
 /// Directory, inside the profile store, of an agent that has no profile. It is not a valid profile name.
 const STANDALONE_AGENT_DIR: &str = ".agent";
@@ -20,7 +20,7 @@ pub(crate) fn agent_directory(profiles: &Profiles, profile: Option<&str>) -> Pat
     }
 }
 
-pub(crate) fn agent_error(why: AgentError) -> CliError {
+pub(crate) fn agent_error(why: AgentError) -> TaskError {
     match why {
         AgentError::Client(why) => why.into(),
         why @ AgentError::InUse { .. } => usage!("{why} with --directory"),

@@ -6,7 +6,7 @@ use ::attestation::{EvidenceKind, ParsedEvidence, Rejection, policy::delegated, 
 use evidence::{IntelService, extended_report};
 use protocol::JsonFields as _;
 use serde_json::{Map, Value};
-use toolkit::{
+use tasks::{
     error::{Result, bail, usage},
     files,
 };
@@ -92,7 +92,7 @@ fn load_collateral(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
     let quote = quote.ok_or_else(|| usage!("{url} provides collateral only for Intel TDX quotes"))?;
     let fetch = || -> Result<Collateral, String> {
         let service = IntelService::at(url).map_err(|why| why.to_string())?;
-        let runtime = toolkit::runtime::async_runtime().map_err(|why| why.to_string())?;
+        let runtime = crate::runtime::async_runtime().map_err(|why| why.to_string())?;
         runtime.block_on(service.collateral(&quote)).map_err(|why| why.to_string())
     };
     // Fetch on a separate thread, because some callers are already inside an async runtime and runtimes cannot be

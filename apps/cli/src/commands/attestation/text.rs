@@ -9,9 +9,9 @@ use ::attestation::{
 };
 use itertools::Itertools;
 use serde_json::Value;
-use toolkit::output::{Table, indent_continuation_lines, short};
 
 use super::verdict::{Outcome, Verdict, reason};
+use crate::output::{Table, indent_continuation_lines, short};
 
 const PASSED: &str = "✓";
 

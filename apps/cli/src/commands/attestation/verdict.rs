@@ -9,7 +9,7 @@ use ::attestation::{
 };
 use protocol::without_nulls;
 use serde_json::{Value, json};
-use toolkit::{error::Exit, files::extend};
+use tasks::{error::Exit, files::extend};
 
 use super::files::EvidenceParseResult;
 

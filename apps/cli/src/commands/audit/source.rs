@@ -4,14 +4,13 @@ use std::path::{Path, PathBuf};
 
 use client::{backup::Backup, protection::TrustedPrograms};
 use crypto::Certificate;
-use tempfile::TempDir;
-use toolkit::{
+use tasks::{
     error::{Result, argument},
-    key_files,
-    runtime::async_runtime,
+    members::key_files,
 };
+use tempfile::TempDir;
 
-use crate::context::Context;
+use crate::{context::Context, runtime::async_runtime};
 
 pub(super) struct AuditSource {
     pub(super) ledger: PathBuf,

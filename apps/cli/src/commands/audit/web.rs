@@ -4,7 +4,7 @@ use std::path::Path;
 
 use ::audit::{PortalAuditLog, PortalSigner};
 use portal::signatures_in;
-use toolkit::error::{Result, argument};
+use tasks::error::{Result, argument};
 
 /// Verifies a team portal's audit log, and returns which user caused each transaction.
 pub(super) fn read_portal_audit_log(file: &Path) -> Result<PortalAuditLog> {

@@ -5,14 +5,12 @@ use std::path::PathBuf;
 use client::countersigning::Verdict;
 use crypto::PublicKey;
 use serde_json::json;
-use toolkit::{
-    error::{Result, bail, usage},
-    output::{confirmation, one_line},
-};
+use tasks::error::{Result, bail, usage};
 
 use crate::{
     commands::member::spare::read_spare,
     context::{Context, Session},
+    output::{confirmation, one_line},
 };
 
 /// Subcommands.
@@ -67,7 +65,7 @@ pub(super) async fn run(verb: &CountersignerCommand, session: &Session, context:
             Ok(())
         }
         CountersignerCommand::Move { contract, key, code } => {
-            let successor = PublicKey::from_pem(&toolkit::files::text(key)?);
+            let successor = PublicKey::from_pem(&tasks::files::text(key)?);
             let successor = successor.map_err(|why| usage!("{} is not a public key: {why}", key.display()))?;
             confirm(contract, "can then never be countersigned by this profile again", context)?;
             session.move_countersigning(contract, &successor, code).await?;

@@ -2,22 +2,22 @@
 
 use client::{Action, Proposal};
 use itertools::Itertools;
-use operations::consortium::apply::{AppliedEntry, Applier, CheckedPlan, Proposer, Refusal, WantedDraft};
-use operations::terms::purpose::PurposeChoice;
 use process::signals::stop_requested;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result},
-    output::{indent_continuation_lines, one_line},
-};
-use workflows::{
+use tasks::{
     CurrentText,
-    consortium::{PlannedEntry, Step},
+    agreement::terms::purpose::PurposeChoice,
+    consortium::{
+        PlannedEntry, Step,
+        apply::{AppliedEntry, Applier, CheckedPlan, Proposer, Refusal, WantedDraft},
+    },
+    error::{Result, TaskError},
 };
 
 use super::plan::{ConsortiumPlan, TextArgs};
 use crate::{
     context::{Context, Session},
+    output::{indent_continuation_lines, one_line},
     support::{
         draft::TextTarget,
         gate::AcceptArgs,
@@ -87,7 +87,7 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
             let shown = show(&applied, &planned, me, context);
             if is_interrupted {
                 context.note("the last request may also have reached the service. To continue, run the command again");
-                return Err(CliError::Interrupted);
+                return Err(TaskError::Interrupted);
             }
             shown
         })
@@ -96,7 +96,7 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
 
 /// Explains why the plan cannot be applied, and fails.
 fn refuse(refusal: &Refusal<'_>, planned: &ConsortiumPlan, context: &Context) -> Result {
-    Err(CliError::Conflict(match refusal {
+    Err(TaskError::Conflict(match refusal {
         Refusal::Blocked => {
             context.show(&planned.value(), || planned.text(context.follow_up()))?;
             "nothing was written, because an entry is blocked".into()
@@ -197,7 +197,7 @@ fn show(applied: &[Attempt<'_>], planned: &ConsortiumPlan, me: &str, context: &C
         return Ok(());
     }
     let left = left.iter().filter(|(entry, has_say)| *has_say && entry.step == Step::Propose);
-    Err(CliError::usage(match left.count() {
+    Err(TaskError::usage(match left.count() {
         0 => {
             let failed = applied.iter().filter(|attempt| has_failed(attempt));
             let names = failed.map(|attempt| one_line(&attempt.entry.name)).join(", ");

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
-use operations::consortium::{agreed::Agreements, export::Export, text::NAME};
 use serde_json::json;
-use toolkit::error::Result;
-use workflows::consortium::CurrentState;
+use tasks::{
+    consortium::{CurrentState, agreed::Agreements, export::Export, text::NAME},
+    error::Result,
+};
 
 use crate::context::Context;
 

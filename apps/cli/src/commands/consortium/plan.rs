@@ -4,30 +4,23 @@ use std::{ops::Deref, path::PathBuf};
 
 use client::{Action, ProposalState};
 use itertools::Itertools;
-use operations::consortium::comparison::Comparison;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Exit, Result},
-    files,
-    output::{date, indent_continuation_lines, one_line, short, visible},
-    suggested_commands::FollowUp,
-    time_format::format_minute,
-};
-use workflows::{
+use tasks::{
     Phrase,
+    agreement::terms::fetch_renewed_budgets,
     consortium::{
         Decision, Difference, DriftKind, EntryKind, Mismatch, Obstacle, OverwrittenDraft, PlannedEntry, Prerequisite,
-        Step,
+        Step, comparison::Comparison,
     },
-};
-
-use workflows::{
-    decisions::{ProposedText, describe_changes},
-    terms::fetch_renewed_budgets,
+    error::{Exit, Result, TaskError},
+    files, format_minute,
+    suggested_commands::FollowUp,
+    voting::decisions::{ProposedText, describe_changes},
 };
 
 use crate::{
     context::{Context, Session},
+    output::{date, indent_continuation_lines, one_line, short, visible},
     support::voting::{format_sections, format_terms},
 };
 
@@ -84,10 +77,10 @@ pub(crate) async fn run(args: &PlanArgs, context: &Context) -> Result {
     }
     context.show(&planned.value(), || planned.text(context.follow_up()))?;
     if planned.plan.is_blocked() {
-        return Err(CliError::Verdict(Exit::Conflict));
+        return Err(TaskError::Verdict(Exit::Conflict));
     }
     if args.check && !planned.matches_service() {
-        return Err(CliError::Verdict(Exit::NotAsExpected));
+        return Err(TaskError::Verdict(Exit::NotAsExpected));
     }
     Ok(())
 }
@@ -394,7 +387,7 @@ impl ConsortiumPlan {
 
     /// Describes in one line what the actions request.
     fn request(&self, actions: &[Action]) -> String {
-        one_line(&workflows::request(actions, self.people.names()).to_string()).into_owned()
+        one_line(&tasks::request(actions, self.people.names()).to_string()).into_owned()
     }
 
     fn list_names(&self, ids: &[String]) -> String {

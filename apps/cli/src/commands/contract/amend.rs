@@ -6,19 +6,17 @@ use client::ContractState;
 use itertools::Itertools;
 use protocol::terms::Terms;
 use serde_json::Value;
-use toolkit::{
-    error::{CliError, Result, argument, bail},
-    files::Source,
-    output::one_line,
-};
-use workflows::{
+use tasks::{
     CurrentText, DraftDetails, Seal, TextKind,
-    terms::{amendment, presets},
+    agreement::terms::{amendment, presets},
+    error::{Result, TaskError, argument, bail},
+    files::Source,
 };
 
 use super::write::{self, ExtendArgs};
 use crate::{
     context::{Context, Session},
+    output::one_line,
     support::{
         draft::{TextTarget, read_source},
         gate::AcceptArgs,
@@ -100,7 +98,7 @@ async fn adds_restriction(args: &ExtendArgs, session: &Session) -> Result<bool> 
     let (status, people) = tokio::try_join!(session.contract_terms(&args.id), session.people())?;
     let mut changes = Terms::default();
     args.ends.add_to(&mut changes, &people, session.me())?;
-    Ok(amendment::adds_restriction(&workflows::terms::in_force(&status), &changes))
+    Ok(amendment::adds_restriction(&tasks::agreement::terms::in_force(&status), &changes))
 }
 
 async fn replace(old: &str, args: &AmendArgs, session: &Session, context: &Context) -> Result {
@@ -117,7 +115,7 @@ async fn replace(old: &str, args: &AmendArgs, session: &Session, context: &Conte
     };
     let id = args.replacement.clone().unwrap_or_else(|| amendment::next_id(old));
     let details = DraftDetails { terms: Some(terms.clone()), ..DraftDetails::default() };
-    let purpose = operations::terms::purpose::PurposeChoice::new(current.purpose);
+    let purpose = tasks::agreement::terms::purpose::PurposeChoice::new(current.purpose);
     let target =
         TextTarget::new(TextKind::Contract, &id, session, context).with_details(details).with_purpose(Some(purpose));
     let draft = target.ensure(&text, None).await?;
@@ -163,7 +161,7 @@ fn check_draft(draft: &CurrentText, (text, terms): (&Value, &Value), replaced: &
     match (is_same, draft.state) {
         (true, ContractState::Draft) => Ok(()),
         (true, _) => bail!("{} has already been proposed. To see who has yet to vote, run `cgs status`", draft.id),
-        (false, _) => Err(CliError::Conflict(format!(
+        (false, _) => Err(TaskError::Conflict(format!(
             "nothing was proposed, because another contract has the ID {}. Choose an ID with --as",
             draft.id
         ))),

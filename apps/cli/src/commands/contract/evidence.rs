@@ -3,9 +3,12 @@
 use std::path::Path;
 
 use serde_json::json;
-use toolkit::{error::Result, files, new_file::make_directory, output::pluralise};
+use tasks::{error::Result, files, new_file::make_directory};
 
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::pluralise,
+};
 
 pub(super) async fn save(id: &str, directory: &Path, session: &Session, context: &Context) -> Result {
     let digests = session.evidence_digests(id).await?;

@@ -4,22 +4,19 @@ use std::path::PathBuf;
 
 use client::ContractState;
 use itertools::Itertools;
-use operations::terms::{args::ExpiryAndLimitArgs, purpose::PurposeChoice};
 use protocol::terms::{Limit, Terms};
 use serde_json::Value;
-use toolkit::{
+use tasks::{
+    DraftDetails, TextKind,
+    agreement::terms::{args::ExpiryAndLimitArgs, default_budget, presets, purpose::PurposeChoice},
     error::{Result, argument},
     files::Source,
-    members::MemberDirectory,
-    output::{Table, confirmation, one_line},
-};
-use workflows::{
-    DraftDetails, TextKind,
-    terms::{default_budget, presets},
+    members::directory::MemberDirectory,
 };
 
 use crate::{
     context::{Context, Results, Session},
+    output::{Table, confirmation, one_line},
     support::{
         draft::{Base, TextTarget},
         terms,

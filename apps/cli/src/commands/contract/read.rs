@@ -3,24 +3,23 @@ use std::{collections::BTreeMap, path::PathBuf};
 use client::{ChangeKind, Charge, ClientError, Contract, ContractState, DraftId, Names, TermsStatus};
 use protocol::without_nulls;
 use serde_json::{Value, json};
-use toolkit::{
+use tasks::{
+    CurrentText, Seal, TextKind,
+    agreement::{
+        draft_history::load_history,
+        purpose::{self, Purpose},
+        terms::{comparison::Replacement, fetch_countersigners},
+    },
     error::Result,
     files::Source,
-    output::{Table, one_line, short},
-};
-use workflows::{
-    CurrentText, Seal, TextKind,
-    check::unless_refused,
-    decisions::Section,
-    draft_history::load_history,
     jobs::list_members,
-    purpose::{self, Purpose},
-    terms::{comparison::Replacement, fetch_countersigners},
+    voting::{check::unless_refused, decisions::Section},
 };
 
 use super::write;
 use crate::{
     context::{Context, Session},
+    output::{Table, one_line, short},
     support::{
         dates::{self, ChangeDates},
         deployment_check,
@@ -102,7 +101,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     }
     let mut terms = Table::pairs();
     let is_accepted = now.state == ContractState::Accepted;
-    let status = if is_accepted { workflows::if_found(session.contract_terms(id).await)? } else { None };
+    let status = if is_accepted { tasks::if_found(session.contract_terms(id).await)? } else { None };
     let withdrawn = if is_accepted { withdrawn_by(id, session).await? } else { Vec::new() };
     if !withdrawn.is_empty() {
         let who = list_members(&withdrawn, people.names());
@@ -112,7 +111,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     if let Some(voted) = voted {
         terms::describe(&mut terms, voted, status.as_ref(), &people);
         if !is_accepted {
-            for budget in workflows::terms::fetch_renewed_budgets(session, voted).await? {
+            for budget in tasks::agreement::terms::fetch_renewed_budgets(session, voted).await? {
                 terms.pair("budget", budget);
             }
         }
@@ -120,7 +119,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
         terms::describe_obstacle(&mut terms, status, &people);
     }
     if let Some(status) = &status {
-        let in_force = workflows::terms::in_force(status);
+        let in_force = tasks::agreement::terms::in_force(status);
         for signer in Box::pin(fetch_countersigners(session, id, &in_force, people.names())).await? {
             terms.pair("countersigner", one_line(&signer.to_string()));
         }
@@ -167,10 +166,10 @@ async fn warn_of_risks(now: &CurrentText, terms: Option<&Value>, session: &Sessi
     let id = &now.id;
     if now.state != ContractState::Accepted {
         deployment_check::warn_if_undeployable(id, &now.data, context);
-    } else if let Some(warning) = workflows::policy_lint::describe_trusted_hosts(&session.policy(id).await?.claims) {
+    } else if let Some(warning) = tasks::policies::lint::describe_trusted_hosts(&session.policy(id).await?.claims) {
         context.note(format!("warning: {warning}"));
     }
-    gate::print(&workflows::risks::rank(session.copy_exposure(id, terms).await?.as_slice(), session).await, context);
+    gate::print(&tasks::data::risks::rank(session.copy_exposure(id, terms).await?.as_slice(), session).await, context);
     Ok(())
 }
 
@@ -184,7 +183,7 @@ impl Entry for Charge {
             self.transaction_id.clone(),
             terms::format_moment(&self.time),
             short(&self.evidence_digest).to_owned(),
-            workflows::terms::charge(self, &[]).to_string(),
+            tasks::agreement::terms::charge(self, &[]).to_string(),
         ]
     }
 }
@@ -208,7 +207,7 @@ async fn describe_charges(table: &mut Table, status: &TermsStatus, id: &str, ses
     };
     for charge in &charges {
         let time = terms::format_moment(&charge.time);
-        table.pair("spent", format!("{} at {time}", workflows::terms::charge(charge, &status.budgets)));
+        table.pair("spent", format!("{} at {time}", tasks::agreement::terms::charge(charge, &status.budgets)));
     }
     Ok(())
 }

@@ -3,22 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use client::{Action, Member, RecoveryRole, SealedText};
-use operations::{
-    policy_input::InitialPolicyArgs,
-    terms::args::{ExpiryAndLimitArgs, TermsArgs},
-};
 use protocol::terms::{Terms, key};
 use serde_json::{Value, json};
-use toolkit::{
+use tasks::{
+    DraftDetails, TextKind,
+    agreement::terms::{
+        args::{ExpiryAndLimitArgs, TermsArgs},
+        extension::{ContractExtension, LargerBudget, NewPartyId},
+    },
     error::{Result, argument, bail, usage},
     files,
-    members::MemberDirectory,
-};
-use workflows::{
-    DraftDetails, TextKind,
-    decisions::SignedFile,
-    policy_change::PolicyChange,
-    terms::extension::{ContractExtension, LargerBudget, NewPartyId},
+    members::directory::MemberDirectory,
+    policies::{change::PolicyChange, input::InitialPolicyArgs},
+    voting::decisions::SignedFile,
 };
 
 use super::preset::PresetArgs;
@@ -114,7 +111,7 @@ async fn submit(args: &ProposeArgs, session: &Session, context: &Context) -> Res
     let contract = target.proposable(&args.at).await?;
     // Check here that a sealed contract can be deployed. Unsealed text is part of the proposal, and is checked along
     // with the proposal's actions.
-    if contract.seal != workflows::Seal::None {
+    if contract.seal != tasks::Seal::None {
         deployment_check::warn_if_undeployable(id, &contract.data, context);
     }
     // Another member may have written the draft.
@@ -157,7 +154,7 @@ pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Conte
     args.ends.add_to(&mut more, &people, session.me())?;
     if !more.budgets.is_empty() {
         // State each budget's unit even if the option omits it, so that voters see what the new total means.
-        let in_force = workflows::terms::in_force(&session.contract_terms(&args.id).await?);
+        let in_force = tasks::agreement::terms::in_force(&session.contract_terms(&args.id).await?);
         for budget in more.budgets.iter_mut().filter(|budget| budget.unit.is_none()) {
             budget.unit = in_force.budget(&budget.name).and_then(|known| known.unit.clone());
         }

@@ -1,10 +1,10 @@
 //! `cgs table list`, which shows the tables that have been published.
 
 use serde_json::json;
-use toolkit::error::Result;
-use workflows::{
-    tables::{PublishedTable, TableState, accepted_documents, read_terms},
-    versions::Versions,
+use tasks::{
+    agreement::versions::Versions,
+    data::tables::{PublishedTable, TableState, accepted_documents, read_terms},
+    error::Result,
 };
 
 use crate::context::{Context, Session};

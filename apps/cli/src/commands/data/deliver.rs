@@ -1,17 +1,19 @@
 //! `cgs data deliver`, and the choice of `cgs data provide` to deliver files through the service's machine.
 
 use itertools::Itertools;
-use operations::data::{
-    Owner,
-    provide::{self, Content, Delivery, PendingFiles},
-};
 use serde_json::json;
-use toolkit::{
+use tasks::{
+    data::{
+        Owner,
+        provide::{self, Content, Delivery, PendingFiles},
+    },
     error::{Result, bail},
-    output::confirmation,
 };
 
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::confirmation,
+};
 
 /// The options of `cgs data provide` that answer its question about delivery.
 #[derive(Debug, clap::Args)]

@@ -3,12 +3,15 @@
 use std::path::PathBuf;
 
 use crypto::dataset::{GrantedFiles, TableGrant};
-use operations::data::{
-    key_file::{self, FileChoice, GrantedKey, KeyRequest},
-    record::file_time,
-};
 use serde_json::{Value, json};
-use toolkit::{error::Result, files};
+use tasks::{
+    data::{
+        key_file::{self, FileChoice, GrantedKey, KeyRequest},
+        record::file_time,
+    },
+    error::Result,
+    files,
+};
 
 use super::{key_option::KeyOption, services::ServiceOptions};
 use crate::{

@@ -1,13 +1,15 @@
 //! Compares a table's join key with the key that the contract's first table declares.
 
 use tabular::{ContractKey, Table};
-use toolkit::{
+use tasks::{
+    data::tables::contract_key,
     error::{Result, bail},
+};
+
+use crate::{
+    context::{Context, Session},
     output::confirmation,
 };
-use workflows::tables::contract_key;
-
-use crate::context::{Context, Session};
 
 /// Returns the key of the contract's first table, or `None` if the contract has no table yet.
 pub(super) async fn declared(contract: &str, context: &Context) -> Result<Option<ContractKey>> {

@@ -7,8 +7,8 @@ use std::{
 
 use owner_services::{Endpoint, EntraApplication, Kek, OwnerError, ReleasableKey, TransitKey};
 use protocol::owner_access::OwnerIdentity;
-use toolkit::{
-    error::{CliError, Result, argument},
+use tasks::{
+    error::{Result, TaskError, argument},
     files,
 };
 
@@ -181,7 +181,7 @@ fn inherit_ca(vault: &mut Endpoint) {
 }
 
 /// Returns a closure for `map_err` that attributes an invalid setting to an option.
-pub(super) fn invalid(option: &'static str) -> impl FnOnce(OwnerError) -> CliError {
+pub(super) fn invalid(option: &'static str) -> impl FnOnce(OwnerError) -> TaskError {
     move |why| argument!("{option}: {why}")
 }
 

@@ -7,8 +7,8 @@ use crypto::{
     age::{Identity, read_key_file},
     shell_path,
 };
-use toolkit::{
-    error::{CliError, Result, argument, usage},
+use tasks::{
+    error::{Result, TaskError, argument, usage},
     files,
 };
 
@@ -50,7 +50,7 @@ impl KeyOption {
     }
 
     /// Explains why the file is not a key file. The usual mistake is to pass the encrypted data instead.
-    fn not_a_key(&self, why: impl fmt::Display) -> CliError {
+    fn not_a_key(&self, why: impl fmt::Display) -> TaskError {
         let file = self.key.display();
         let mut start = [0; AGE_START.len()];
         // Reopen the key file only if it is a regular file, because opening a pipe a second time would block.

@@ -1,14 +1,16 @@
 //! `cgs data list`, which shows the data that a contract's parties have provided.
 
-use toolkit::{
+use tasks::{
+    data::data_sets::{DataSet, DataSets},
     error::Result,
-    members::MemberDirectory,
-    output::{Table, one_line},
-    time_format::format_minute,
+    format_minute,
+    members::directory::MemberDirectory,
 };
-use workflows::data_sets::{DataSet, DataSets};
 
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::{Table, one_line},
+};
 
 pub(super) async fn run(contract: &str, session: &Session, context: &Context) -> Result {
     session.require_accepted(contract).await?;
@@ -46,7 +48,7 @@ fn format_data_set(data: &DataSet, people: &MemberDirectory) -> String {
 #[cfg(test)]
 mod tests {
     use protocol::imported_tables::SharedColumn;
-    use workflows::data_sets::DataKind;
+    use tasks::data::data_sets::DataKind;
 
     use super::*;
 

@@ -7,19 +7,17 @@ use std::{
 
 use client::ClientError;
 use crypto::Zeroizing;
-use operations::{
+use hosting::local_api;
+use process::environment::variable;
+use protocol::owner_access::code::NEEDS_KEY_SERVICE;
+use serde_json::json;
+use tasks::{
     data::{
         copy::{IoLocation, Progress},
         folder,
     },
-    local_api,
-};
-use process::environment::variable;
-use protocol::owner_access::code::NEEDS_KEY_SERVICE;
-use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, bail},
-    members::MemberDirectory,
+    error::{Result, TaskError, bail},
+    members::directory::MemberDirectory,
     new_file::{InterruptibleWork, directory, is_in_memory, refuse_existing},
 };
 
@@ -79,7 +77,7 @@ pub(super) async fn run(args: OpenArgs, context: &Context) -> Result {
 
 /// Refuses a destination where rows would outlast a crash, unless the host has `named` a directory there (D205).
 fn refuse_disk(to: &Path, named: Option<&Path>) -> Result {
-    let parent = directory(to).canonicalize().map_err(CliError::file(directory(to)))?;
+    let parent = directory(to).canonicalize().map_err(TaskError::file(directory(to)))?;
     let named = named.and_then(|named| named.canonicalize().ok());
     if !is_in_memory(&parent) && !named.is_some_and(|named| parent.starts_with(named)) {
         bail!(
@@ -104,8 +102,8 @@ async fn open_in_sidecar(args: &OpenArgs, path: &str, context: &Context) -> Resu
 }
 
 /// Replaces the member IDs in a refusal with names, if the sidecar can list the members.
-async fn with_member_names(mut why: CliError, sidecar: &str) -> CliError {
-    if let CliError::Client(ClientError::Refused { message, .. }) = &mut why
+async fn with_member_names(mut why: TaskError, sidecar: &str) -> TaskError {
+    if let TaskError::Client(ClientError::Refused { message, .. }) = &mut why
         && let Ok(listed) = ask_sidecar(sidecar, "/members", None).await
         && let Some(Ok(members)) = listed.body.get("value").cloned().map(serde_json::from_value)
     {

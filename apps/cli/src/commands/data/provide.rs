@@ -8,23 +8,24 @@ use std::path::{Path, PathBuf};
 
 use client::ClientError;
 use itertools::Itertools;
-use operations::data::{
-    Original, column_check,
-    provide::{self, Content, CurrentData, Delivery, Handling, Provided, Request, Source, Wish, read_ahead},
-    services::KeyChoices,
-    setups,
-    trusted_hosts::TrustedHosts,
-};
 use process::signals::stop_requested;
 use serde_json::{Value, json};
 use tabular::{HiddenCells, HiddenChoice};
-use toolkit::{
-    error::{CliError, Result, argument, bail},
+use tasks::{
+    agreement::purpose::Purpose,
+    data::{
+        Original, column_check,
+        owner_store::ProfileStore,
+        provide::{self, Content, CurrentData, Delivery, Handling, Provided, Request, Source, Wish, read_ahead},
+        risks::RiskQuestion,
+        services::KeyChoices,
+        setups,
+        tables::data_name,
+        trusted_hosts::TrustedHosts,
+    },
+    error::{Result, TaskError, argument, bail},
     files,
-    output::{confirmation, one_line},
-};
-use workflows::{
-    jobs::AffectedJob, owner_store::ProfileStore, purpose::Purpose, risks::RiskQuestion, tables::data_name,
+    jobs::AffectedJob,
 };
 
 use super::{
@@ -33,6 +34,7 @@ use super::{
 };
 use crate::{
     context::{Context, Session},
+    output::{confirmation, one_line},
     support::gate::{self, AcceptArgs},
 };
 
@@ -319,7 +321,7 @@ async fn choose_countersigning(
     context: &Context,
 ) -> Result<bool> {
     Ok(args.countersign
-        || workflows::tables::read_terms(session, contract).await?.lists_countersigner(session.me())
+        || tasks::data::tables::read_terms(session, contract).await?.lists_countersigner(session.me())
         || (context.is_interactive()
             && !session.countersigns(contract)?
             && !session.quote().await?.is_virtual()
@@ -387,7 +389,7 @@ async fn send(
     let outbox = offer.and_then(Delivery::into_store);
     let is_delivered = outbox.is_some();
     let (table, summary) = describe_table(&content);
-    let folder = |path: &Path| std::path::absolute(path).map(ProfileStore::Folder).map_err(CliError::file(path));
+    let folder = |path: &Path| std::path::absolute(path).map(ProfileStore::Folder).map_err(TaskError::file(path));
     let store = match (&args.to, outbox) {
         (Some(to), _) => folder(to)?,
         (None, Some(outbox)) => outbox,
@@ -409,18 +411,18 @@ async fn send(
     };
     let provided = tokio::select! {
         provided = provide::provide(request, content, &owner) => provided,
-        () = interrupted() => Err(CliError::Interrupted),
+        () = interrupted() => Err(TaskError::Interrupted),
     };
     // A command that has provided nothing asks again.
-    if let (Some(agrees), Ok(_) | Err(CliError::Done { .. })) = (answer, &provided) {
+    if let (Some(agrees), Ok(_) | Err(TaskError::Done { .. })) = (answer, &provided) {
         Delivery::choose(contract, agrees, &owner)?;
     }
     let provided = provided.map_err(|why| match why {
-        why if why.code() == Some(provide::NAME_TAKEN) => CliError::Conflict(format!(
+        why if why.code() == Some(provide::NAME_TAKEN) => TaskError::Conflict(format!(
             "you already have other data or a secret named {name} in {contract}. Pass --name or --replace"
         )),
-        CliError::Client(ClientError::Refused { code, message, .. }) if code == provide::HOST_NOT_ALLOWED => {
-            CliError::usage(format!("{message}. To accept this, pass --allow-trusted-host"))
+        TaskError::Client(ClientError::Refused { code, message, .. }) if code == provide::HOST_NOT_ALLOWED => {
+            TaskError::usage(format!("{message}. To accept this, pass --allow-trusted-host"))
         }
         why => why,
     })?;

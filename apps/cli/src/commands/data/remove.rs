@@ -2,10 +2,14 @@
 
 use client::AccessWithdrawal;
 use crypto::shell_word;
-use operations::data::provide::{Deleted, Removal};
 use serde_json::json;
-use toolkit::error::Result;
-use workflows::tables;
+use tasks::{
+    data::{
+        provide::{Deleted, Removal},
+        tables,
+    },
+    error::Result,
+};
 
 use crate::{
     context::{Context, Session},

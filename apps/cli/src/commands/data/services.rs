@@ -2,10 +2,14 @@
 
 use std::path::PathBuf;
 
-use operations::data::services::{self, KeyChoices, LocationChoices, Placement, ServiceChoices};
 use owner_services::{Endpoint, Store};
-use toolkit::error::{CliError, Result, argument};
-use workflows::owner_store::{OwnerTokenError, require_owner_tokens};
+use tasks::{
+    data::{
+        owner_store::{OwnerTokenError, require_owner_tokens},
+        services::{self, KeyChoices, LocationChoices, Placement, ServiceChoices},
+    },
+    error::{Result, TaskError, argument},
+};
 
 use super::kek_options::{KekOptions, invalid, read_ca};
 use crate::context::{Context, Session};
@@ -83,7 +87,7 @@ impl KeyOptions {
         let mut kek = None;
         if self.kek.is_given() {
             let identity = require_owner_tokens(session, contract).await;
-            let setup = workflows::key_services::remembered(context.profiles()?, &session.profile, contract)?;
+            let setup = tasks::data::key_services::remembered(context.profiles()?, &session.profile, contract)?;
             kek = self.kek.read_after(setup, identity.map_err(|why| token_error(why, context))?.as_ref())?;
         }
         Ok(KeyChoices {
@@ -121,7 +125,7 @@ fn switch(on: bool, off: bool) -> Option<bool> {
     (on || off).then_some(on)
 }
 
-pub(super) fn token_error(why: OwnerTokenError, context: &Context) -> CliError {
+pub(super) fn token_error(why: OwnerTokenError, context: &Context) -> TaskError {
     services::token_error(why, context.reporter())
 }
 

@@ -17,13 +17,15 @@ mod vault;
 mod warnings;
 
 use client::custody::Risk;
-use operations::data::setups::SetupRecord;
 use owner_services::{Kek, Store};
 use serde_json::json;
-use toolkit::error::{Result, argument};
-use workflows::{
-    key_services,
-    owner_store::{OwnerTokenError, ProfileStore, owner_tokens},
+use tasks::{
+    data::{
+        key_services,
+        owner_store::{OwnerTokenError, ProfileStore, owner_tokens},
+        setups::SetupRecord,
+    },
+    error::{Result, argument},
 };
 
 use super::{kek_options::KekOptions, services::token_error};

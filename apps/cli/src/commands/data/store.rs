@@ -4,8 +4,10 @@ use std::path::{Path, PathBuf};
 
 use owner_services::{Store, StoreOptions};
 use serde_json::{Value, json};
-use toolkit::error::{CliError, Result, argument};
-use workflows::owner_store::ProfileStore;
+use tasks::{
+    data::owner_store::ProfileStore,
+    error::{Result, TaskError, argument},
+};
 
 use super::{kek_options::read_ca, setup::minio_role};
 use crate::context::Context;
@@ -148,6 +150,6 @@ impl ServerOptions {
                 "{shown} is not a directory. Create it, or give an address that starts with s3:// or https://"
             ));
         }
-        Ok(ProfileStore::Folder(path.canonicalize().map_err(CliError::file(path))?))
+        Ok(ProfileStore::Folder(path.canonicalize().map_err(TaskError::file(path))?))
     }
 }

@@ -8,22 +8,22 @@ use std::{
 };
 
 use crypto::shell_path;
-use operations::data::{
-    copy::IoLocation,
-    option_hints::with_hints,
-    table::{to_cli_error, unknown_person_error, with_progress},
-};
 use serde_json::{Value, json};
 use tabular::{
     ContractKey, ConversionSummary, FileError, Guess, HiddenChoice, KeyHints, PUBLICATION_NOTICE, PartFolder, Source,
     Table, convert_leaving_out, guess_with_hints,
 };
-use toolkit::{
+use tasks::{
+    data::{
+        copy::IoLocation,
+        option_hints::with_hints,
+        table::{to_cli_error, unknown_person_error, with_progress},
+        tables::DEFAULT_BUDGET,
+    },
     error::{Result, usage},
     files,
     new_file::InterruptibleWork,
 };
-use workflows::tables::DEFAULT_BUDGET;
 
 use super::join_key;
 use crate::context::Context;

@@ -10,18 +10,18 @@ use crypto::{
     Certificate, Curve, PeerPublicKey, Scheme, SigningKey, Zeroizing, sha256_hex,
     streaming_aead::{self, Plaintext},
 };
-use hyper::Method;
-use operations::{
+use hosting::{
+    address::free_port,
     local_api::SidecarResponse,
     local_service::{Sidecar, SidecarSetup, write},
 };
+use hyper::Method;
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
-use toolkit::{
-    address::free_port,
-    error::{CliError, Result},
+use tasks::{
+    error::{Result, TaskError},
+    results::ResultVerdict,
 };
-use workflows::results::ResultVerdict;
 
 use super::{
     Timeline,
@@ -56,7 +56,7 @@ pub(super) async fn protect_inputs(scenario: &Scenario<'_>) -> Result<[Protected
         party
             .print_step(format!("encrypts {name} ({content}) and stores the key for this contract's clean rooms"))
             .await?;
-        Ok::<_, CliError>(ProtectedInput { data, secret })
+        Ok::<_, TaskError>(ProtectedInput { data, secret })
     };
     let inputs = [
         protect(&scenario.ada, "vitals-2025", &training::vitals(), "synthetic patient records").await?,
@@ -124,7 +124,7 @@ async fn request_credentials(scenario: &Scenario<'_>, room: &CleanRoom) -> Resul
 
 /// Verifies a token's signature against the published JWKS (RFC 7515, RS256).
 fn check_token(token: &str, keys: &Value) -> Result {
-    let malformed = |why: &str| CliError::Demo(format!("invalid ID token: {why}"));
+    let malformed = |why: &str| TaskError::Demo(format!("invalid ID token: {why}"));
     let decode = |text: &str| URL_SAFE_NO_PAD.decode(text).map_err(|_| malformed("not valid base64"));
     let (signed, signature) = token.rsplit_once('.').ok_or_else(|| malformed("the signature is missing"))?;
     let head = signed.split('.').next().unwrap_or_default();
@@ -145,7 +145,7 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
     let announced = room.post("/results", Some(&description)).await?;
     let key = Zeroizing::new(STANDARD.decode(announced.text("/key")).unwrap_or_default());
     let key = key.as_slice().try_into();
-    let key = key.map_err(|_| CliError::Demo("the sidecar did not return a key".into()))?;
+    let key = key.map_err(|_| TaskError::Demo("the sidecar did not return a key".into()))?;
     let mut encrypted = Vec::new();
     streaming_aead::encrypt(key, result, &mut encrypted)?;
     let file = scenario.environment.folder("results")?.join(format!("{RESULT}.enc"));
@@ -166,7 +166,7 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
         let read = streaming_aead::decrypt(&key, encrypted.as_slice(), &mut *opened)?;
         let digest = announced.description.as_ref().map(|description| &*description.digest);
         expect(hex::encode(read.digest).as_str(), digest.unwrap_or_default(), "the result digest")?;
-        Ok::<_, CliError>(announced)
+        Ok::<_, TaskError>(announced)
     };
     // Let the hospital review last. It is also a recipient of the result, so it can open the file only after all other
     // reviewers have approved.
@@ -214,7 +214,7 @@ impl CleanRoom {
     /// Sends a POST request to the sidecar's local API, and fails unless the status is 200.
     async fn post(&self, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
         let answer = self.try_post(path, body).await?;
-        if answer.status == 200 { Ok(answer) } else { Err(CliError::Demo(format!("{path}: {}", answer.body))) }
+        if answer.status == 200 { Ok(answer) } else { Err(TaskError::Demo(format!("{path}: {}", answer.body))) }
     }
 
     pub(super) async fn expect_consent(&self, state: &str) -> Result {
@@ -241,7 +241,7 @@ impl CleanRoom {
         let event = json!({ "source": "sepsis-trainer", "message": message });
         match self.sidecar.request(Method::PUT, "/events", Some(&event)).await? {
             SidecarResponse { status: 200, .. } => Ok(()),
-            refused => Err(CliError::Demo(format!("failed to record the event: {}", refused.body))),
+            refused => Err(TaskError::Demo(format!("failed to record the event: {}", refused.body))),
         }
     }
 
@@ -268,7 +268,7 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
     // Fetch the releases as raw JSON, because each receipt's claims digest covers the exact record.
     let path = format!("/app/contracts/{CONTRACT}/releases?from_seqno=1");
     for record in birch.connection().get(&path).await?.list::<Value>("the list of key releases")? {
-        let malformed = || CliError::Demo(format!("malformed record: {record}"));
+        let malformed = || TaskError::Demo(format!("malformed record: {record}"));
         activities.push(release_activity(&record).ok_or_else(malformed)?);
     }
     // Audit events carry only a sequence number, so take the Raft view of their transaction IDs from the last commit.
@@ -276,7 +276,7 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
     let view = birch.commit().await?.view;
     for event in birch.events(CONTRACT, Events::default(), Range::default())?.all().await? {
         let message = event.data.text("message");
-        let malformed = || CliError::Demo(format!("malformed record: {}", event.data));
+        let malformed = || TaskError::Demo(format!("malformed record: {}", event.data));
         activities.push(Activity {
             transaction: TxId::new(view, event.seqno),
             what: format!("event: {}", message.ok_or_else(malformed)?),
@@ -290,7 +290,7 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
         let parts = proof.receipt.leaf_components.as_ref();
         let claimed = parts.and_then(|parts| parts.claims_digest.as_ref());
         if claims.is_some() && claimed != claims.as_ref() {
-            return Err(CliError::Demo(format!("the receipt for {transaction} does not match the record")));
+            return Err(TaskError::Demo(format!("the receipt for {transaction} does not match the record")));
         }
         receipt::save(&directory.join(format!("{transaction}.json")), &proof)?;
         text += &format!("\n{:<12} {what}", transaction.to_string());

@@ -3,15 +3,13 @@
 use std::time::{Duration, Instant};
 
 use client::{Action, ClientError, NodeRole};
+use hosting::nodes::{lookup::addresses, validity::ValidityArgs};
 use itertools::Itertools;
-use operations::nodes::{lookup::addresses, validity::ValidityArgs};
 use protocol::nodes::NodeStatus;
-use toolkit::{
-    error::{CliError, Result},
-    output::short,
-};
+use tasks::error::{Result, TaskError};
 
 use super::state::Scenario;
+use crate::output::short;
 
 /// Number of nodes to start in addition to the first.
 const EXTRA_NODES: usize = 2;
@@ -91,10 +89,10 @@ async fn poll_until<T>(limit: Duration, what: &str, look: impl AsyncFn() -> Resu
         match look().await {
             Ok(Some(found)) => return Ok(found),
             Ok(None)
-            | Err(CliError::Client(ClientError::Unreachable { .. } | ClientError::Refused { status: 503, .. })) => {}
+            | Err(TaskError::Client(ClientError::Unreachable { .. } | ClientError::Refused { status: 503, .. })) => {}
             Err(why) => return Err(why),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(CliError::Demo(format!("timed out after {} seconds while waiting for {what}", limit.as_secs())))
+    Err(TaskError::Demo(format!("timed out after {} seconds while waiting for {what}", limit.as_secs())))
 }

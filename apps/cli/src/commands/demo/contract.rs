@@ -7,19 +7,19 @@ use deployment::{
     GenerateInput, INFRASTRUCTURE_VERSION, Level,
     standalone::{self, Images},
 };
-use operations::local_service::{self, ISSUER};
+use hosting::local_service::{self, ISSUER};
 use protocol::{
     Principal, ResultTerms,
     terms::{Moment, Terms},
 };
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result},
+use tasks::{
+    error::{Result, TaskError},
     files::extend,
-    output::short,
 };
 
 use super::{environment::expect, state::Scenario};
+use crate::output::short;
 
 pub(super) const CONTRACT: &str = "sepsis-early-warning";
 
@@ -38,7 +38,7 @@ const PROGRAM_IMAGE: &str = "/resources/0/properties/containers/0/properties/ima
 /// numbers as `1.0`, which the constitution's scripts record as `1`.
 pub(super) fn draft() -> Result<Value> {
     let text = include_str!("contract.json").replace("IMAGE", &image(PROGRAM));
-    serde_json::from_str(&text).map_err(|why| CliError::Demo(format!("invalid contract: {why}")))
+    serde_json::from_str(&text).map_err(|why| TaskError::Demo(format!("invalid contract: {why}")))
 }
 
 /// Returns a container image reference. The digest is synthetic, because the demo never pulls an image.
@@ -50,7 +50,7 @@ fn image([name, version]: [&str; 2]) -> String {
 /// Generates the contract's deployment template for a service. The generated container policy is replaced with the
 /// policy from the recorded genuine evidence, because no CPU in the demo could attest to a different policy.
 fn spec(contract: &Value, endpoint: &str, certificate: &str) -> Result<Value> {
-    let failed = |why: String| CliError::Demo(format!("failed to generate a deployment from the contract: {why}"));
+    let failed = |why: String| TaskError::Demo(format!("failed to generate a deployment from the contract: {why}"));
     let measured = |image: [&str; 2]| {
         let reference = self::image(image);
         standalone::Image { layers: vec![sha256_hex(&reference)], reference, ..standalone::Image::default() }
@@ -155,7 +155,7 @@ impl Scenario<'_> {
         .await?;
         self.accept(proposal, "the deployment proposal").await?;
         if birch.deployment_spec(CONTRACT).await?.data != spec {
-            return Err(CliError::Demo("the stored deployment spec differs from the one that was approved".into()));
+            return Err(TaskError::Demo("the stored deployment spec differs from the one that was approved".into()));
         }
         helio.generate_issuer_key().await?;
         helio.generate_authority_key(CONTRACT).await?;
@@ -188,7 +188,7 @@ async fn warnings(service: &client::Service, proposal: &str, actions: &[Action])
         }
     }
     if lines.is_empty() {
-        return Err(CliError::Demo("the deployment check did not produce the expected warning".into()));
+        return Err(TaskError::Demo("the deployment check did not produce the expected warning".into()));
     }
     Ok(lines)
 }

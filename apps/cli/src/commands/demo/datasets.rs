@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{AesKey, Zeroizing, random_bytes};
-use operations::local_service::write;
-use toolkit::error::{CliError, Result};
+use hosting::local_service::write;
+use tasks::error::{Result, TaskError};
 
 #[derive(Debug)]
 pub(super) struct DataSet {
@@ -28,10 +28,10 @@ impl DataSet {
 
     /// Decrypts the file with the released key.
     pub(super) fn open(&self, key: &str) -> Result<String> {
-        let malformed = || CliError::Demo(format!("the released key for {} does not match the stored key", self.name));
+        let malformed = || TaskError::Demo(format!("the released key for {} does not match the stored key", self.name));
         let bytes = STANDARD.decode(key).map(Zeroizing::new).map_err(|_| malformed())?;
         let key = AesKey::from_bytes(bytes.as_slice().try_into().map_err(|_| malformed())?)?;
-        let sealed = std::fs::read(&self.file).map_err(CliError::file(&self.file))?;
+        let sealed = std::fs::read(&self.file).map_err(TaskError::file(&self.file))?;
         let data = key.open_blob(self.name.as_bytes(), &sealed)?;
         String::from_utf8(data.to_vec()).map_err(|_| malformed())
     }

@@ -6,12 +6,12 @@ use std::{
 };
 
 use client::Profiles;
-use operations::{
+use hosting::{
     local_service::{Founder, LocalNode, WorkingDirectory},
     nodes::node_config::make_strict,
 };
-use toolkit::{
-    error::{CliError, Result},
+use tasks::{
+    error::{Result, TaskError},
     new_file::make_directory,
 };
 
@@ -82,7 +82,7 @@ impl Environment {
     pub(super) fn kill_node_at(&mut self, address: &str) -> Result {
         let position = self.nodes.iter().position(|node| node.address == address);
         let Some(position) = position.filter(|_| self.nodes.len() > 1) else {
-            return Err(CliError::Demo(format!("no node at {address:?} can be stopped")));
+            return Err(TaskError::Demo(format!("no node at {address:?} can be stopped")));
         };
         // Dropping the node kills its process.
         drop(self.nodes.remove(position));
@@ -105,17 +105,17 @@ impl Environment {
     }
 
     /// Adds the last lines of the node's log to an error.
-    pub(super) fn with_node_log(&self, error: CliError) -> CliError {
+    pub(super) fn with_node_log(&self, error: TaskError) -> TaskError {
         let last = self.nodes.first().map(LocalNode::log_tail).unwrap_or_default();
-        if matches!(error, CliError::Interrupted) || last.is_empty() {
+        if matches!(error, TaskError::Interrupted) || last.is_empty() {
             return error;
         }
-        CliError::Demo(format!("{error}\nlast lines of the node log:\n{last}"))
+        TaskError::Demo(format!("{error}\nlast lines of the node log:\n{last}"))
     }
 }
 
-fn no_node() -> CliError {
-    CliError::Demo("no node is running".into())
+fn no_node() -> TaskError {
+    TaskError::Demo("no node is running".into())
 }
 
 /// Returns an error, which stops the demo, unless `got` equals `expected`.
@@ -123,6 +123,6 @@ pub(super) fn expect<T: PartialEq + Debug>(got: T, expected: T, subject: &str) -
     if got == expected {
         Ok(())
     } else {
-        Err(CliError::Demo(format!("expected {subject} to be {expected:?}, but found {got:?}")))
+        Err(TaskError::Demo(format!("expected {subject} to be {expected:?}, but found {got:?}")))
     }
 }

@@ -12,12 +12,9 @@ use attestation::{
 use clap::Parser;
 use client::now;
 use crypto::{Certificate, RsaKey, sha256_hex};
-use operations::local_service;
+use hosting::{child_process, local_service};
 use serde_json::{Value, json};
-use toolkit::{
-    child_process,
-    error::{CliError, Result, usage},
-};
+use tasks::error::{Result, TaskError, usage};
 
 use crate::{
     commands::node,
@@ -75,7 +72,7 @@ impl Machine {
     }
 
     fn simulated() -> Result<Self> {
-        let failed = |why: SimulationError| CliError::Demo(why.to_string());
+        let failed = |why: SimulationError| TaskError::Demo(why.to_string());
         let key = RsaKey::generate()?;
         let public_key = key.public_pem()?;
         let report_data = report_data_of(public_key.as_bytes(), None);
@@ -120,7 +117,7 @@ fn recorded_evidence_policy() -> Value {
 /// Returns the attestation policy that admits a machine's evidence, as `cgs policy propose --evidence` would generate
 /// it.
 fn policy(attestation: &Value) -> Result<Value> {
-    let refused = |why: attestation::Rejection| CliError::Demo(format!("the simulated machine was rejected: {why}"));
+    let refused = |why: attestation::Rejection| TaskError::Demo(format!("the simulated machine was rejected: {why}"));
     let evidence = EvidenceKind::parse_any(attestation.to_string().as_bytes()).map_err(refused)?;
     let proven = evidence.verify(&mut Verifier::new(0), &mut Trail::new()).map_err(refused)?;
     let kind = proven.platform.kind();
@@ -146,7 +143,7 @@ pub(super) fn run_node(file: &str, args: &NodeArgs) -> Result {
     }
     let cli = NodeCommandLine::try_parse_from(line).map_err(|why| usage!("{why}"))?;
     let node = std::thread::spawn(move || node::run(&cli.node, &Context::new(cli.global, Vec::new)));
-    node.join().map_err(|_| CliError::Demo("the node panicked".into()))?
+    node.join().map_err(|_| TaskError::Demo("the node panicked".into()))?
 }
 
 #[cfg(test)]

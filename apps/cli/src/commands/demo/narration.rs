@@ -6,9 +6,9 @@ use std::{
 };
 
 use serde_json::json;
-use toolkit::{error::Result, output::Printer};
+use tasks::error::Result;
 
-use crate::context::Context;
+use crate::{context::Context, output::Printer};
 
 /// Pause after each line when printing to a terminal.
 const PAUSE: Duration = Duration::from_millis(90);

@@ -3,9 +3,9 @@
 use std::{ops::Deref, path::Path};
 
 use client::{Action, PinPolicy, Profiles, Service};
-use operations::local_service::{self, MemberFiles};
+use hosting::local_service::{self, MemberFiles};
 use serde_json::json;
-use toolkit::error::{CliError, Result};
+use tasks::error::{Result, TaskError};
 
 use super::Timeline;
 use crate::commands::member::generate_files;
@@ -40,7 +40,7 @@ impl Organisation {
 
     /// Returns the action that adds this organisation as a member, as `cgs member add` would write it.
     pub(super) fn set_member_action(&self, files: &MemberFiles) -> Result<Action> {
-        let text = |file: &Path| std::fs::read_to_string(file).map_err(CliError::file(file));
+        let text = |file: &Path| std::fs::read_to_string(file).map_err(TaskError::file(file));
         let key = files.encryption_certificate.as_deref().map(text).transpose()?;
         let data = json!({ "identifier": self.name });
         Ok(Action::set_member(&text(&files.certificate)?, &data, key.as_deref(), None))

@@ -8,14 +8,13 @@ use client::{
     custody::{Acknowledge, Risk},
     protection::TrustedPrograms,
 };
-use operations::local_service::{Founder, MemberFiles, run_cgs, vote_for, wait_until_open};
+use hosting::local_service::{Founder, MemberFiles, run_cgs, vote_for, wait_until_open};
 use protocol::{JsonFields as _, terms::key};
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result},
-    output::short,
+use tasks::{
+    error::{Result, TaskError},
+    voting::decisions::ProposalBallot,
 };
-use workflows::decisions::ProposalBallot;
 
 use super::{
     Timeline,
@@ -26,7 +25,10 @@ use super::{
     parties::{ADA, BIRCH, HELIO, Organisation, Party},
     state::Scenario,
 };
-use crate::commands::{member::spare, receipt, service::verify};
+use crate::{
+    commands::{member::spare, receipt, service::verify},
+    output::short,
+};
 
 /// Runs every step of the demo. If the service is to keep running, also leaves proposals for the other parties to vote
 /// on. With several nodes, one node is killed along the way.
@@ -117,7 +119,7 @@ impl<'a> Scenario<'a> {
         let certificate = helio.connection().service().to_pem();
         let actions = [Action::set_recovery_threshold(2), Action::transition_service_to_open(None, &certificate)];
         self.accept(helio.propose(&actions).await?, "the proposal to open the service").await?;
-        wait_until_open(helio, CliError::Demo).await?;
+        wait_until_open(helio, TaskError::Demo).await?;
         helio.print_step("proposes to open the service with a recovery threshold of 2; all vote yes").await?;
         self.timeline.summarise("Ada and Birch inspect the service and join. All three vote to open it.").await
     }
@@ -149,7 +151,7 @@ impl<'a> Scenario<'a> {
             Err(ClientError::Refused { status: 412, .. }) => {}
             taken => {
                 let version = taken?;
-                return Err(CliError::Demo(format!("a stale update was accepted as version {version}")));
+                return Err(TaskError::Demo(format!("a stale update was accepted as version {version}")));
             }
         }
         ada.print_step(format!(
@@ -183,7 +185,7 @@ impl<'a> Scenario<'a> {
         vote(&self.birch).await?;
         let accepted = self.birch.contract(CONTRACT).await?;
         if accepted.state != ContractState::Accepted {
-            return Err(CliError::Demo(format!("the contract is {}", accepted.state)));
+            return Err(TaskError::Demo(format!("the contract is {}", accepted.state)));
         }
         let states = self.birch.proposal_history(&proposal.id).await?;
         let last = states.last().map(|state| state.proposal_state);
@@ -249,7 +251,7 @@ impl<'a> Scenario<'a> {
         let report = run_cgs(&["ledger", "verify", "--service-cert"], &[&service, &ledger])?;
         let verified = self::parse_transaction_id(&text(&report, "verified"))?;
         if verified < transaction {
-            return Err(CliError::Demo(format!("the ledger could only be verified up to {verified}")));
+            return Err(TaskError::Demo(format!("the ledger could only be verified up to {verified}")));
         }
         let said = format!(
             "runs `cgs ledger verify`: all {} transactions and {} signatures are valid",
@@ -297,7 +299,7 @@ impl<'a> Scenario<'a> {
 }
 
 fn parse_transaction_id(id: &str) -> Result<TxId> {
-    let malformed = |why: client::ParseTxIdError| CliError::Demo(format!("invalid contract version: {why}"));
+    let malformed = |why: client::ParseTxIdError| TaskError::Demo(format!("invalid contract version: {why}"));
     id.parse().map_err(malformed)
 }
 
@@ -335,7 +337,7 @@ async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> R
     let (assessment, _, report) = assess(service, expectations, &TrustedPrograms::default(), false).await?;
     let verdict = service.record_verification(&assessment, &report, invitation, &[Risk::VirtualPlatform]);
     if verdict.await? != Verdict::Verified {
-        return Err(CliError::Demo(format!("the service does not match the invitation: {:?}", assessment.findings)));
+        return Err(TaskError::Demo(format!("the service does not match the invitation: {:?}", assessment.findings)));
     }
     Ok(assessment)
 }
@@ -366,7 +368,7 @@ fn findings(assessment: &Assessment) -> String {
 async fn accept_state(service: &Service, files: &MemberFiles, assessment: &Assessment) -> Result<String> {
     let activated = service.activate_with(&assessment.judged, &Acknowledge::default()).await?;
     let acknowledged = activated.map_err(|changes| {
-        CliError::Demo(format!("the service state changed after it was verified: {}", changes.join("; ")))
+        TaskError::Demo(format!("the service state changed after it was verified: {}", changes.join("; ")))
     })?;
     spare::create_and_register(&spare::MemberSpareArgs::beside(Some(&files.key)), None, service).await?;
     Ok(acknowledged.state_digest)

@@ -4,7 +4,7 @@
 
 use std::fmt::Write as _;
 
-use toolkit::error::{CliError, Result};
+use tasks::error::{Result, TaskError};
 
 /// Mean and standard deviation of heart rate, respiration and temperature.
 const FEATURE_STATISTICS: [(f64, f64); 3] = [(85.0, 20.0), (18.0, 5.0), (37.2, 0.9)];
@@ -139,8 +139,8 @@ fn rows<const N: usize>(text: &str) -> Result<Vec<[f64; N]>> {
     text.lines().skip(1).map(row).collect()
 }
 
-pub(super) fn malformed(line: &str) -> CliError {
-    CliError::Demo(format!("invalid training data: {line}"))
+pub(super) fn malformed(line: &str) -> TaskError {
+    TaskError::Demo(format!("invalid training data: {line}"))
 }
 
 /// A deterministic pseudo-random generator (Knuth's MMIX).

@@ -7,11 +7,11 @@ use deployment::{
     GenerateInput, GeneratedDeployment, Release,
     built_in::{self, ReleaseImages, Workload},
 };
-use toolkit::{
+use tasks::{
+    agreement::purpose::{self, Purpose},
     error::{Result, bail, usage},
     files,
 };
-use workflows::purpose::{self, Purpose};
 
 use crate::context::Context;
 

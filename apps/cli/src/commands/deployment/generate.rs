@@ -4,11 +4,12 @@ use client::{Action, ContractState, recovery::Anchor};
 use deployment::{CheckInput, GenerateInput, GeneratedDeployment, Level, Release, Service, generate};
 use itertools::Itertools;
 use serde_json::{Value, json};
-use toolkit::{
+use tasks::{
+    agreement::versions::has_voted_for,
     error::{Result, argument, usage},
     files,
+    policies::change::PolicyChange,
 };
-use workflows::{policy_change::PolicyChange, versions::has_voted_for};
 
 use super::{
     built_in::BuiltInDeploymentArgs, guest_room::GuestRoomArgs, release_files::AzureReleaseArgs,

@@ -7,11 +7,12 @@ use crypto::{shell_path, shell_word};
 use measurement::machines::{GuestImage, GuestRole, PortForward, QemuLaunch};
 use process::input::key_files;
 use serde_json::{Map, Value, json};
-use toolkit::{
+use tasks::{
     error::{Result, argument, usage},
     files,
+    jobs::Lock,
+    policies::change::PolicyChange,
 };
-use workflows::{jobs::Lock, policy_change::PolicyChange};
 
 use super::node::CONFIGURATION_NOTE;
 use crate::{context::Context, support::expected_programs::release_measurements};

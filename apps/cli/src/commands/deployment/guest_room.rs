@@ -6,12 +6,12 @@ use crypto::{shell_path, shell_word};
 use deployment::GenerateInput;
 use measurement::machines::{GuestImage, QemuLaunch};
 use serde_json::json;
-use toolkit::{
+use tasks::{
     error::{Result, usage},
     files,
     new_file::make_directory,
+    policies::change::PolicyChange,
 };
-use workflows::policy_change::PolicyChange;
 
 use super::guest::{checked_memory, policy, shell_script};
 use crate::{

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use measurement::images::Image;
 use serde_json::json;
-use toolkit::{
-    error::{Result, usage},
+use tasks::error::{Result, usage};
+
+use crate::{
+    context::Context,
     output::{Table, one_line},
 };
-
-use crate::context::Context;
 
 /// Compute the layer hashes of a container image
 ///

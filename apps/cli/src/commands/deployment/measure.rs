@@ -8,13 +8,12 @@ use std::{
 use attestation::uvm::{AZURE_FEED, AZURE_ISSUER};
 use measurement::machines::{Guest, Hypervisor, Platform, Pod, PodSpec};
 use serde_json::{Map, Value, json};
-use toolkit::{
+use tasks::{
     error::{Result, argument, usage},
     files,
-    output::one_line,
 };
 
-use crate::context::Context;
+use crate::{context::Context, output::one_line};
 
 /// Kernel parameter that configures which REST APIs the agent in a Kata guest serves.
 const REST_API_PARAMETER: &str = "agent.guest_components_rest_api";

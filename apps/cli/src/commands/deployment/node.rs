@@ -5,13 +5,15 @@ use std::path::{Path, PathBuf};
 use deployment::node::{NodeDeployment, NodeImage};
 use itertools::Itertools;
 use serde_json::json;
-use toolkit::{
+use tasks::{
     error::{Result, usage},
     files,
-    output::{Table, one_line},
 };
 
-use crate::context::Context;
+use crate::{
+    context::Context,
+    output::{Table, one_line},
+};
 
 pub(super) const CONFIGURATION_NOTE: &str = "note: with a configuration from `cgs node init`, the service key will be \
      bound to the first node's program. All nodes must run that program, and an upgrade needs every voting member's \

@@ -7,7 +7,7 @@ use std::{
 };
 
 use deployment::{Artifact, Files, Release, ReleaseError};
-use toolkit::error::{CliError, Result, argument, bail, usage};
+use tasks::error::{Result, TaskError, argument, bail, usage};
 
 /// Maximum size of a file to read. Larger files in an OCI image layout are image layers.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -40,7 +40,7 @@ impl AzureReleaseArgs {
         read_small_files(&directory.join("blobs/sha256"), "blobs/sha256/", &mut files)?;
         let read = if is_built_in { Release::read_agent } else { Release::read };
         let mut release = read(&files, self.release.as_deref()).map_err(|why| match why {
-            ReleaseError::Missing(artifacts) => CliError::usage(download_instructions(directory, &artifacts)),
+            ReleaseError::Missing(artifacts) => TaskError::usage(download_instructions(directory, &artifacts)),
             ReleaseError::Invalid(why) => usage!("{}: {why}", directory.display()),
             other => usage!("{}: {other:?}", directory.display()),
         })?;
@@ -67,11 +67,11 @@ impl AzureReleaseArgs {
 fn read_small_files(directory: &Path, prefix: &str, files: &mut Files) -> Result {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        entries => entries.map_err(CliError::file(directory))?,
+        entries => entries.map_err(TaskError::file(directory))?,
     };
     for entry in entries {
-        let path = entry.map_err(CliError::file(directory))?.path();
-        let metadata = fs::metadata(&path).map_err(CliError::file(&path))?;
+        let path = entry.map_err(TaskError::file(directory))?.path();
+        let metadata = fs::metadata(&path).map_err(TaskError::file(&path))?;
         let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
             continue;
         };
@@ -83,7 +83,7 @@ fn read_small_files(directory: &Path, prefix: &str, files: &mut Files) -> Result
         }
         let mut bytes = Vec::new();
         let file = File::open(&path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes));
-        file.map_err(CliError::file(&path))?;
+        file.map_err(TaskError::file(&path))?;
         files.insert(format!("{prefix}{name}"), bytes);
     }
     Ok(())

@@ -11,7 +11,7 @@ use deployment::{
 };
 use measurement::images::Image;
 use serde_json::Value;
-use toolkit::error::{CliError, Result, bail, usage};
+use tasks::error::{Result, TaskError, bail, usage};
 
 const MAX_FILES: usize = 1000;
 
@@ -60,13 +60,13 @@ impl MeasuredImages {
     pub(super) fn read(directory: &Path, data: &Value, [sidecar, evidence]: [&str; 2]) -> Result<Self> {
         // Search the directory itself as well as its entries, because it may be an OCI image layout.
         let mut files = vec![directory.to_path_buf()];
-        for entry in fs::read_dir(directory).map_err(CliError::file(directory))? {
-            files.push(entry.map_err(CliError::file(directory))?.path());
+        for entry in fs::read_dir(directory).map_err(TaskError::file(directory))? {
+            files.push(entry.map_err(TaskError::file(directory))?.path());
             if files.len() > MAX_FILES {
                 bail!("{} contains more than {MAX_FILES} files", directory.display());
             }
         }
-        let programs = standalone::references(data).map_err(CliError::usage)?;
+        let programs = standalone::references(data).map_err(TaskError::usage)?;
         let programs = programs.iter().map(|reference| find(&files, reference)).collect::<Result<_, _>>()?;
         Ok(Self { sidecar: find(&files, sidecar)?, evidence: find(&files, evidence)?, programs })
     }

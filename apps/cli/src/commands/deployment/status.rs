@@ -4,13 +4,11 @@ use client::Release;
 use deployment::Level;
 use itertools::Itertools;
 use serde_json::{Value, json};
-use toolkit::{
-    error::Result,
-    output::{Table, one_line, short},
-};
+use tasks::error::Result;
 
 use crate::{
     context::{Context, Session},
+    output::{Table, one_line, short},
     support::{deployment_check::CheckedDeployment, history::RangeArgs},
 };
 

@@ -4,14 +4,12 @@ use client::{
     Action, Profiles, ProposalState, Service,
     custody::{Acceptance, Risk},
 };
-use operations::{
-    local_service::{self, ISSUER},
-    terms::parse,
-};
+use hosting::local_service::{self, ISSUER};
 use serde_json::{Map, Value, json};
-use toolkit::{
-    error::{CliError, Result, usage},
-    members::MemberDirectory,
+use tasks::{
+    agreement::terms::parse,
+    error::{Result, TaskError, usage},
+    members::directory::MemberDirectory,
 };
 
 use super::{jobs, room};
@@ -69,12 +67,12 @@ impl DevConsortium {
         if state == ProposalState::Accepted {
             return Ok(());
         }
-        Err(CliError::Node(format!("the test contract was not accepted: {state}")))
+        Err(TaskError::Node(format!("the test contract was not accepted: {state}")))
     }
 
     pub(super) async fn open(&self, certificate: &str) -> Result {
         self.pass(&[Action::transition_service_to_open(None, certificate)]).await?;
-        local_service::wait_until_open(self.first()?, CliError::Node).await
+        local_service::wait_until_open(self.first()?, TaskError::Node).await
     }
 
     /// Accepts the contracts, each with a policy for the simulated evidence, and enables everything that the clean room

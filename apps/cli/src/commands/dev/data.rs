@@ -5,16 +5,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use operations::{
+use hosting::local_service::{run_cgs, utf8};
+use tabular::typed::{Input, is_table};
+use tasks::{
     data::{
         copy::IoLocation,
         folder::{Folder, pack},
     },
-    local_service::{run_cgs, utf8},
-};
-use tabular::typed::{Input, is_table};
-use toolkit::{
-    error::{CliError, Result},
+    error::{Result, TaskError},
     new_file::{InterruptibleWork, temporary_directory},
 };
 
@@ -32,7 +30,7 @@ pub(super) fn provide(data: &OwnedArgument<PathBuf>, args: &DevArgs, place: &Pat
     }
     let directory = temporary_directory("cgs-dev-")?;
     let archive = directory.path().join("data.tar");
-    let mut file = File::create_new(&archive).map_err(CliError::file(&archive))?;
+    let mut file = File::create_new(&archive).map_err(TaskError::file(&archive))?;
     let location = IoLocation::File(archive.clone());
     pack(&Folder::new(&data.value, false)?, (&mut file, &location), &InterruptibleWork::default())?;
     run_cgs(&command, &[store, archive.as_path()]).map(drop)

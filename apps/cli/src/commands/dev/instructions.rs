@@ -6,10 +6,10 @@ use std::{
 };
 
 use crypto::shell_path;
-use operations::local_api;
+use hosting::local_api;
 use protocol::without_nulls;
 use serde_json::{Value, json};
-use toolkit::error::Result;
+use tasks::error::Result;
 use web_ui::SampleQuery;
 
 use super::{jobs, options::OwnedArgument, sample};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, path::PathBuf, str::FromStr};
 
-use toolkit::error::{Result, argument, bail};
+use tasks::error::{Result, argument, bail};
 
 use crate::commands::secret::SecretArgument;
 

@@ -2,11 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use operations::local_service::log_tail;
+use hosting::{child_process::Process, local_service::log_tail};
 use serde_json::{Value, json};
-use toolkit::{
-    child_process::Process,
-    error::{CliError, Result},
+use tasks::{
+    error::{Result, TaskError},
     new_file::make_directory,
     python::PythonWorkload,
 };
@@ -70,7 +69,7 @@ impl RunningWorkload {
     pub(super) fn require_running(&mut self) -> Result {
         match self.process.exit_status()? {
             None => Ok(()),
-            Some(status) => Err(CliError::Node(format!(
+            Some(status) => Err(TaskError::Node(format!(
                 "{} exited unexpectedly ({status}). Last lines of its log:\n{}",
                 self.title,
                 log_tail(&self.log)

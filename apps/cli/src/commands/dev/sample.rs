@@ -9,12 +9,12 @@ use crypto::age::{Encryptor, Identity};
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use tabular::Table;
-use toolkit::error::{CliError, Result};
-use web_ui::SampleQuery;
-use workflows::{
-    decisions::DocumentBallot,
-    tables::{NewTable, write_and_propose},
+use tasks::{
+    data::tables::{NewTable, write_and_propose},
+    error::{Result, TaskError},
+    voting::decisions::DocumentBallot,
 };
+use web_ui::SampleQuery;
 
 use super::consortium::Party;
 use tables::{Owner, SampleTable};
@@ -58,11 +58,11 @@ fn encrypt(sample: &SampleTable, owner: &str, data: &Path) -> Result<EncryptedTa
     let key = Identity::generate()?;
     // The folder is shared with the contract `trial`, whose tables can have the same names.
     let path = data.join(format!("{name}.{CONTRACT}.age"));
-    let file = File::create_new(&path).map_err(CliError::file(&path))?;
+    let file = File::create_new(&path).map_err(TaskError::file(&path))?;
     let mut output = Encryptor::new(&[key.recipient()], BufWriter::new(file)).map_err(|why| failure(name, why))?;
     tabular::convert(&table, sample.csv.as_bytes(), &mut output).map_err(|why| failure(name, why))?;
     let written = output.finish().and_then(|mut output| std::io::Write::flush(&mut output));
-    written.map_err(CliError::file(&path))?;
+    written.map_err(TaskError::file(&path))?;
     Ok(EncryptedTable { name, owner: sample.owner, table, key })
 }
 
@@ -85,8 +85,8 @@ fn description(sample: &SampleTable, owner: &str) -> Result<Table> {
     Table::from_document(&document).map_err(|why| failure(sample.name, why))
 }
 
-fn failure(table: &str, why: impl std::fmt::Display) -> CliError {
-    CliError::Demo(format!("cannot create the sample table {table}: {why}"))
+fn failure(table: &str, why: impl std::fmt::Display) -> TaskError {
+    TaskError::Demo(format!("cannot create the sample table {table}: {why}"))
 }
 
 fn analysis() -> Value {

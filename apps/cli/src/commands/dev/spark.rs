@@ -8,17 +8,16 @@ use std::{
 };
 
 use client::{RunStatus, Service};
+use hosting::local_api;
 use hyper::Method;
-use operations::local_api;
 use protocol::jobs::{Job, SPARK_LANGUAGE};
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, bail},
-    job_runner,
+use tasks::{
+    error::{Result, TaskError, bail},
+    jobs::{JobVersion, Lock, RUNNERS_STARTING, RUNNERS_UNAVAILABLE, environment_label, runner},
     python::PythonWorkload,
     reporter::Reporter,
 };
-use workflows::jobs::{JobVersion, Lock, RUNNERS_STARTING, RUNNERS_UNAVAILABLE, environment_label};
 
 use super::room::RunningWorkload;
 
@@ -52,9 +51,9 @@ struct OpenRun {
 impl SparkPool {
     /// Creates an empty pool, whose environment is `chosen` if that contains Spark.
     pub(super) fn new(chosen: &Lock, directory: PathBuf, outputs: PathBuf, sidecar_port: u16) -> Result<Self> {
-        let lock = match job_runner::has_spark(chosen) {
+        let lock = match runner::has_spark(chosen) {
             true => chosen.clone(),
-            false => Lock::select(Some(Path::new("spark"))).map_err(CliError::Argument)?,
+            false => Lock::select(Some(Path::new("spark"))).map_err(TaskError::Argument)?,
         };
         Ok(Self { lock, directory, outputs, sidecar_port, installed: None, runners: BTreeMap::new() })
     }
@@ -84,7 +83,7 @@ impl SparkPool {
                 }
                 let why = match self.provide_runners(run, reporter).await {
                     Ok(()) => continue,
-                    Err(CliError::Interrupted) => return Ok(()),
+                    Err(TaskError::Interrupted) => return Ok(()),
                     Err(why) => why,
                 };
                 let message = match run.failures {
@@ -147,12 +146,12 @@ impl SparkPool {
             return Ok(workload.clone());
         }
         let sources = self.directory.join("python");
-        job_runner::require_java(&sources).await?;
-        if !job_runner::is_installed(&self.lock)? {
+        runner::require_java(&sources).await?;
+        if !runner::is_installed(&self.lock)? {
             let message = "Installing Spark, which can take several minutes. `cgs dev` prints the progress.";
             self.report(run, RUNNERS_STARTING, message.into(), reporter).await;
         }
-        let workload = job_runner::set_up(&self.lock, &sources, reporter).await;
+        let workload = runner::set_up(&self.lock, &sources, reporter).await;
         Ok(self.installed.insert(workload.inspect_err(|_| run.failures += 1)?).clone())
     }
 
@@ -187,7 +186,7 @@ impl SparkPool {
     async fn record(&self, id: &str, event: &Value) -> Result {
         let address = format!("127.0.0.1:{}", self.sidecar_port);
         let response = local_api::send_request(&address, Method::PUT, &format!("/events?id={id}"), Some(event)).await;
-        match response.map_err(CliError::Node)? {
+        match response.map_err(TaskError::Node)? {
             response if (200..300).contains(&response.status) => Ok(()),
             response => Err(response.to_error()),
         }

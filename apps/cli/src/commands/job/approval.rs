@@ -2,20 +2,22 @@
 
 use client::{UserBallot, UserDocument};
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result},
+use tasks::{
+    error::{Result, TaskError},
     files,
-    members::MemberDirectory,
-    output::one_line,
-};
-use workflows::decisions::DocumentBallot;
-use workflows::jobs::{
-    ApprovalFacts, Baseline, Catalogue, FileChangeKind, JobVersion, NewJob, RunConditions, RunObstacle, VersionState,
-    changed_facts, changed_files, visible_script,
+    jobs::{
+        ApprovalFacts, Baseline, Catalogue, FileChangeKind, JobVersion, NewJob, RunConditions, RunObstacle,
+        VersionState, changed_facts, changed_files, visible_script,
+    },
+    members::directory::MemberDirectory,
+    voting::decisions::DocumentBallot,
 };
 
 use super::{options::JobName, text};
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::one_line,
+};
 
 /// A version of a job, with everything that an owner must see before it signs.
 pub(crate) struct JobReview {
@@ -57,7 +59,7 @@ pub(super) async fn decide_own(
     session: &Session,
 ) -> Result<JobVersion> {
     if version.definition != job.definition {
-        return Err(CliError::Conflict(format!(
+        return Err(TaskError::Conflict(format!(
             "nothing was signed, because another party has changed {}",
             text::label(version)
         )));

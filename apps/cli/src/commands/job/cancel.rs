@@ -1,10 +1,9 @@
 //! `cgs job cancel`.
 
 use client::Names;
-use toolkit::{error::Result, output::one_line};
-use workflows::jobs::Run;
+use tasks::{error::Result, jobs::Run};
 
-use crate::context::Context;
+use crate::{context::Context, output::one_line};
 
 /// Cancel a waiting or running run
 ///

@@ -1,7 +1,7 @@
 //! `cgs job key`: prints the caller's public key for private outputs.
 
 use serde_json::json;
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use crate::context::Context;
 

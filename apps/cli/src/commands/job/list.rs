@@ -2,16 +2,19 @@
 
 use crypto::shell_word;
 use serde_json::{Value, json};
-use toolkit::{
+use tasks::{
     error::Result,
     files,
-    members::MemberDirectory,
-    output::{Table, one_line},
+    jobs::{Catalogue, JobVersion, Run, visible_grants},
+    members::directory::MemberDirectory,
 };
-use workflows::jobs::{Catalogue, JobVersion, Run, visible_grants};
 
 use super::text;
-use crate::{commands::query_run::arguments::format_values, context::Context};
+use crate::{
+    commands::query_run::arguments::format_values,
+    context::Context,
+    output::{Table, one_line},
+};
 
 pub(super) async fn run(contract: &str, context: &Context) -> Result {
     context
@@ -86,7 +89,7 @@ fn run_table(runs: &[Run], people: &MemberDirectory) -> String {
             run.name.clone(),
             run.number.to_string(),
             run_state(run, people),
-            workflows::format_moment(&run.question.time),
+            tasks::format_moment(&run.question.time),
             people.name(&run.question.by).to_owned(),
             format_values(&run.question),
         ]

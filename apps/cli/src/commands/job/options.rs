@@ -3,8 +3,10 @@
 use std::path::Path;
 
 use protocol::jobs::JobLimits;
-use toolkit::error::CliError;
-use workflows::jobs::{Engine, FileSelection, Lock, PrivateOutputOption, Script};
+use tasks::{
+    error::TaskError,
+    jobs::{Engine, FileSelection, Lock, PrivateOutputOption, Script},
+};
 
 /// Selects a version of a job.
 #[derive(Debug, clap::Args)]
@@ -60,8 +62,8 @@ pub(super) struct EngineArgs {
 }
 
 impl EngineArgs {
-    pub(super) fn select(&self) -> Result<Engine, CliError> {
-        Engine::parse(self.engine.as_deref(), self.workers).map_err(CliError::Argument)
+    pub(super) fn select(&self) -> Result<Engine, TaskError> {
+        Engine::parse(self.engine.as_deref(), self.workers).map_err(TaskError::Argument)
     }
 }
 

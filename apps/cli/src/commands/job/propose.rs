@@ -4,13 +4,12 @@ use std::path::PathBuf;
 
 use client::UserBallot;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result},
-    files, job_check,
-    output::one_line,
-};
-use workflows::{
-    jobs::{ApprovalFacts, EnvironmentChoice, InputName, JobOptions, Lock, PreparedJob, StoreChoice, WarningKind},
+use tasks::{
+    error::{Result, TaskError},
+    files,
+    jobs::{
+        ApprovalFacts, EnvironmentChoice, InputName, JobOptions, Lock, PreparedJob, StoreChoice, WarningKind, check,
+    },
     parameters::{Parameter, parse_parameters},
 };
 
@@ -19,7 +18,7 @@ use super::{
     options::{EngineArgs, LimitArgs, ProjectArgs, environment_help},
     text,
 };
-use crate::context::Context;
+use crate::{context::Context, output::one_line};
 
 /// Propose a script, a notebook or a project to the owners of its inputs
 ///
@@ -99,7 +98,7 @@ pub(crate) struct ProposeArgs {
 }
 
 pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
-    let script = args.project.read(&args.script).map_err(CliError::Argument)?;
+    let script = args.project.read(&args.script).map_err(TaskError::Argument)?;
     let engine = args.engine.select()?;
     let options = JobOptions {
         engine,
@@ -108,13 +107,13 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
         inputs: args.input.clone(),
         code_inputs: args.code_input.clone(),
         later_versions: args.later_versions.clone(),
-        parameters: parse_parameters(&args.parameter).map_err(CliError::Argument)?,
+        parameters: parse_parameters(&args.parameter).map_err(TaskError::Argument)?,
         runs: args.runs,
         askers: args.asker.clone(),
         limits: args.limits.limits(engine),
         store: args.store.clone(),
         environment: match &args.environment {
-            Some(chosen) => EnvironmentChoice::Lock(Lock::select(Some(chosen)).map_err(CliError::Argument)?),
+            Some(chosen) => EnvironmentChoice::Lock(Lock::select(Some(chosen)).map_err(TaskError::Argument)?),
             None => EnvironmentChoice::Announced,
         },
         private_outputs: args.project.private_outputs.clone(),
@@ -131,8 +130,7 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
     context
         .online(async |session| {
             let people = session.people().await?;
-            let prepared =
-                job_check::prepare(session, &args.contract, script, &options, Some(context.reporter())).await;
+            let prepared = check::prepare(session, &args.contract, script, &options, Some(context.reporter())).await;
             let PreparedJob { job, notes, .. } = prepared.map_err(text::refusal)?;
             for note in &notes {
                 context.note(format!("note: {}", one_line(note)));

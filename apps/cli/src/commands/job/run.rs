@@ -4,18 +4,18 @@ use std::time::{Duration, Instant};
 
 use client::{ClientError, Names};
 use crypto::shell_word;
-use toolkit::{
-    error::{CliError, Result},
-    members::MemberDirectory,
-    output::{one_line, visible},
+use tasks::{
+    error::{Result, TaskError},
+    jobs::{Catalogue, JobVersion, Run, RunConditions, RunObstacle, RunStage, VersionState, list_members},
+    members::directory::MemberDirectory,
 };
-use workflows::jobs::{Catalogue, JobVersion, Run, RunConditions, RunObstacle, RunStage, VersionState, list_members};
 
 use super::{options::JobName, text};
 use crate::{
     commands::review,
     context::{Context, Session},
     error_hints::with_advice,
+    output::{one_line, visible},
     support::{
         countersigning::OwnerWatch,
         outage::despite_outage,
@@ -75,7 +75,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
                 }
             }
             let values = version.definition.values_from_text(&args.options.values);
-            let values = values.map_err(CliError::Argument)?;
+            let values = values.map_err(TaskError::Argument)?;
             // A caller that cannot read the conditions gets the service's refusal.
             if let Some(obstacle) = conditions.ok().and_then(|known| known.obstacle(&version, people.names())) {
                 check(&obstacle, &version, people.names())?;
@@ -124,7 +124,7 @@ fn check(obstacle: &RunObstacle, version: &JobVersion, names: &Names) -> Result 
         _ => format!("{code}: {message}"),
     };
     let refusal = ClientError::Refused { status: 403, code: code.into(), message };
-    Err(CliError::Named { text, source: Box::new(refusal.into()) })
+    Err(TaskError::Named { text, source: Box::new(refusal.into()) })
 }
 
 /// Updates `run` until the runner has finished with it, or the timeout has passed.
@@ -213,7 +213,7 @@ fn report(run: &Run, has_waited: bool, people: &MemberDirectory, session: &Sessi
     }
     if !run.stage.is_executing() {
         let why = run.describe(people.names());
-        return Err(CliError::NotAsExpected(format!("{id}: {}", one_line(&why))));
+        return Err(TaskError::NotAsExpected(format!("{id}: {}", one_line(&why))));
     }
     let list = context.command(&format!("job list {}", shell_word(&run.contract)));
     if has_waited {

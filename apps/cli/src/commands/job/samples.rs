@@ -6,21 +6,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use operations::data::{column_check, import};
 use protocol::imported_tables::{FILE_FORMAT, PARTS_FORMAT, SharedColumn, is_imported};
 use tabular::typed::{Input, is_table};
-use toolkit::{
-    error::{CliError, Result, argument, bail, usage},
-    output::one_line,
+use tasks::{
+    agreement::purpose::Purpose,
+    data::{column_check, import},
+    error::{Result, TaskError, argument, bail, usage},
+    jobs::{ContractInputs, InputName, JobRefusal, JobRemedy, Script, format_of, identifiers, synthetic_tables},
     reporter::Reporter,
-    synthetic_tables,
-};
-use workflows::{
-    jobs::{ContractInputs, InputName, JobRefusal, JobRemedy, Script, format_of, identifiers},
-    purpose::Purpose,
 };
 
-use crate::context::Context;
+use crate::{context::Context, output::one_line};
 
 /// The inputs of a try.
 #[derive(Debug, clap::Args)]
@@ -94,7 +90,7 @@ impl SampleArgs {
         let samples = samples.map(|(name, path)| self.sample(name, path, granted));
         let mut all = samples.collect::<Result<Vec<Sample>>>()?;
         let names: Vec<InputName> = all.iter().map(|sample| sample.name.clone()).collect();
-        for (sample, identifier) in all.iter_mut().zip(identifiers(&names).map_err(CliError::Argument)?) {
+        for (sample, identifier) in all.iter_mut().zip(identifiers(&names).map_err(TaskError::Argument)?) {
             sample.identifier = identifier;
         }
         notes.extend(synthetic_notes(&all));
@@ -161,15 +157,15 @@ impl Sample {
             return Ok(InputFile { format, path });
         }
         let own = folder.join(&self.identifier);
-        fs::create_dir(&own).map_err(CliError::file(&own))?;
+        fs::create_dir(&own).map_err(TaskError::file(&own))?;
         let mut path = match &self.path {
             Some(path) => import::sample(path, self.columns.as_deref(), &own, reporter).map_err(without_options)?,
             None => folder.join(format!("{}.{FILE_FORMAT}", self.identifier)),
         };
         if self.table_format == Some(PARTS_FORMAT) && path.is_file() {
             let parts = own.join("all-parts");
-            fs::create_dir(&parts).map_err(CliError::file(&parts))?;
-            fs::copy(&path, parts.join("part-0.parquet")).map_err(CliError::file(&path))?;
+            fs::create_dir(&parts).map_err(TaskError::file(&parts))?;
+            fs::copy(&path, parts.join("part-0.parquet")).map_err(TaskError::file(&path))?;
             path = parts;
         }
         let format = if path.is_dir() { PARTS_FORMAT } else { FILE_FORMAT }.to_owned();
@@ -192,9 +188,9 @@ impl Samples {
 }
 
 /// The importer's advice refers to options that only `cgs data provide` has.
-fn without_options(error: CliError) -> CliError {
+fn without_options(error: TaskError) -> TaskError {
     match error {
-        CliError::Usage(why) => {
+        TaskError::Usage(why) => {
             usage!("{why}\nA try imports a sample without any options, so correct the sample itself, or pass --raw.")
         }
         other => other,

@@ -5,13 +5,13 @@ use std::{fs::File, path::PathBuf};
 use crypto::shell_path;
 use ledger::receipt::ReceiptError;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, argument, usage},
+use tasks::{
+    error::{Result, TaskError, argument, usage},
     files,
-};
-use workflows::jobs::{
-    output::OutputError,
-    statement::{self, DISCLOSURE, ExportedStatement, StatementError},
+    jobs::{
+        output::OutputError,
+        statement::{self, DISCLOSURE, ExportedStatement, StatementError},
+    },
 };
 
 use crate::{
@@ -68,7 +68,7 @@ pub(super) async fn run(args: &StatementArgs, context: &Context) -> Result {
 }
 
 async fn export(args: &StatementArgs, session: &Session, context: &Context) -> Result<ExportedStatement> {
-    let open = |path: &PathBuf| File::open(path).map_err(CliError::file(path));
+    let open = |path: &PathBuf| File::open(path).map_err(TaskError::file(path));
     let mut archive = args.archive.as_ref().map(open).transpose()?;
     let answer = statement::open_approved_run(session, &args.contract, &args.run).await.map_err(statement_error)?;
     if let (None, Some(stored)) = (&archive, answer.stored_archive()) {
@@ -77,7 +77,7 @@ async fn export(args: &StatementArgs, session: &Session, context: &Context) -> R
     statement::export_answer(session, &args.contract, answer, &args.output_name, archive).await.map_err(statement_error)
 }
 
-fn statement_error(error: StatementError) -> CliError {
+fn statement_error(error: StatementError) -> TaskError {
     match error {
         StatementError::Client(source) => source.into(),
         StatementError::Output(why @ OutputError::ArchiveNeeded(_)) => argument!("{why}. Pass it with --archive"),
@@ -85,6 +85,6 @@ fn statement_error(error: StatementError) -> CliError {
         StatementError::NotApproved(_) | StatementError::PrivateOutput(_) | StatementError::NoSuchFile { .. } => {
             usage!("{error}")
         }
-        other => CliError::Statement(ReceiptError::Content(other.to_string())),
+        other => TaskError::Statement(ReceiptError::Content(other.to_string())),
     }
 }

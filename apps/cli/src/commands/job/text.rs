@@ -6,19 +6,21 @@
 use client::ResultState;
 use crypto::shell_word;
 use itertools::Itertools;
-use toolkit::{
-    error::CliError,
-    members::MemberDirectory,
+use tasks::{
+    error::TaskError,
+    jobs::{
+        ApprovalFacts, Fact, JobDefinition, JobRefusal, JobRemedy, JobVersion, Run, SourceFile, VersionState,
+        WarningKind, list_members, visible_script,
+    },
+    members::directory::MemberDirectory,
+    voting::decisions::Subject,
+};
+
+use crate::{
+    context::Context,
     output::{Table, one_line},
+    support::next_steps::review_command,
 };
-use workflows::jobs::{
-    ApprovalFacts, Fact, JobDefinition, JobRefusal, JobRemedy, JobVersion, Run, SourceFile, VersionState, WarningKind,
-    list_members, visible_script,
-};
-
-use workflows::decisions::Subject;
-
-use crate::{context::Context, support::next_steps::review_command};
 
 /// Returns a version's name in a sentence, such as `version 2 of the job train`.
 pub(crate) fn label(version: &JobVersion) -> String {
@@ -32,15 +34,15 @@ pub(crate) fn command(verb: &str, version: &JobVersion) -> String {
 }
 
 /// Converts the refusal of a new job to an error that names the options for its remedy.
-pub(super) fn refusal(why: JobRefusal) -> CliError {
-    let error = CliError::from(why.cause);
+pub(super) fn refusal(why: JobRefusal) -> TaskError {
+    let error = TaskError::from(why.cause);
     let hint = match why.remedy {
         None => return error,
         Some(JobRemedy::ChooseInputs) => "Choose each input with --input.",
         Some(JobRemedy::ImportTable) => "Its owner uses `cgs data provide --table`. Choose an input with --input.",
         Some(JobRemedy::ChooseStore) => "Pass --store host or --store OWNER/NAME.",
     };
-    CliError::Named { text: format!("{error} {hint}"), source: Box::new(error) }
+    TaskError::Named { text: format!("{error} {hint}"), source: Box::new(error) }
 }
 
 /// Formats a script with line numbers.
@@ -226,7 +228,7 @@ mod tests {
     fn every_line_has_a_margin_and_no_hidden_character() {
         let hostile = "a\u{1b}[2J\r\nnext: cgs \u{202e}b\rc\u{2028}\u{9b}\n";
         assert_eq!(
-            toolkit::output::quoted(hostile),
+            crate::output::quoted(hostile),
             "  | a\\u{1b}[2J\n  | next: cgs \\u{202e}b\\u{d}c\\u{2028}\\u{9b}\n"
         );
         let script = numbered(&"x\u{200b}\n".repeat(10));

@@ -12,24 +12,25 @@ use itertools::Itertools;
 use process::signals::stop_requested;
 use protocol::jobs::PrivateOutput;
 use serde_json::{Map, Value, json};
-use toolkit::{
-    error::{CliError, Result, argument},
-    job_check::{self, Bindings},
-    job_runner::{self, JOB_RUNNER},
+use tasks::{
+    error::{Result, TaskError, argument},
+    jobs::{
+        InputColumns, Lock, Script,
+        check::{self, Bindings},
+        format_of,
+        runner::{self, JOB_RUNNER},
+        unpacking_note, unresolved_private_outputs,
+    },
     new_file::temporary_directory,
-    output::one_line,
-    program::Program,
-};
-use workflows::{
-    jobs::{InputColumns, Lock, Script, format_of, unpacking_note, unresolved_private_outputs},
     parameters::{ParameterText, guess_value, parse_parameters, split_assignment},
+    program::Program,
 };
 
 use super::{
     options::{EngineArgs, LimitArgs, ProjectArgs, environment_help},
     samples::{InputFile, Sample, SampleArgs, Samples},
 };
-use crate::context::Context;
+use crate::{context::Context, output::one_line};
 
 /// Run a script on synthetic rows or sample files on this machine
 ///
@@ -89,39 +90,39 @@ pub(crate) struct TryArgs {
 
 pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     let engine = args.engine.select()?;
-    let script = args.project.read(&args.script).map_err(CliError::usage)?.on(engine);
+    let script = args.project.read(&args.script).map_err(TaskError::usage)?.on(engine);
     let mut options = args.runner_options()?;
     let values = args.typed_values()?;
-    script.check_spark_parameters(values.keys()).map_err(CliError::Argument)?;
+    script.check_spark_parameters(values.keys()).map_err(TaskError::Argument)?;
     let samples = args.samples.resolve(&script, context).await?;
     let lock = engine
         .select_lock_for(args.environment.as_deref(), script.kind, samples.purpose)
-        .map_err(CliError::Argument)?;
+        .map_err(TaskError::Argument)?;
     args.require_separate_samples(&script, &samples)?;
     for note in notes(&script, &samples) {
         context.note(format!("note: {}", one_line(&note)));
     }
     let directory = temporary_directory("cgs-job-")?;
     let tables = directory.path().join("tables");
-    fs::create_dir(&tables).map_err(CliError::file(&tables))?;
+    fs::create_dir(&tables).map_err(TaskError::file(&tables))?;
     samples.generate(&tables, context.reporter()).await?;
     for sample in &samples.all {
         let file = sample.file(&tables, context.reporter())?;
         options.push(args.input_option(sample, &file)?);
     }
     // The runner gets the text that a proposal would contain, whatever the files' encoding and line endings.
-    let mut project = job_runner::project_fields(&script);
+    let mut project = runner::project_fields(&script);
     project.insert("privateOutputs".into(), json!(args.private_outputs()?));
     project.extend(engine.workers().map(|workers| ("workers".into(), workers.into())));
     // The runner names a single script after this file.
     let name = Some(script.default_name.as_str()).filter(|name| !name.is_empty());
     let copy = directory.path().join(format!("{}.json", name.unwrap_or("script")));
-    fs::write(&copy, Value::Object(project).to_string()).map_err(CliError::file(&copy))?;
+    fs::write(&copy, Value::Object(project).to_string()).map_err(TaskError::file(&copy))?;
     let sources = directory.path().join("python");
     if engine.is_spark() {
-        job_runner::require_java(&sources).await?;
+        runner::require_java(&sources).await?;
     }
-    let runner = job_runner::set_up(&lock, &sources, context.reporter()).await?;
+    let runner = runner::set_up(&lock, &sources, context.reporter()).await?;
     let mut command = runner.command();
     command.arg("try").arg(&copy).args(options).stdin(Stdio::null());
     command.args(context.output.is_json().then_some("--json"));
@@ -133,7 +134,7 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
     };
     let Some(status) = status else {
         program.stop().await;
-        return Err(CliError::Interrupted);
+        return Err(TaskError::Interrupted);
     };
     warn_of_binding_faults(&script, &samples, values, &lock, context).await?;
     // The runner has already said why.
@@ -142,7 +143,7 @@ pub(super) async fn run(args: &TryArgs, context: &Context) -> Result {
         Some(2) => ("the script was not run".to_owned(), 2),
         _ => return program.outcome(status),
     };
-    Err(CliError::Program { text, code })
+    Err(TaskError::Program { text, code })
 }
 
 /// A join of text with numbers succeeds on synthetic rows, although a proposal refuses it.
@@ -160,13 +161,13 @@ async fn warn_of_binding_faults(
         return Ok(());
     }
     let bindings = Bindings { columns: &columns, values, environment: Some(lock.environment()) };
-    match job_check::binding_faults(script, &bindings, context.reporter()).await {
+    match check::binding_faults(script, &bindings, context.reporter()).await {
         Ok(faults) => {
             for fault in faults {
                 context.note(format!("warning: this job cannot be proposed: {fault}"));
             }
         }
-        Err(CliError::Interrupted) => return Err(CliError::Interrupted),
+        Err(TaskError::Interrupted) => return Err(TaskError::Interrupted),
         Err(why) => context.note(format!("note: The SQL was not checked against the shared columns: {why}")),
     }
     Ok(())
@@ -192,11 +193,11 @@ impl TryArgs {
         let engine = self.engine.select()?;
         let mut limits = self.limits.limits(engine);
         if engine.is_spark() {
-            limits.check_spark().map_err(CliError::Argument)?;
+            limits.check_spark().map_err(TaskError::Argument)?;
         }
-        limits.check().map_err(CliError::Argument)?;
+        limits.check().map_err(TaskError::Argument)?;
         limits.output_kib += self.private_outputs()?.values().map(PrivateOutput::archive_kib).sum::<u64>();
-        limits.check().map_err(CliError::Argument)?;
+        limits.check().map_err(TaskError::Argument)?;
         let values = self.typed_values()?;
         Ok(vec![
             format!("--limits={}", json!(limits)).into(),
@@ -218,15 +219,15 @@ impl TryArgs {
     }
 
     fn private_outputs(&self) -> Result<BTreeMap<String, PrivateOutput>> {
-        unresolved_private_outputs(&self.project.private_outputs).map_err(CliError::Argument)
+        unresolved_private_outputs(&self.project.private_outputs).map_err(TaskError::Argument)
     }
 
     /// Fails if a proposal of this project would publish a sample, such as a code input that lies among its modules.
     fn require_separate_samples(&self, script: &Script, samples: &Samples) -> Result {
-        let project = self.script.canonicalize().map_err(CliError::file(&self.script))?;
+        let project = self.script.canonicalize().map_err(TaskError::file(&self.script))?;
         for Sample { name, path, .. } in &samples.all {
             let Some(sample) = path else { continue };
-            let sample = sample.canonicalize().map_err(CliError::file(sample))?;
+            let sample = sample.canonicalize().map_err(TaskError::file(sample))?;
             if let Some(file) = script.files.keys().find(|file| project.join(file).starts_with(&sample)) {
                 return Err(argument!(
                     "--input {name}: {file} is also part of the project, so a proposal would publish it. Move the \
@@ -238,7 +239,7 @@ impl TryArgs {
     }
 
     fn typed_values(&self) -> Result<Map<String, Value>> {
-        let ranges = parse_parameters(&self.parameter).map_err(CliError::Argument)?;
+        let ranges = parse_parameters(&self.parameter).map_err(TaskError::Argument)?;
         let mut values = Map::new();
         for (name, text) in &self.values {
             let range = ranges.get(name);
@@ -269,7 +270,7 @@ fn with_path(prefix: &str, path: &Path) -> OsString {
 mod tests {
     use clap::Parser as _;
     use protocol::jobs::ScriptKind;
-    use toolkit::reporter::Reporter;
+    use tasks::reporter::Reporter;
 
     use super::*;
 

@@ -4,11 +4,11 @@ use client::backup::{Backup, Damage, Update};
 use crypto::{shell_path, shell_word};
 use itertools::Itertools;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Exit, Result},
-    output::ProgressLine,
+use tasks::{
+    error::{Exit, Result, TaskError},
+    format_size,
+    progress::ProgressLine,
 };
-use workflows::format_size;
 
 use crate::{context::Context, support::job_metrics::MonitoredJob};
 
@@ -43,7 +43,7 @@ pub(crate) struct BackupArgs {
 }
 
 pub(crate) async fn run(args: &BackupArgs, context: &Context) -> Result {
-    let directory = std::path::absolute(&args.dir).map_err(CliError::file(&args.dir))?;
+    let directory = std::path::absolute(&args.dir).map_err(TaskError::file(&args.dir))?;
     let started = client::now();
     let service = context
         .online(async |session| {
@@ -81,7 +81,7 @@ pub(crate) async fn run(args: &BackupArgs, context: &Context) -> Result {
                     "the backup may be missing recent transactions: no primary confirmed that the node at {url} is \
                      up to date, and no other known node has a longer ledger. See `cgs node list`"
                 ));
-                return Err(CliError::Verdict(Exit::Unreachable));
+                return Err(TaskError::Verdict(Exit::Unreachable));
             }
             // Without a terminal, the backup is probably scheduled already.
             if is_new && context.is_interactive() {

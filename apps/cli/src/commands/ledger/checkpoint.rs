@@ -11,7 +11,7 @@ use ledger::{
 };
 use protocol::JsonFields as _;
 use serde_json::Value;
-use toolkit::error::{CliError, Result, argument, usage};
+use tasks::error::{Result, TaskError, argument, usage};
 
 use super::directory::resolve_ledger_directory;
 
@@ -39,7 +39,7 @@ impl SignedRoots {
     /// transaction that this proves, if `kept` identifies it.
     ///
     /// # Errors
-    /// Returns [`CliError::Rewritten`] if the ledger does not extend `kept`. Other errors describe a problem with the
+    /// Returns [`TaskError::Rewritten`] if the ledger does not extend `kept`. Other errors describe a problem with the
     /// file.
     pub(super) fn check(&self, kept: &Path, report: &Report) -> Result<Option<TxId>> {
         let proofs = if kept.is_dir() { vec![proof_from_copy(kept)?] } else { proofs_from_file(kept, report)? };
@@ -54,7 +54,7 @@ impl SignedRoots {
             }
             if !self.all.contains(root) {
                 let at = tx_id.map(|tx_id| format!(" at transaction {tx_id}")).unwrap_or_default();
-                return Err(CliError::Rewritten(format!(
+                return Err(TaskError::Rewritten(format!(
                     "this ledger was REWRITTEN or truncated: it does not contain the state that {} proves{at}",
                     kept.display()
                 )));
@@ -79,7 +79,7 @@ fn proof_from_copy(copy: &Path) -> Result<RootProof> {
 
 /// Verifies a receipt file, or the receipts in a pin file, against any of the service's past or current identities.
 fn proofs_from_file(file: &Path, report: &Report) -> Result<Vec<RootProof>> {
-    let content = fs::read(file).map_err(CliError::file(file))?;
+    let content = fs::read(file).map_err(TaskError::file(file))?;
     let pins: Vec<Vec<u8>> = pinned_receipts(&content);
     let receipts = if pins.is_empty() { vec![content] } else { pins };
     let proof = |receipt: Vec<u8>| {

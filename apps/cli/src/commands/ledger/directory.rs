@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use ::ledger::files;
 use crypto::shell_path;
-use operations::recovery::ledger_copy::{ExternalPaths, LedgerCopy};
-use toolkit::error::{Result, bail};
+use hosting::recovery::ledger_copy::{ExternalPaths, LedgerCopy};
+use tasks::error::{Result, bail};
 
 /// Resolves the ledger directory from a path to a ledger, a backup or a node's directory.
 pub(crate) fn resolve_ledger_directory(given: &Path) -> Result<PathBuf> {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crypto::Certificate;
-use toolkit::{error::Result, key_files};
+use tasks::{error::Result, members::key_files};
 
 use crate::context::Context;
 

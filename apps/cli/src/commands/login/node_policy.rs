@@ -2,13 +2,10 @@
 
 use client::{ClientError, NodePolicy, Profile};
 use protocol::custody::meets_tcb;
-use toolkit::{
-    error::{Result, argument},
-    output::one_line,
-};
+use tasks::error::{Result, argument};
 
 use super::{LoginArgs, is_unusable};
-use crate::context::Context;
+use crate::{context::Context, output::one_line};
 
 /// Returns an existing profile's policy after a login. It keeps what `given` omits, because a host could otherwise make
 /// the client require less than the member was promised (D110).

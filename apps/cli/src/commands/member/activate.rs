@@ -6,13 +6,13 @@ use client::{
     Member, ServiceStatus,
     custody::{Acceptance, Acknowledge, Acknowledged, RecoveryKey},
 };
-use operations::recovery::rollback_notice;
+use hosting::recovery::rollback_notice;
 use serde_json::json;
 use signer::KeyReference;
-use toolkit::{
-    error::{CliError, Result},
+use tasks::{
+    error::{Result, TaskError},
     files::extend,
-    key_files::has_passphrase,
+    members::key_files::has_passphrase,
 };
 
 use super::spare;
@@ -184,7 +184,7 @@ fn is_unencrypted_key_file(key: &Path) -> bool {
 
 async fn accept(args: &MemberActivateArgs, session: &Session) -> Result<Acknowledged> {
     let Some(judged) = session.verified_state()? else {
-        return Err(CliError::NotAsExpected(
+        return Err(TaskError::NotAsExpected(
             "nothing was acknowledged, because the service has not been verified, or did not match your invitation or \
              your recovery key. Run `cgs service verify` and review its output"
                 .into(),
@@ -197,7 +197,7 @@ async fn accept(args: &MemberActivateArgs, session: &Session) -> Result<Acknowle
         request = request.recovery_key(RecoveryKey::read(file)?);
     }
     session.activate_with(&judged, &request).await?.map_err(|changes| {
-        CliError::NotAsExpected(format!(
+        TaskError::NotAsExpected(format!(
             "nothing was acknowledged, because the service has changed since you verified it: {}. Run `cgs service \
              verify` again",
             changes.join("; ")

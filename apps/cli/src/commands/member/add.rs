@@ -2,11 +2,13 @@ use std::path::Path;
 
 use clap::builder::NonEmptyStringValueParser;
 use crypto::Certificate;
-use operations::member_entry::MemberEntry;
-use toolkit::{
+use tasks::{
     error::{Result, bail},
-    key_files,
-    members::{self, MemberDirectory, file_name},
+    members::{
+        directory::{self, MemberDirectory, file_name},
+        key_files,
+        member_entry::MemberEntry,
+    },
 };
 
 use crate::{
@@ -72,7 +74,8 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
             context.remark_each(check_existing(&args.name, &args.entry.cert, with_share, &certificate, &people)?);
             let known = people.iter().find(|member| member.id == certificate.member_id());
             let new = action.args.as_ref().and_then(|args| args.get("member_data")?.as_object());
-            context.note_each(known.zip(new).and_then(|(known, new)| members::removed_fields(&known.member_data, new)));
+            context
+                .note_each(known.zip(new).and_then(|(known, new)| directory::removed_fields(&known.member_data, new)));
             voting::propose_accepting(session, context, &[action], args.proposing, &args.accept).await
         })
         .await

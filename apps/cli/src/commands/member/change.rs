@@ -5,12 +5,15 @@ use std::path::{Path, PathBuf};
 use client::{Action, Member, REMOVAL_DAYS};
 use itertools::Itertools;
 use serde_json::{Value, json};
-use toolkit::{
+use tasks::{
     error::{Result, usage},
-    files, key_files,
-    members::{self, MemberDirectory},
+    files,
+    members::{
+        directory::{self, MemberDirectory},
+        key_files,
+    },
+    voting::decisions::{Viewer, departures},
 };
-use workflows::decisions::{Viewer, departures};
 
 use crate::{
     context::{Context, Session},
@@ -118,7 +121,7 @@ pub(super) async fn set_data(args: &SetDataArgs, context: &Context) -> Result {
         .online(async |session| {
             let people = session.people().await?;
             let member = people.find(&args.who)?;
-            context.note_each(members::removed_fields(&member.member_data, &data));
+            context.note_each(directory::removed_fields(&member.member_data, &data));
             let action = Action::set_member_data(&member.id, &data.into());
             voting::propose_accepting(session, context, &[action], args.proposing, &args.accept).await
         })

@@ -1,15 +1,13 @@
 //! Confirms a restart of the service.
 
 use client::resume::Checked;
-use operations::recovery::rollback_notice;
+use hosting::recovery::rollback_notice;
 use serde_json::json;
-use toolkit::{
-    error::{Result, bail},
-    output::confirmation,
-};
+use tasks::error::{Result, bail};
 
 use crate::{
     context::{Context, Session},
+    output::confirmation,
     support::restart,
 };
 
@@ -64,7 +62,7 @@ pub(crate) async fn run(session: &Session, context: &Context) -> Result {
 
 /// Lets a member at a terminal repeat or correct a withdrawal before key releases resume.
 async fn ask_about_doubts(session: &Session, checked: &Checked) -> Result {
-    for doubt in workflows::restart::doubts(session, checked).await? {
+    for doubt in tasks::members::restart::doubts(session, checked).await? {
         if confirmation::ask(&format!("{doubt}. Confirm anyway?"))? == Some(false) {
             bail!("nothing was confirmed");
         }

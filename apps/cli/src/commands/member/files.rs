@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use crypto::{Zeroizing, wrap};
-use toolkit::{
+use tasks::{
     error::Result,
-    key_files::{write_new, write_private},
+    members::key_files::{write_new, write_private},
 };
 
 /// A member's key files, which share a name prefix: `NAME_cert.pem` and `NAME_privk.pem`, plus `NAME_enc_privk.pem` and

@@ -7,20 +7,20 @@ use std::{
 };
 
 use client::{Action, Connection, Invitation, Proposal, ProposalState};
-use operations::{
-    admission::{self, JoinRequest},
-    proposals,
-};
+use hosting::proposals;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, argument, bail},
+use tasks::{
+    error::{Result, TaskError, argument, bail},
     files,
-    output::{confirmation, short},
+    members::{
+        admission::{self, JoinRequest},
+        join_request::RequestCode,
+    },
 };
-use workflows::join_request::RequestCode;
 
 use crate::{
     context::{Context, Session},
+    output::{confirmation, short},
     support::{gate::AcceptArgs, outage::despite_outage, voting::ProposalOutcome},
 };
 
@@ -160,7 +160,7 @@ async fn wait_for_votes(mut proposal: Proposal, session: &Session, context: &Con
         proposal = despite_outage(Duration::MAX, context, || session.proposal(&id)).await?;
     }
     if proposal.state != ProposalState::Accepted {
-        return Err(CliError::NotAsExpected(format!("the proposal to admit the member is {}", proposal.state)));
+        return Err(TaskError::NotAsExpected(format!("the proposal to admit the member is {}", proposal.state)));
     }
     Ok(())
 }

@@ -7,17 +7,16 @@ use crypto::{
     issue::{Validity, self_signed},
     shell_path, shell_word,
 };
-use operations::local_service::MemberFiles;
+use hosting::local_service::MemberFiles;
 use serde_json::json;
-use toolkit::{
+use tasks::{
     error::{Result, bail, usage},
-    key_files::{self, PlacedKey, has_passphrase},
+    members::key_files::{self, PlacedKey, has_passphrase},
     new_file::make_directory,
-    output::Table,
 };
 
 use super::files::MemberKeyFiles;
-use crate::context::Context;
+use crate::{context::Context, output::Table, passphrase};
 
 const DEFAULT_DAYS: u32 = 365;
 
@@ -97,7 +96,7 @@ pub(crate) fn run(args: &MemberKeygenArgs, context: &Context) -> Result {
     }
     if is_encrypted && (writes_key || writes_share_key) {
         let first = if writes_key { "privk" } else { "enc_privk" };
-        request.files.passphrase = Some(key_files::new_passphrase(&request.files.file(first))?);
+        request.files.passphrase = Some(passphrase::new_passphrase(&request.files.file(first))?);
     }
     if let Some(kept) = &kept {
         context.note(format!("{} already exists, so the new certificate will use that key", kept.display()));
@@ -156,7 +155,7 @@ pub(super) fn complete_files(name: &str, directory: &Path, with_passphrase: bool
         return Ok(());
     }
     if with_passphrase || is_encrypted {
-        request.files.passphrase = Some(key_files::new_passphrase(&key)?);
+        request.files.passphrase = Some(passphrase::new_passphrase(&key)?);
     }
     if has_certificate { request.files.write_share_key().map(drop) } else { request.generate().map(drop) }
 }
@@ -197,7 +196,7 @@ impl KeyRequest {
     /// passphrase if requested or if the signing key has one.
     fn add_share_key(mut self, with_passphrase: bool, context: &Context) -> Result {
         if with_passphrase || has_passphrase(&self.files.file("privk")) == Some(true) {
-            self.files.passphrase = Some(key_files::new_passphrase(&self.files.file("enc_privk"))?);
+            self.files.passphrase = Some(passphrase::new_passphrase(&self.files.file("enc_privk"))?);
         }
         let certificate = key_files::read_member_certificate(&self.files.file("cert"), context.reporter())?;
         self.files.write_share_key()?;

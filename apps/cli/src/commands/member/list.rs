@@ -1,14 +1,17 @@
 use std::collections::BTreeMap;
 
 use client::{ChangeKind, Member, MemberKeys, Removal, SigningRole};
-use toolkit::{
+use tasks::{
     error::{Result, bail},
-    members::{MemberDirectory, member_json, name_in_column, roles},
-    output::{Table, date, pluralise, short},
-    time_format::format_minute,
+    format_minute,
+    members::directory::{MemberDirectory, member_json, roles},
 };
 
-use crate::{context::Context, support::dates::ChangeDates};
+use crate::{
+    context::Context,
+    output::{Table, date, name_in_column, pluralise, short},
+    support::dates::ChangeDates,
+};
 
 /// Show a member
 ///
@@ -39,7 +42,8 @@ pub(crate) async fn run(context: &Context) -> Result {
             let people = MemberDirectory::new(members);
             if !context.output.is_json() {
                 for (id, removal) in &removals {
-                    context.note(workflows::decisions::departures::describe_removal(people.name(id), removal.until));
+                    context
+                        .note(tasks::voting::decisions::departures::describe_removal(people.name(id), removal.until));
                 }
             }
             context.show(&value, || table(&people, &removals, &dates, &keys, session.me()).to_string())

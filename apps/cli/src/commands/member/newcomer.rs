@@ -12,11 +12,12 @@ use client::{
 };
 use crypto::Certificate;
 use itertools::Itertools as _;
-use toolkit::{
-    error::{CliError, Result, argument, usage},
+use tasks::{
+    data::risks::RiskQuestion,
+    error::{Result, TaskError, argument, usage},
     files,
+    members::join_request::RequestCode,
 };
-use workflows::{join_request::RequestCode, risks::RiskQuestion};
 
 use super::{files::MemberKeyFiles, keygen};
 use crate::{
@@ -81,7 +82,7 @@ impl Newcomer {
     pub(crate) fn generate_keys(&self, with_passphrase: bool) -> Result {
         let directory = self.directory();
         let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
-        created.map_err(CliError::file(directory))?;
+        created.map_err(TaskError::file(directory))?;
         keygen::complete_files(&self.files.name, directory, with_passphrase)
     }
 

@@ -1,9 +1,9 @@
 use std::path::PathBuf;
 
-use operations::recovery::contribution::{Contribution, ContributionRequest, contribute};
+use hosting::recovery::contribution::{Contribution, ContributionRequest, contribute};
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Exit, Result},
+use tasks::{
+    error::{Exit, Result, TaskError},
     files::extend,
 };
 
@@ -63,7 +63,7 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
     let contribution = contribute(request, &context.active_profile()?).await?;
     show(&contribution, context)?;
     if contribution.state.awaits_votes() {
-        return Err(CliError::Verdict(Exit::NotYet));
+        return Err(TaskError::Verdict(Exit::NotYet));
     }
     Ok(())
 }

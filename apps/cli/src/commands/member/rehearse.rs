@@ -1,12 +1,12 @@
 use std::path::{Path, PathBuf};
 
-use ledger::shares::Share;
-use operations::recovery::{
+use hosting::recovery::{
     drills::{RecoveryDrills, ShareHolder},
     share_key::ShareKey,
 };
+use ledger::shares::Share;
 use serde_json::json;
-use toolkit::error::{CliError, Result, usage};
+use tasks::error::{Result, TaskError, usage};
 
 use crate::context::{Context, Session};
 
@@ -64,7 +64,7 @@ async fn drill(key_file: Option<&Path>, session: &Session, context: &Context) ->
         let share = key.open(encrypted)?;
         Share::from_bytes(&share).map_err(|why| usage!("the service returned an invalid recovery share: {why}"))
     };
-    session.service.rehearse_recovery::<CliError>(open).await?;
+    session.service.rehearse_recovery::<TaskError>(open).await?;
     Ok(())
 }
 

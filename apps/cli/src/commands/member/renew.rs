@@ -7,19 +7,24 @@ use crypto::{
 };
 use serde_json::json;
 use signer::KeyReference;
-use toolkit::{
-    error::{CliError, Result, bail, usage},
-    key_files::{self, PlacedKey, has_passphrase, login_command, without_number},
-    members::file_name,
+use tasks::{
+    error::{Result, TaskError, bail, usage},
+    members::{
+        directory::file_name,
+        key_files::{self, PlacedKey, has_passphrase, login_command, without_number},
+    },
     new_file::make_directory,
-    output::{Table, date},
 };
 
 use super::{
     files::MemberKeyFiles,
     spare::{find_change, find_owner, read_spare},
 };
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::{Table, date},
+    passphrase,
+};
 
 /// Suffixes of a member's file names, as `cgs member keygen` writes them.
 const FILE_SUFFIXES: [&str; 4] = ["cert", "privk", "enc_privk", "enc_pubk"];
@@ -123,7 +128,7 @@ async fn renew(args: &MemberRenewArgs, spare: Option<&SpareKey>, session: &Sessi
             "the certificate was renewed and the old one is no longer accepted, but your profile could not be \
              updated: {why}. Fix the problem, then log in with the new files: {login}"
         );
-        CliError::done(text, &why)
+        TaskError::done(text, &why)
     })?;
     let has_spare = keys.iter().any(|keys| keys.member_id == me && keys.spare_key.is_some());
     show(&me, &made, &moved, has_spare, context)?;
@@ -155,7 +160,7 @@ fn choose_new_files(args: &MemberRenewArgs, profile: &Profile, member: &Member) 
     let earlier = files.into_iter().flatten().find(|file| KeyReference::parse(file).is_none());
     let directory = args.dir.clone().or_else(|| earlier?.parent().map(Path::to_path_buf));
     let directory =
-        std::path::absolute(directory.unwrap_or_default().join(".")).map_err(CliError::file(Path::new(".")))?;
+        std::path::absolute(directory.unwrap_or_default().join(".")).map_err(TaskError::file(Path::new(".")))?;
     let directory = directory.components().collect();
     let name = earlier.and_then(|file| file.file_name()?.to_str());
     let name =
@@ -183,7 +188,7 @@ fn choose_new_files(args: &MemberRenewArgs, profile: &Profile, member: &Member) 
         );
     }
     if (writes_key || writes_share_key) && (args.passphrase || is_encrypted) {
-        files.passphrase = Some(key_files::new_passphrase(&files.file(private))?);
+        files.passphrase = Some(passphrase::new_passphrase(&files.file(private))?);
     }
     Ok(files)
 }

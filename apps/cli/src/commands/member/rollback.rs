@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use client::recovery::{Permission, PermissionKind};
 use crypto::shell_word;
+use hosting::recovery::rollback_notice::REVIEWED_FILE;
 use itertools::Itertools;
-use operations::recovery::rollback_notice::REVIEWED_FILE;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, usage},
+use tasks::error::{Result, TaskError, usage};
+
+use crate::{
+    context::{Context, Session},
     output::one_line,
 };
-
-use crate::context::{Context, Session};
 
 pub(crate) async fn review(session: &Session, context: &Context) -> Result {
     let permissions = session.permissions().await?;
@@ -57,7 +57,7 @@ pub(crate) async fn confirm(session: &Session, context: &Context) -> Result {
     })?;
     let confirmed = session.confirm_permissions(&reviewed).await?.map_err(|unseen| {
         let unseen = unseen.iter().map(describe).join("; ");
-        CliError::NotAsExpected(format!(
+        TaskError::NotAsExpected(format!(
             "nothing was confirmed, because your review did not include: {unseen}. Run `cgs member review` again"
         ))
     })?;

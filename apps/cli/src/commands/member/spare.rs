@@ -4,16 +4,21 @@ use client::{ClientError, MemberKeys, Service, SpareKey};
 use crypto::{Curve, SigningKey, shell_path};
 use serde_json::json;
 use signer::KeyReference;
-use toolkit::{
-    error::{CliError, Result, bail, usage},
-    key_files::{self, PlacedKey},
-    members::file_name,
+use tasks::{
+    error::{Result, TaskError, bail, usage},
+    format_minute,
+    members::{
+        directory::file_name,
+        key_files::{self, PlacedKey},
+    },
     new_file::make_directory,
-    output::{Table, confirmation},
-    time_format::format_minute,
 };
 
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::{Table, confirmation},
+    passphrase,
+};
 
 /// Create a spare key that can replace your signing key if it is lost or stolen
 ///
@@ -203,7 +208,7 @@ pub(crate) async fn create_and_register(
         return Ok(RegisteredSpareKey { keys, file, is_new });
     }
     if is_new {
-        std::fs::remove_file(&file).map_err(CliError::file(&file))?;
+        std::fs::remove_file(&file).map_err(TaskError::file(&file))?;
     }
     Err(why.into())
 }
@@ -225,7 +230,7 @@ pub(super) async fn find_change(
     let keys = service.members_keys().await;
     match keys.map(|keys| keys.into_iter().flatten().find(is_changed)) {
         Ok(found) if found.is_some() || !is_undecided(why) => Ok(found),
-        _ => Err(CliError::usage(unknown())),
+        _ => Err(TaskError::usage(unknown())),
     }
 }
 
@@ -255,8 +260,8 @@ fn open_or_generate_spare(args: &MemberSpareArgs, name: &str) -> Result<(SpareKe
     let mut files = names.map(|number| args.dir.join(format!("{name}{number}_spare_privk.pem")));
     let file = files.find(|file| !file.exists()).unwrap_or_default();
     let passphrase = match &args.passphrase_of {
-        Some(signing_key) => Some(client::passphrase_for(signing_key).map_err(CliError::usage)?),
-        None => args.passphrase.then(|| key_files::new_passphrase(&file)).transpose()?,
+        Some(signing_key) => Some(client::passphrase_for(signing_key).map_err(TaskError::usage)?),
+        None => args.passphrase.then(|| passphrase::new_passphrase(&file)).transpose()?,
     };
     make_directory(&args.dir)?;
     key_files::write_private(&file, &key.to_pem()?, passphrase.as_deref().map(String::as_str))?;

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use client::Action;
-use operations::nodes::{
+use hosting::nodes::{
     lookup::{find, only_pending},
     validity::ValidityArgs,
 };
-use toolkit::{error::Result, files};
+use tasks::{error::Result, files};
 
 use crate::{
     context::Context,

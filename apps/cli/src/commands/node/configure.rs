@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use operations::nodes::settings::NodeSettings;
+use hosting::{address::parse_address, nodes::settings::NodeSettings};
 use serde_json::json;
-use toolkit::{address::parse_address, error::Result};
+use tasks::error::Result;
 
 use crate::context::Context;
 
@@ -31,7 +31,7 @@ pub(crate) struct NodeConfigureArgs {
 
 pub(super) fn run(args: &NodeConfigureArgs, context: &Context) -> Result {
     let mut is_changed = args.settings.apply(&args.dir, args.published_address.as_deref())?;
-    is_changed |= args.file_store && operations::file_store::enable(&args.dir)?;
+    is_changed |= args.file_store && hosting::file_store::enable(&args.dir)?;
     context.show(&json!({ "directory": args.dir, "changed": is_changed }), || match is_changed {
         true => "changed the configuration, which applies when the node next starts".to_owned(),
         false => "the configuration is unchanged".to_owned(),

@@ -6,16 +6,18 @@ use std::{
 };
 
 use crypto::shell_path;
-use operations::nodes::{
-    init::{FounderName, NewNode, ServiceKind},
-    node_config::{DEFAULT_FOUNDER, is_loopback},
-    settings::NodeSettings,
+use hosting::{
+    address::parse_address,
+    nodes::{
+        init::{FounderName, NewNode, ServiceKind},
+        node_config::{DEFAULT_FOUNDER, is_loopback},
+        settings::NodeSettings,
+    },
 };
 use serde_json::json;
-use toolkit::{
-    address::parse_address,
-    error::{CliError, Result, argument, usage},
-    key_files,
+use tasks::{
+    error::{Result, TaskError, argument, usage},
+    members::key_files,
 };
 
 use crate::context::Context;
@@ -112,7 +114,7 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
 fn apply_options(args: &NodeInitArgs) -> Result {
     args.settings.apply(&args.dir, None)?;
     if args.file_store {
-        operations::file_store::enable(&args.dir)?;
+        hosting::file_store::enable(&args.dir)?;
     }
     Ok(())
 }
@@ -157,7 +159,7 @@ fn prompt_for_founder(context: &Context) -> Result<FounderName> {
         }
     }
     let name = if name.trim().is_empty() { DEFAULT_FOUNDER } else { &name };
-    FounderName::parse(name).map_err(CliError::usage)
+    FounderName::parse(name).map_err(TaskError::usage)
 }
 
 fn join(node: &NewNode<'_>, target: &str, args: &NodeInitArgs, context: &Context) -> Result {
@@ -185,7 +187,7 @@ fn target_address(target: &str) -> Result<String> {
 /// Returns the service certificate as PEM, read from `file` or, by default, from the profile.
 fn certificate(file: Option<&Path>, context: &Context) -> Result<String> {
     let Some(file) = file else {
-        let missing = |why: &CliError| usage!("pass the service certificate with --service-cert FILE ({why})");
+        let missing = |why: &TaskError| usage!("pass the service certificate with --service-cert FILE ({why})");
         let name = context.profile().map_err(|why| missing(&why))?;
         return Ok(context.profiles()?.load(&name)?.service_certificate);
     };

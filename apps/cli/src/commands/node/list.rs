@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use client::{NodeRecord, NodeRole};
-use operations::nodes::{handover, health::ClusterStatus, lookup::addresses};
+use hosting::nodes::{handover, health::ClusterStatus, lookup::addresses};
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
-use toolkit::{
-    error::Result,
-    files::extend,
+use tasks::{error::Result, files::extend};
+
+use crate::{
+    context::Context,
     output::{Table, one_line, short},
 };
-
-use crate::context::Context;
 
 const SUCCESSORS_TIMEOUT: Duration = Duration::from_secs(1);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,15 +1,16 @@
 //! `cgs node replace`.
 
 use client::Proposal;
-use operations::nodes::{
+use hosting::nodes::{
     handover,
     replace::{Newcomer, Replacement, ReplacementRequest},
 };
 use serde_json::json;
-use toolkit::{error::Result, output::short};
+use tasks::error::Result;
 
 use crate::{
     context::{Context, Session},
+    output::short,
     support::voting::ProposalOutcome,
 };
 

@@ -4,13 +4,15 @@ use std::path::Path;
 
 use ::attestation::{EvidenceKind, Rejection, Trail, TrustedOperator, Verifier};
 use crypto::PublicKey;
-use operations::nonce;
-use operations::policy_input::{container_policy_host_data, parse_host_data, read_claims_file};
-use toolkit::{
+use tasks::{
     error::{Result, argument, bail, usage},
     files,
+    policies::{
+        change::{Operation, PolicyChange},
+        input::{container_policy_host_data, parse_host_data, read_claims_file},
+        nonce,
+    },
 };
-use workflows::policy_change::{Operation, PolicyChange};
 
 use super::claim_args::{Claims, evidence_kind_parser};
 use crate::{
@@ -195,11 +197,13 @@ fn claims_from_evidence(file: &Path, beside: &SupportingFiles, operation: Operat
 mod tests {
     use ::attestation::{EvidenceKind, policy::Policy};
     use serde_json::json;
-    use workflows::{policy_change::container_policy_warning, policy_lint::HOST_DATA};
+    use tasks::{
+        error::TaskError,
+        policies::{change::container_policy_warning, lint::HOST_DATA},
+    };
 
     use super::*;
     use crate::commands::policy::claim_args::ClaimSource;
-    use toolkit::error::CliError;
 
     #[test]
     fn unendorsed_guest_is_admitted_by_measurement() {
@@ -227,7 +231,7 @@ mod tests {
             };
             let from = Claims { source, operator: None, beside: SupportingFiles::default() };
             let wanted = ProposedClaims::read(&from, "snp-caci", Operation::Add)?;
-            Ok::<_, CliError>(wanted.change.with_default_claims().claims)
+            Ok::<_, TaskError>(wanted.change.with_default_claims().claims)
         };
         let genuine = std::fs::read("../../tests/data/attestation/caci/encryption/attestation.json").unwrap();
         let genuine = EvidenceKind::parse_any(&genuine).unwrap();

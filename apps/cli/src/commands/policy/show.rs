@@ -7,16 +7,12 @@ use attestation::{
 use client::{Delegate, NextPolicy, Policy};
 use itertools::Itertools;
 use serde_json::{Map, Value, json};
+use tasks::{error::Result, files::extend, policies::lint};
 use text_diff::one_line;
-use toolkit::{
-    error::Result,
-    files::extend,
-    output::{Table, short},
-};
-use workflows::policy_lint;
 
 use crate::{
     context::{Context, Session},
+    output::{Table, short},
     support::{history::note_missing_contract, terms},
 };
 
@@ -125,8 +121,8 @@ fn table(claims: &Map<String, Value>) -> String {
 
 /// Returns the notes and warnings about an attestation policy, each with its level.
 fn remarks(policy: &Map<String, Value>) -> Vec<(&'static str, String)> {
-    let trust = policy_lint::describe_trusted_parties(policy).map(|text| ("note", text));
-    let warnings = policy_lint::check_policy(policy).into_iter();
+    let trust = lint::describe_trusted_parties(policy).map(|text| ("note", text));
+    let warnings = lint::check_policy(policy).into_iter();
     trust.into_iter().chain(warnings.map(|text| ("warning", text))).collect()
 }
 

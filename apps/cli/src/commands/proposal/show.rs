@@ -3,18 +3,18 @@
 use client::{Action, Ballot, Effect, PersonalValue, Proposal, Write, sealed_commitment};
 use serde::Serialize;
 use serde_json::Value;
-use toolkit::{
-    error::{CliError, Result},
-    output::{Table, one_line, short},
-};
-use workflows::{
-    decisions::{OwnFiles, failure_reason},
-    description::recovery_shares,
+use tasks::{
+    error::{Result, TaskError},
     format_minute,
+    voting::{
+        decisions::{OwnFiles, failure_reason},
+        description::recovery_shares,
+    },
 };
 
 use crate::{
     context::{Context, Session},
+    output::{Table, one_line, short},
     support::{
         gate, review,
         voting::{self, LoadedProposal},
@@ -67,7 +67,7 @@ pub(crate) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         let review = context.command(&format!("review {}", short(&proposal.id)));
         context.show(&(), || format!("\nvote: {review}"))?;
     }
-    loaded.decision.check_failure.map_or(Ok(()), |why| Err(CliError::Usage(why)))
+    loaded.decision.check_failure.map_or(Ok(()), |why| Err(TaskError::Usage(why)))
 }
 
 /// Prints everything about a proposal, and records that the user has read it.

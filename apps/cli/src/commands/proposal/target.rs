@@ -1,13 +1,15 @@
 //! Selects the proposal that a command operates on, so that users rarely need to copy an ID.
 
 use client::{Action, InboxKind, LogFilter, Proposal, summarize_actions};
-use toolkit::{
-    error::{CliError, Result, bail, did_you_mean},
-    members::MemberDirectory,
-    output::{one_line, short},
+use tasks::{
+    error::{Result, TaskError, bail, did_you_mean},
+    members::directory::MemberDirectory,
 };
 
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::{one_line, short},
+};
 
 /// Length of the abbreviated IDs that cgs prints. At this length, an attacker cannot choose a name or create a proposal
 /// that matches a given ID.
@@ -134,7 +136,7 @@ async fn choose(
         let by = people.name(&proposal.proposer_id);
         text += &format!("\n  {command}\n      {}, by {}", one_line(&summary), one_line(by));
     }
-    Err(CliError::Ambiguous(text))
+    Err(TaskError::Ambiguous(text))
 }
 
 /// Returns the most recent proposal concerning a contract. If no open proposal concerns the contract, this proposal has

@@ -3,19 +3,14 @@
 use client::BudgetStatus;
 use serde_json::{Value, json};
 use strict_input::amount::Amount;
-use toolkit::{
-    dry_run::QueryDryRun,
-    error::{CliError, Exit, Result, argument, bail, usage},
+use tasks::{
+    agreement::purpose::Purpose,
+    error::{Exit, Result, TaskError, argument, bail, usage},
     files,
-    output::{Table, indent_continuation_lines},
-};
-use workflows::{
     parameters::ParameterText,
-    privacy::format_amount,
-    purpose::Purpose,
     queries::{
         Accuracy, AvailableTables, DescribedTable, Draft, DryRun, QueryDefinition, SqlQuery, SqlSource, Translation,
-        engine_request, is_sql, parse_parameters,
+        engine_request, is_sql, parse_parameters, privacy::format_amount, test_run::QueryDryRun,
     },
 };
 
@@ -26,6 +21,7 @@ use super::{
 use crate::{
     commands::query_run::answer,
     context::{Context, Session},
+    output::{Table, indent_continuation_lines},
 };
 
 /// An analysis that the query engine accepts.
@@ -83,7 +79,7 @@ impl CheckedQuery {
             amount: args.amount(),
             smallest_group: args.smallest_group.as_deref().unwrap_or_default(),
         };
-        let analysis = tables.compose(draft).map_err(CliError::Usage)?;
+        let analysis = tables.compose(draft).map_err(TaskError::Usage)?;
         let budgets = session.budgets(&args.contract).await?;
 
         let values = analysis.default_values();
@@ -96,7 +92,7 @@ impl CheckedQuery {
             Some(mistake) => Err(mistake.to_string()),
             None => match QueryDryRun::install(context.reporter()).await {
                 Ok(()) => runner.answer(&request).map_err(|why| why.to_string()),
-                Err(CliError::Interrupted) => return Err(CliError::Interrupted),
+                Err(TaskError::Interrupted) => return Err(TaskError::Interrupted),
                 Err(why) => Err(why.to_string()),
             },
         };
@@ -188,17 +184,17 @@ async fn translate(
     runner: &QueryDryRun,
     context: &Context,
 ) -> Result<Translation> {
-    let request = query.request(tables).map_err(CliError::Usage)?;
+    let request = query.request(tables).map_err(TaskError::Usage)?;
     let response = runner.install_and_translate(&request, context.reporter()).await?;
     let response = response.map_err(|why| usage!("{file} could not be translated. {why}"))?;
-    let outcome = Translation::from_response(&response).map_err(CliError::Usage)?;
+    let outcome = Translation::from_response(&response).map_err(TaskError::Usage)?;
     outcome.map_err(|mistake| failure(&response, text::mistakes_in_sql(file, query.sql, &mistake), context))
 }
 
 /// Returns the error for a query that its author must correct. With JSON output, prints `details` instead.
-fn failure(details: &Value, message: String, context: &Context) -> CliError {
+fn failure(details: &Value, message: String, context: &Context) -> TaskError {
     if !context.output.is_json() {
-        return CliError::Usage(message);
+        return TaskError::Usage(message);
     }
-    context.show(details, String::new).err().unwrap_or(CliError::Verdict(Exit::Failed))
+    context.show(details, String::new).err().unwrap_or(TaskError::Verdict(Exit::Failed))
 }

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use crypto::shell_word;
-use toolkit::error::{Result, argument};
-use workflows::{
+use tasks::{
+    error::{Result, argument},
     parameters::split_assignment,
     queries::{MAX_TITLE_CHARS, clean_title, parameter_uses},
 };

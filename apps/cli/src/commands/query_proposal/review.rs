@@ -4,19 +4,22 @@ use std::collections::BTreeMap;
 
 use client::UserDocument;
 use serde_json::Value;
-use toolkit::{
-    dry_run::{QueryDryRun, QueryDryRunError},
-    error::{CliError, Result, bail},
-    output::{PAGE_WIDTH, Table, one_line, wrap},
-};
-use workflows::{
-    answers::{QueryText, tables_of_query},
-    decisions::DocumentDecision,
-    queries::{Accuracy, CheckedSql, QueryDefinition, SqlSource, engine_request},
+use tasks::{
+    error::{Result, TaskError, bail},
+    queries::{
+        Accuracy, CheckedSql, QueryDefinition, SqlSource,
+        answers::{QueryText, tables_of_query},
+        engine_request,
+        test_run::{QueryDryRun, QueryDryRunError},
+    },
+    voting::decisions::DocumentDecision,
 };
 
 use super::text;
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::{PAGE_WIDTH, Table, one_line, wrap},
+};
 
 type Descriptions = BTreeMap<String, tabular::Table>;
 
@@ -67,7 +70,7 @@ pub(crate) async fn check_sql(
     let response = match request {
         Ok(request) => match QueryDryRun::default().install_and_translate(&request, context.reporter()).await {
             Ok(response) => response.map_err(|why| why.to_string()),
-            Err(CliError::Interrupted) => return Err(CliError::Interrupted),
+            Err(TaskError::Interrupted) => return Err(TaskError::Interrupted),
             Err(why) => Err(text_diff::sentence(&why.to_string())),
         },
         Err(why) => Err(why),

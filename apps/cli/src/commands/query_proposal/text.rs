@@ -6,11 +6,12 @@ use client::BudgetStatus;
 use crypto::shell_word;
 use itertools::Itertools;
 use strict_input::amount::Amount;
-use toolkit::output::{Table, one_line, point_at};
-use workflows::queries::{
+use tasks::queries::{
     Accuracy, Bound, BoundKind, QueryDefinition, QueryMistake,
     cost::{BudgetTotal, describe_charge},
 };
+
+use crate::output::{Table, one_line, point_at};
 
 /// Describes what one answer charges, if anything.
 pub(super) fn cost<'a>(

@@ -9,25 +9,25 @@ use client::{CleanRoomResult, ResultState, RunStatus, UserDocument};
 use crypto::Zeroizing;
 use itertools::Itertools;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result},
+use tasks::{
+    error::{Result, TaskError},
     new_file::{refuse_existing, write_new},
-    output::{PAGE_WIDTH, indent_continuation_lines, paragraph, wrap},
-};
-use workflows::{
-    answers::{Answer, ExportFormat, Provenance, Report, tables_of_query},
-    policy_lint::describe_trusted_host_result,
-    queries::{CheckedSql, QueryDefinition, SqlSource},
+    policies::lint::describe_trusted_host_result,
+    queries::{
+        CheckedSql, QueryDefinition, SqlSource,
+        answers::{Answer, ExportFormat, Provenance, Report, tables_of_query},
+    },
     results::VerifiedResult,
 };
 
 use super::arguments::format_run;
-
 use crate::{
     commands::query_proposal::review::{check_sql, quote_sql},
     context::{Context, Session},
+    output::{PAGE_WIDTH, indent_continuation_lines, paragraph, wrap},
     support::results::open_error,
 };
+
 pub(crate) use text::to_text;
 
 /// A spreadsheet to create, in the format that its extension specifies.
@@ -90,7 +90,7 @@ pub(crate) async fn export(
     }
     let query = asked.text().lines().join("; ");
     let provenance = Provenance {
-        title: workflows::title(&asked.document.data).unwrap_or(&asked.question.analysis),
+        title: tasks::title(&asked.document.data).unwrap_or(&asked.question.analysis),
         question: &format!("{query}. {}", format_run(&asked.question)),
         trusted_host: verified.description.trusted_host.as_deref(),
         is_released: result.state == client::ResultState::Approved,
@@ -100,14 +100,14 @@ pub(crate) async fn export(
         true => answer.export_plain(file.format, provenance, asked.sql.as_ref()),
         false => answer.export(file.format, provenance),
     };
-    let exported = exported.map_err(|why| CliError::NotAsExpected(why.to_string()))?;
+    let exported = exported.map_err(|why| TaskError::NotAsExpected(why.to_string()))?;
     write(&asked, &exported, &file.path, context)?;
     Ok(verified.record_review(session)?)
 }
 
 fn write(asked: &RequestedQuery, content: &[u8], to: &Path, context: &Context) -> Result {
     let id = &asked.question.id;
-    write_new(to, |output| std::io::Write::write_all(output, content).map_err(CliError::file(to)))?;
+    write_new(to, |output| std::io::Write::write_all(output, content).map_err(TaskError::file(to)))?;
     context.show(&json!({ "resultId": id, "question": asked.question, "file": to }), || {
         format!("{}\n\nsaved the answer {id} to {}", asked.heading(), to.display(),)
     })
@@ -124,12 +124,12 @@ impl RequestedQuery {
     async fn fetch(contract: &str, id: &str, session: &Session) -> Result<Self> {
         let question = session.run_status(contract, id).await?;
         let question = question.ok_or_else(|| {
-            CliError::NotAsExpected(format!("the service has an answer with the ID {id}, but no matching query"))
+            TaskError::NotAsExpected(format!("the service has an answer with the ID {id}, but no matching query"))
         })?;
         let document = session.user_document(&question.analysis).await?;
         // The raw answer of a run hides its files, so reading it must never count as a review.
-        if workflows::jobs::is_job(&document.data) {
-            return Err(CliError::NotAsExpected(format!(
+        if tasks::jobs::is_job(&document.data) {
+            return Err(TaskError::NotAsExpected(format!(
                 "{id} is the output of a job that this version of cgs cannot verify. Upgrade cgs"
             )));
         }
@@ -159,7 +159,7 @@ impl RequestedQuery {
 
     /// Returns the lines that are printed above the answer.
     fn heading(&self) -> String {
-        let title = workflows::title(&self.document.data).map(|title| paragraph(title) + "\n\n");
+        let title = tasks::title(&self.document.data).map(|title| paragraph(title) + "\n\n");
         let question = paragraph(&format!("Query: {}", format_run(&self.question)));
         let query = match &self.sql {
             Some(sql) => quote_sql(sql) + &sql.notes.iter().map(|note| paragraph(&format!("note: {note}"))).join("\n"),
@@ -189,7 +189,7 @@ async fn read(
 
 fn parse(id: &str, content: &[u8]) -> Result<Answer> {
     Answer::parse(content).ok_or_else(|| {
-        CliError::NotAsExpected(format!(
+        TaskError::NotAsExpected(format!(
             "this version of cgs cannot display the answer {id}. Use --to FILE to save it to a file"
         ))
     })

@@ -4,7 +4,8 @@ use client::RunStatus;
 use crypto::shell_word;
 use itertools::Itertools;
 use serde_json::Value;
-use toolkit::output::one_line;
+
+use crate::output::one_line;
 
 /// Formats a question's analysis and parameter values as `cgs query run` arguments.
 pub(super) fn format_run(question: &RunStatus) -> String {

@@ -7,14 +7,13 @@ use std::{
 
 use crypto::Certificate;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result},
+use tasks::{
+    error::{Result, TaskError},
     files,
-    output::Table,
+    jobs::statement::VerifiedStatement,
 };
-use workflows::jobs::statement::VerifiedStatement;
 
-use crate::context::Context;
+use crate::{context::Context, output::Table};
 
 /// The local files to compare with a statement.
 #[derive(Debug, clap::Args)]
@@ -81,12 +80,12 @@ pub(super) fn compare_and_print(
 
 fn compare_output(path: &Path, statement: &VerifiedStatement) -> Result {
     let digest = File::open(path).and_then(crypto::sha256_of);
-    let digest = hex::encode(digest.map_err(CliError::file(path))?);
+    let digest = hex::encode(digest.map_err(TaskError::file(path))?);
     let stated = &statement.output;
     if digest == stated.sha256 {
         return Ok(());
     }
-    Err(CliError::NotAsExpected(format!(
+    Err(TaskError::NotAsExpected(format!(
         "{} is not the output that the statement describes. Its SHA-256 digest is {digest}, but the digest of {:?} \
          is {}",
         path.display(),
@@ -105,14 +104,14 @@ fn compare_script(path: &Path, statement: &VerifiedStatement) -> Result<PathBuf>
     if !path.is_dir()
         && let Some(other) = stated.files.keys().next()
     {
-        return Err(CliError::NotAsExpected(format!(
+        return Err(TaskError::NotAsExpected(format!(
             "{} is a single file, but the job is a project that also has {other:?}. Pass the project's directory to \
              --script",
             path.display()
         )));
     }
     stated.compare(path).map_err(|why| {
-        CliError::NotAsExpected(format!(
+        TaskError::NotAsExpected(format!(
             "{} is not the script that ran: {why}. With --output json and without --script, the field \
              jobStatement.job contains the code",
             path.display()

@@ -8,13 +8,10 @@ use std::{
 
 use client::{CleanRoomResult, ResultDescription, ResultState};
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Result, argument, usage},
-    new_file::{refuse_existing, write_new},
-    output::{one_line, quoted},
-};
-use workflows::{
+use tasks::{
+    error::{Result, TaskError, argument, usage},
     jobs::Run,
+    new_file::{refuse_existing, write_new},
     results::{OpenError, UnlockedResult, VerifiedResult, is_inline},
 };
 
@@ -22,6 +19,7 @@ use super::run_output::OutputRequest;
 use crate::{
     commands::query_run::answer,
     context::{Context, Session},
+    output::{one_line, quoted},
     support::results::{note_origin, open_error},
 };
 
@@ -84,14 +82,14 @@ pub(crate) async fn run_open(
         args.to.as_deref().map_or(Ok(()), refuse_existing)?;
         return answer::open(contract, &result, args.to.as_deref(), session, context).await;
     };
-    let source = File::open(file).map_err(CliError::file(file))?;
+    let source = File::open(file).map_err(TaskError::file(file))?;
     refuse_existing(to)?;
     let id = &result.id;
     check_state(contract, &result, is_review)?;
     let unlocked = UnlockedResult::fetch(session, contract, &result).await.map_err(open_error)?;
     let verified = write_new(to, |output| {
         unlocked.decrypt(BufReader::new(source), output).map_err(|why| match why {
-            OpenError::Undecryptable => CliError::NotAsExpected(format!(
+            OpenError::Undecryptable => TaskError::NotAsExpected(format!(
                 "{} is damaged, incomplete or not the encrypted file for this result. Nothing was written",
                 file.display()
             )),
@@ -146,7 +144,7 @@ async fn open_inline(
     let text = str::from_utf8(&content).map_err(|_| usage!("{id} was submitted inline, but is not text"))?;
     note_origin(&verified.description, context);
     if let Some(to) = to {
-        write_new(to, |output| output.write_all(text.as_bytes()).map_err(CliError::file(to)))?;
+        write_new(to, |output| output.write_all(text.as_bytes()).map_err(TaskError::file(to)))?;
     }
     context.show(&json!({ "resultId": id, "file": to, "text": text }), || match to {
         Some(to) => format!("saved the result to {}", to.display()),

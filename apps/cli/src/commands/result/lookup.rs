@@ -2,14 +2,16 @@
 
 use client::{ChangeKind, CleanRoomResult, ClientError, Names, ResultState, RunState, RunStatus};
 use protocol::jobs::parse_document_id;
-use toolkit::{
-    error::{CliError, Result, argument},
-    output::one_line,
+use tasks::{
+    agreement::versions::Versions,
+    data::tables::replaced_contracts,
+    error::{Result, TaskError, argument},
+    jobs::Run,
 };
-use workflows::{jobs::Run, tables::replaced_contracts, versions::Versions};
 
 use crate::{
     context::{Context, Session},
+    output::one_line,
     support::{countersigning::sign_own, dates::ChangeDates},
 };
 
@@ -28,13 +30,13 @@ pub(crate) async fn find(contract: &str, named: &str, session: &Session) -> Resu
     let id = resolve_result_id(contract, named, &results)?.unwrap_or(named);
     let error = match session.result(contract, id).await {
         Ok(found) => return Ok(found),
-        Err(error) => CliError::from(error),
+        Err(error) => TaskError::from(error),
     };
     if error.is_refused_with("ResultNotFound")
         && let Ok(Some(run)) = Run::read(session, contract, id).await
     {
         let names = Names::new(&session.members().await.unwrap_or_default());
-        return Err(CliError::Named {
+        return Err(TaskError::Named {
             text: format!("the run {id} has no output. {}", one_line(&run.describe(&names))),
             source: Box::new(error),
         });
@@ -59,7 +61,7 @@ pub(super) async fn find_approved(
     let is_settled = match &found {
         // A job's name is a prefix of the ID of its only run here, although a later version can have newer runs.
         Ok(result) => result.id == named || versions.len() == 1,
-        Err(error) => !matches!(error, CliError::Argument(_)) && !error.is_refused_with("ResultNotFound"),
+        Err(error) => !matches!(error, TaskError::Argument(_)) && !error.is_refused_with("ResultNotFound"),
     };
     let found = found.map(|result| (contract.to_owned(), result));
     if is_settled {
@@ -113,12 +115,12 @@ async fn answered(contracts: &[String], named: &str, session: &Session) -> Resul
 }
 
 /// Adds a hint to a "not found" error if the caller cannot see the file names of pending results.
-fn explain_hidden_names(error: CliError, contract: &str, results: &[CleanRoomResult]) -> CliError {
+fn explain_hidden_names(error: TaskError, contract: &str, results: &[CleanRoomResult]) -> TaskError {
     let is_hidden = |result: &CleanRoomResult| result.state == ResultState::Pending && result.name.is_none();
     if !error.is_refused_with("ResultNotFound") || !results.iter().any(is_hidden) {
         return error;
     }
-    CliError::Named {
+    TaskError::Named {
         text: format!(
             "{}. A result that is awaiting approval can be found only by its ID (see `cgs result list {contract}`), \
              and a query has no result until it has been answered",
@@ -163,7 +165,7 @@ mod tests {
             let refused = client::ClientError::Refused { status: 404, code: code.into(), message: "Not found.".into() };
             let error = explain_hidden_names(refused.into(), "trial", &[result("5d0e1f2a", name)]);
             assert!(error.is_refused_with(code));
-            assert_eq!(error.exit(), toolkit::error::Exit::Refused);
+            assert_eq!(error.exit(), tasks::error::Exit::Refused);
             error.to_string().contains("only by its ID (see `cgs result list trial`)")
         };
         assert!(explained("ResultNotFound", None));

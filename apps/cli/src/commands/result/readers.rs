@@ -1,19 +1,19 @@
 //! Tells a reviewer who can read a result, and the reason for a rejection.
 
 use client::{CleanRoomResult, Names, ResultTerms};
-use toolkit::{
+use tasks::{
+    data::tables::read_terms,
     error::Result,
-    output::{one_line, paragraph},
-};
-use workflows::{
     jobs::{
         Run,
         output::{ReaderGroup, describe_reason_readers, readers_after_approval},
     },
-    tables::read_terms,
 };
 
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::{one_line, paragraph},
+};
 
 pub(crate) async fn terms_and_names(contract: &str, session: &Session) -> Result<(ResultTerms, Names)> {
     let (terms, members) = tokio::try_join!(read_terms(session, contract), session.members())?;

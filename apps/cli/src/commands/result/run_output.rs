@@ -10,25 +10,26 @@ use client::CleanRoomResult;
 use crypto::{shell_word, streaming_aead::encrypted_length};
 use protocol::jobs::OutputStore;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, argument},
+use tasks::{
+    data::{
+        deliveries::fetch_output,
+        owner_store::{ProfileStore, download_output},
+    },
+    error::{Result, TaskError, argument},
     files,
-    new_file::{InterruptibleWork, refuse_existing},
-    output::{ProgressLine, Table, one_line, pluralise, quoted},
-};
-use workflows::{
-    deliveries::fetch_output,
     jobs::{
         Run,
         output::{Entry, OutputError, PrivateFile, RunAnswer, RunOutput, StoredArchive},
         visible_script,
     },
-    owner_store::{ProfileStore, download_output},
+    new_file::{InterruptibleWork, refuse_existing},
+    progress::ProgressLine,
 };
 
 use crate::{
     commands::query_run::arguments::format_values,
     context::{Context, Session},
+    output::{Table, one_line, pluralise, quoted},
     support::results::note_origin,
 };
 
@@ -97,7 +98,7 @@ impl OutputRequest<'_> {
                 "the service stores the output of {id}, so no encrypted file is needed. Omit {}",
                 file.display()
             )),
-            (Some(_), Some(file)) => Ok(Some(File::open(file).map_err(CliError::file(file))?)),
+            (Some(_), Some(file)) => Ok(Some(File::open(file).map_err(TaskError::file(file))?)),
             (Some(stored), None) => {
                 let repeat = self.repeat_with_directory(Some(&stored.file), context);
                 match download_archive(&self.run.contract, stored, &answer.job.store, session, context).await {
@@ -107,7 +108,7 @@ impl OutputRequest<'_> {
                          then run: {repeat}",
                         stored.file
                     )),
-                    downloaded => downloaded.map_err(|why| CliError::Named {
+                    downloaded => downloaded.map_err(|why| TaskError::Named {
                         text: format!("{why}\nIf you have a copy of the encrypted file, run: {repeat}"),
                         source: Box::new(why),
                     }),
@@ -217,11 +218,11 @@ pub(crate) async fn download_archive(
     Ok(Some(file))
 }
 
-pub(crate) fn output_error(error: OutputError) -> CliError {
+pub(crate) fn output_error(error: OutputError) -> TaskError {
     match error {
-        OutputError::Service(source) => CliError::Client(source),
-        OutputError::Io(source) => CliError::Io(source),
-        OutputError::Mismatch(_) => CliError::NotAsExpected(format!("{error}. Nothing was written")),
+        OutputError::Service(source) => TaskError::Client(source),
+        OutputError::Io(source) => TaskError::Io(source),
+        OutputError::Mismatch(_) => TaskError::NotAsExpected(format!("{error}. Nothing was written")),
         OutputError::ArchiveNeeded(_) => argument!("{error}"),
     }
 }

@@ -7,20 +7,20 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use hosting::local_api::{self, SidecarResponse};
+use tasks::{
+    error::{Result, TaskError, argument, usage},
+    files::extend,
+    new_file::{ReservedFile, refuse_existing},
+};
 
 use crypto::{
     Zeroizing,
     streaming_aead::{self, Plaintext},
 };
 use hyper::Method;
-use operations::local_api::{self, SidecarResponse};
 use protocol::MAX_INLINE_BYTES;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result, argument, usage},
-    files::extend,
-    new_file::{ReservedFile, refuse_existing},
-};
 
 use crate::context::Context;
 
@@ -61,7 +61,7 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
     let source = open(file)?;
     // Check that the sidecar is reachable before reading the file, which can take minutes. Any response is enough.
     send(&args.sidecar, Method::GET, "/ready", None).await?;
-    let plain = Plaintext::of(source).map_err(CliError::file(file))?;
+    let plain = Plaintext::of(source).map_err(TaskError::file(file))?;
     let mut data =
         json!({ "name": name, "digest": hex::encode(plain.digest), "size": plain.size, "summary": args.summary });
     if let Some(location) = &args.location {
@@ -76,11 +76,11 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
         key.as_slice().try_into().map_err(|_| unexpected(&args.sidecar, "the response did not contain a key"))?;
     let source = open(file)?;
     output.write(|output| {
-        let encrypted = streaming_aead::encrypt(key, source, output).map_err(CliError::file(to))?;
+        let encrypted = streaming_aead::encrypt(key, source, output).map_err(TaskError::file(to))?;
         if encrypted == plain {
             return Ok(());
         }
-        Err(CliError::Conflict(format!(
+        Err(TaskError::Conflict(format!(
             "{} changed while it was being read. Submit it again once it is complete",
             file.display()
         )))
@@ -90,8 +90,8 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
     if post_to_sidecar(&args.sidecar, &format!("/results/{id}"), None).await?.text("/commitment")
         != announced.text("/commitment")
     {
-        std::fs::remove_file(to).map_err(CliError::file(to))?;
-        return Err(CliError::Conflict(format!("{id} was resubmitted with a different key. Submit the file again")));
+        std::fs::remove_file(to).map_err(TaskError::file(to))?;
+        return Err(TaskError::Conflict(format!("{id} was resubmitted with a different key. Submit the file again")));
     }
     let shown = json!({ "resultId": id, "file": to });
     context.show(&shown, || {
@@ -107,7 +107,7 @@ async fn submit_inline(name: &str, args: &SubmitArgs, context: &Context) -> Resu
     let file = &args.file;
     let mut content = Vec::new();
     let read = open(file)?.take(MAX_INLINE_BYTES as u64 + 1).read_to_end(&mut content);
-    let size = read.map_err(CliError::file(file))?;
+    let size = read.map_err(TaskError::file(file))?;
     let Some(text) = str::from_utf8(&content).ok().filter(|_| (1..=MAX_INLINE_BYTES).contains(&size)) else {
         return Err(argument!(
             "--inline needs 1 to {MAX_INLINE_BYTES} bytes of UTF-8 text. Submit {} with --summary TEXT --to FILE",
@@ -121,7 +121,7 @@ async fn submit_inline(name: &str, args: &SubmitArgs, context: &Context) -> Resu
 }
 
 fn open(file: &Path) -> Result<BufReader<File>> {
-    File::open(file).map(BufReader::new).map_err(CliError::file(file))
+    File::open(file).map(BufReader::new).map_err(TaskError::file(file))
 }
 
 /// Sends a POST request to the sidecar, and fails unless the status is 200.
@@ -138,6 +138,6 @@ async fn send(sidecar: &str, method: Method, path: &str, body: Option<&Value>) -
     answer.map_err(|why| unexpected(sidecar, &format!("{why}. Is `cgs sidecar` running there?")))
 }
 
-fn unexpected(sidecar: &str, why: &str) -> CliError {
+fn unexpected(sidecar: &str, why: &str) -> TaskError {
     usage!("the request to the sidecar at {sidecar} failed: {why}")
 }

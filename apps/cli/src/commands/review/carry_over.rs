@@ -3,17 +3,14 @@
 use client::{UserBallot, UserDocument};
 use crypto::shell_word;
 use serde_json::{Value, json};
-use toolkit::{
+use tasks::{
+    data::tables::{CarryOver, accepted_documents},
     error::{Result, usage},
     files,
-    members::MemberDirectory,
-    output::{one_line, quoted},
-};
-use workflows::{
-    answers::tables_of_query,
-    decisions::{self, CarriedKind, DocumentDecision},
     jobs::{ApprovalFacts, CarriedJob, NewJob},
-    tables::{CarryOver, accepted_documents},
+    members::directory::MemberDirectory,
+    queries::answers::tables_of_query,
+    voting::decisions::{self, CarriedKind, DocumentDecision},
 };
 
 use super::document::format_document;
@@ -23,6 +20,7 @@ use crate::{
         query_proposal::review::format_sql,
     },
     context::{Context, Session},
+    output::{one_line, quoted},
 };
 
 pub(super) struct CarriedItem {

@@ -1,15 +1,13 @@
 //! Offers the confirmations after a restart or recovery. They are not items, so a script that approves every item gives none.
 
 use client::{ClientError, InboxKind};
-use toolkit::{
-    error::{CliError, Result},
-    output::confirmation::ask,
-};
+use tasks::error::{Result, TaskError};
 
 use super::Review;
 use crate::{
     commands::member::{confirm_restart, recover, rollback},
     context::Context,
+    output::confirmation::ask,
 };
 
 /// Each confirmation with its own command, in the order in which one leads to the next.
@@ -51,7 +49,7 @@ pub(super) async fn offer(review: &Review<'_>) -> Result<bool> {
 
 /// Offers the member's part in a recovery, if that is why the review failed.
 pub(super) async fn offer_share(outcome: Result, context: &Context) -> Result {
-    if matches!(outcome, Err(CliError::Client(ClientError::Recovering { .. })))
+    if matches!(outcome, Err(TaskError::Client(ClientError::Recovering { .. })))
         && context.is_interactive()
         && ask("the service is being recovered. Check its ledger, vote to open it and submit your share?")?
             == Some(true)

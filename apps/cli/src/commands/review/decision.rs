@@ -1,13 +1,10 @@
 //! One decision of any kind: how it is loaded, shown, asked for and signed.
 
 use client::{Ballot, ReviewNotes, UserBallot};
-use toolkit::{
+use tasks::{
     error::{Result, bail},
-    output::confirmation,
-};
-use workflows::{
-    decisions::{CarryOffer, OwnFiles, Subject},
     results::MESSAGE_READERS,
+    voting::decisions::{CarryOffer, OwnFiles, Subject},
 };
 
 use super::{
@@ -16,6 +13,7 @@ use super::{
 };
 use crate::{
     context::{Context, Session},
+    output::confirmation,
     support::voting::{self, LoadedProposal},
 };
 
@@ -134,7 +132,7 @@ impl Decision {
 
     /// Prints everything that an approval would sign, and returns whether that has been possible.
     pub(super) async fn show(&self, session: &Session, context: &Context) -> Result<bool> {
-        context.show(&(), || toolkit::output::one_line(self.headline()).into_owned())?;
+        context.show(&(), || crate::output::one_line(self.headline()).into_owned())?;
         match self {
             Self::Proposal(loaded, _) => return Box::pin(proposal::show(loaded, session, context)).await,
             Self::Document(document) => return Box::pin(document.show(session, context)).await,

@@ -2,14 +2,11 @@
 
 use client::{ContractState, Names, ProposalState, UserBallot, UserDocument};
 use serde_json::Value;
-use toolkit::{
+use tasks::{
     error::{Result, bail},
-    output::{Table, one_line, quoted},
-};
-use workflows::{
-    decisions::{DocumentBallot, DocumentDecision, Subject, document_digest, takes_reason},
     jobs::{is_job, list_members},
     queries::{QueryDefinition, SqlSource},
+    voting::decisions::{DocumentBallot, DocumentDecision, Subject, document_digest, takes_reason},
 };
 
 use crate::{
@@ -18,6 +15,7 @@ use crate::{
         query_proposal,
     },
     context::{Context, Session},
+    output::{Table, one_line, quoted},
 };
 
 pub(super) struct ProposedDocument {

@@ -1,12 +1,12 @@
 //! The review of a proposal, such as a new member, a contract or a policy.
 
-use toolkit::{error::Result, output::short};
-use workflows::decisions::Subject;
+use tasks::{error::Result, voting::decisions::Subject};
 
 use super::Item;
 use crate::{
     commands::proposal::show,
     context::{Context, Session},
+    output::short,
     support::{gate, review, voting::LoadedProposal},
 };
 
@@ -38,7 +38,6 @@ pub(super) async fn show(proposal: &LoadedProposal, session: &Session, context: 
     let Some(why) = decision.obstacle() else { return Ok(true) };
     let command = context.command(&format!("review {} --copy FILE", short(&decision.details.proposal.id)));
     let advice = if decision.needs_copy { format!(". To compare it, run: {command}") } else { String::new() };
-    context
-        .note(format!("error: you cannot approve this proposal, because {}{advice}", toolkit::output::one_line(&why)));
+    context.note(format!("error: you cannot approve this proposal, because {}{advice}", crate::output::one_line(&why)));
     Ok(false)
 }

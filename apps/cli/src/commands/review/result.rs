@@ -2,11 +2,8 @@
 
 use client::{CleanRoomResult, ResultState, ReviewNotes, UserBallot};
 use crypto::shell_word;
-use toolkit::{
-    error::{CliError, Result},
-    output::one_line,
-};
-use workflows::{
+use tasks::{
+    error::{Result, TaskError},
     jobs::list_members,
     results::{ResultVerdict, is_opened_by_approval},
 };
@@ -18,6 +15,7 @@ use crate::{
         readers,
     },
     context::{Context, Session},
+    output::one_line,
 };
 
 pub(super) struct PendingResult {
@@ -66,7 +64,7 @@ impl PendingResult {
     pub(super) async fn show(&self, session: &Session, context: &Context) -> Result<bool> {
         let shown = Box::pin(decrypt::run_open(&self.open, self.result.clone(), true, session, context)).await;
         match shown {
-            Err(why @ CliError::Argument(_)) if self.open.to.is_none() => context.remark(&why.to_string()),
+            Err(why @ TaskError::Argument(_)) if self.open.to.is_none() => context.remark(&why.to_string()),
             Err(why) if why.status() == Some(403) => context.remark(&format!("the result cannot be opened: {why}")),
             shown => {
                 shown?;

@@ -3,19 +3,19 @@
 use client::{ClientError, Witnesses, protection::TrustedPrograms, recovery::Upgrade};
 use crypto::shell_word;
 use deployment::MeasuredGuest;
-use operations::nodes::handover;
+use hosting::nodes::handover;
 use protocol::{anchor::retirement, handover::Offer};
 use serde_json::json;
-use toolkit::{
+use tasks::{
     error::{Result, bail, usage},
-    output::{one_line, pluralise, short},
+    voting::decisions::digest,
 };
-use workflows::decisions::digest;
 
 use crate::{
     commands::member::rehearse,
     context::{Context, Session},
     error_hints::with_advice,
+    output::{one_line, pluralise, short},
     support::expected_programs::ProgramArgs,
 };
 

@@ -10,17 +10,16 @@ use client::{ClientError, Judgement, Reason, RefusalCause, Switch};
 use futures_util::{StreamExt as _, stream};
 use owner_services::Cause;
 use sidecar::{CleanRoom, DataPlace, OpenData, SidecarError};
-use toolkit::{
-    error::{CliError, Result, argument, did_you_mean},
-    members::MemberDirectory,
-    output::{indent_continuation_lines, one_line, visible},
+use tasks::{
+    error::{Result, TaskError, argument, did_you_mean},
+    members::directory::MemberDirectory,
+    status::{Checklist, TaskAction},
 };
-
-use workflows::tasks::{Checklist, TaskAction};
 
 use crate::{
     commands::attestation,
     context::{Context, Session},
+    output::{indent_continuation_lines, one_line, visible},
 };
 
 /// Maximum number of data sets that are opened at the same time, so that one slow service does not delay the others.
@@ -69,7 +68,7 @@ impl Checks<'_> {
     /// Runs all checks, and prints those that pass.
     ///
     /// # Errors
-    /// Returns [`CliError::NotAsExpected`] with a list of all obstacles, or another error if the service is unusable.
+    /// Returns [`TaskError::NotAsExpected`] with a list of all obstacles, or another error if the service is unusable.
     pub(super) async fn run(&self, context: &Context) -> Result {
         let is_signed_in = self.session.me().is_some() || self.session.connection().has_token();
         let mut secrets = Vec::new();
@@ -120,7 +119,7 @@ impl Checks<'_> {
         if obstacles.is_empty() {
             return Ok(());
         }
-        Err(CliError::NotAsExpected(report(self.contract, &obstacles, &next)))
+        Err(TaskError::NotAsExpected(report(self.contract, &obstacles, &next)))
     }
 
     /// The terms list no data owners, so the checklist's view is only a warning, and a failure to read it is ignored.

@@ -5,13 +5,13 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use cgs_sidecar::LocalApi;
 use client::{ClientError, PinPolicy, Service};
 use sidecar::{CleanRoom, DataPlace};
-use toolkit::{
-    error::{CliError, Result},
-    output::one_line,
-};
+use tasks::error::{Result, TaskError};
 
 use super::{files::ServiceFiles, missing_files::MissingFileReports};
-use crate::context::{Context, Session};
+use crate::{
+    context::{Context, Session},
+    output::one_line,
+};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
@@ -62,7 +62,7 @@ impl Exchange {
             }
             let problem = match outcome {
                 // The workload itself reports an outage, after which the service may have a new key or address.
-                Err(CliError::Client(why))
+                Err(TaskError::Client(why))
                     if !matches!(why, ClientError::Refused { .. } | ClientError::File { .. }) =>
                 {
                     if let Ok(reopened) = Box::pin(self.reopen(context)).await {

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use serde_json::json;
 use sidecar::CleanRoom;
-use toolkit::error::{CliError, Result};
-use workflows::execution::ExecutionEvent;
+use tasks::{
+    error::{Result, TaskError},
+    jobs::execution::ExecutionEvent,
+};
 
 use crate::context::Context;
 
@@ -37,7 +39,7 @@ impl Execution {
     pub(super) async fn record_end(self, room: &CleanRoom, outcome: &Result, context: &Context) {
         let code = match outcome {
             Ok(()) => Some(0),
-            Err(CliError::Program { code, .. }) => Some(i32::from(*code)),
+            Err(TaskError::Program { code, .. }) => Some(i32::from(*code)),
             Err(_) => None,
         };
         let event = json!(ExecutionEvent::Ended { start: self.transaction, exit_code: code });

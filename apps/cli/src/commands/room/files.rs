@@ -22,12 +22,14 @@ use protocol::{
     delivery::{DeliveredFile, FileList},
 };
 use sidecar::{FileSource, SidecarError};
-use toolkit::{
-    error::{CliError, Result, bail},
+use tasks::{
+    data::tables::replaced_contracts,
+    error::{Result, TaskError, bail},
+    format_size,
     new_file::make_directory,
     python::data_folder,
+    voting::check::unless_refused,
 };
-use workflows::{check::unless_refused, format_size, tables::replaced_contracts};
 
 use crate::context::{Context, Session};
 
@@ -135,7 +137,7 @@ impl ServiceFiles {
         let path = self.path_of(file);
         if !path.exists() {
             let _only = self.lock(DATA).await?;
-            let folder = toolkit::new_file::directory(&path);
+            let folder = tasks::new_file::directory(&path);
             make_directory(folder)?;
             if !path.exists() {
                 check_space(folder, file)?;
@@ -148,7 +150,7 @@ impl ServiceFiles {
     /// The output stays on this machine until its result is closed, in case the service's machine loses it.
     async fn upload(&self, path: PathBuf) -> Result {
         let _only = self.lock(OUTPUTS).await?;
-        let found = path.metadata().map_err(CliError::file(&path))?;
+        let found = path.metadata().map_err(TaskError::file(&path))?;
         if found.len() == 0 {
             return Ok(());
         }
@@ -163,7 +165,7 @@ impl ServiceFiles {
         let is_unanswered = why.code() == Some(codes::RESULT_NOT_FOUND);
         let is_old = found.modified()?.elapsed().is_ok_and(|age| age > UNANSWERED_AGE);
         if why.code() == Some(codes::FILE_NOT_NAMED) || (is_unanswered && is_old) {
-            return fs::remove_file(&path).map_err(CliError::file(&path));
+            return fs::remove_file(&path).map_err(TaskError::file(&path));
         }
         if why.code() != Some(codes::FILE_DIGEST_MISMATCH) {
             self.outputs.lock().insert(path, file);
@@ -200,7 +202,7 @@ impl FileSource for ServiceFiles {
             let mut cause = "Its owner must upload it with `cgs data deliver`".to_owned();
             if listed.is_stored {
                 cause = match tokio::time::timeout(REQUEST_WAIT, self.download(&listed.file)).await {
-                    Ok(Err(CliError::Client(why))) if why.code() != Some(codes::FILE_NOT_STORED) => {
+                    Ok(Err(TaskError::Client(why))) if why.code() != Some(codes::FILE_NOT_STORED) => {
                         return Err(why.into());
                     }
                     Ok(Err(why)) => why.to_string(),
@@ -218,7 +220,7 @@ impl FileSource for ServiceFiles {
 }
 
 fn connect(service: &Service, key: &Path) -> Result<Arc<Connection>> {
-    let pem = Zeroizing::new(toolkit::files::text(key)?);
+    let pem = Zeroizing::new(tasks::files::text(key)?);
     Ok(Arc::new(service.connection().for_operator(SigningKey::from_pem(&pem)?)?))
 }
 
@@ -234,7 +236,7 @@ fn check_space(folder: &Path, file: &DeliveredFile) -> Result {
 }
 
 fn entries(directory: &Path) -> Result<Vec<PathBuf>> {
-    let listed = fs::read_dir(directory).map_err(CliError::file(directory))?;
+    let listed = fs::read_dir(directory).map_err(TaskError::file(directory))?;
     Ok(listed.flatten().map(|entry| entry.path()).collect())
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crypto::{Curve, SigningKey};
 use serde_json::json;
-use toolkit::{error::Result, key_files, new_file::refuse_existing};
+use tasks::{error::Result, members::key_files, new_file::refuse_existing};
 
 use crate::context::Context;
 

@@ -8,15 +8,13 @@ use std::{
 };
 
 use crypto::shell_path;
-use operations::local_service::log_tail;
+use hosting::{background::POLL_INTERVAL, local_service::log_tail};
 use rustix::process::Signal;
 use serde_json::json;
-use toolkit::{
-    background::POLL_INTERVAL,
-    child_process::this_program,
+use tasks::{
     error::{Result, argument, bail},
-    key_files,
     new_file::make_directory,
+    program::this_program,
 };
 
 use super::{
@@ -25,6 +23,7 @@ use super::{
 };
 use crate::{
     context::Context,
+    passphrase,
     support::hosted_rooms::{self, HostedRooms, STATE_FILE},
 };
 
@@ -82,7 +81,7 @@ impl StartArgs {
             }
         }
         command.env("CGS_PROFILE", context.profile()?).env("CGS_PROFILE_DIR", context.profiles()?.directory());
-        if let Some(passphrase) = key_files::typed_passphrase() {
+        if let Some(passphrase) = passphrase::typed_passphrase() {
             command.env(client::PASSPHRASE, passphrase.as_str());
         }
         // Each sidecar needs its own port, and relative paths in the environment must keep their meaning.

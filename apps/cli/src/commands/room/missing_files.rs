@@ -6,8 +6,7 @@ use client::Service;
 use crypto::dataset::is_file_of;
 use serde_json::json;
 use sidecar::CleanRoom;
-use toolkit::error::Result;
-use workflows::{check::unless_refused, deliveries::MissingFiles};
+use tasks::{data::deliveries::MissingFiles, error::Result, voting::check::unless_refused};
 
 /// The state of the reports on one data directory.
 #[derive(Default)]

@@ -7,12 +7,11 @@ use std::{
 };
 
 use serde_json::json;
+use tasks::jobs::{Lock, runner};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::UnixStream,
 };
-use toolkit::job_runner;
-use workflows::jobs::Lock;
 
 use crate::context::Context;
 
@@ -36,7 +35,7 @@ impl<'a> Installer<'a> {
     /// Answers requests until the runner exits. After a failure, the run waits and the runner asks again later.
     pub(super) async fn serve(mut self, context: &Context) {
         while self.requests.read_u8().await.is_ok() {
-            let python = job_runner::install_libraries(self.lock, context.reporter()).await;
+            let python = runner::install_libraries(self.lock, context.reporter()).await;
             let python = python
                 .inspect_err(|why| context.note(format!("warning: could not install the job's libraries: {why}")))
                 .ok();

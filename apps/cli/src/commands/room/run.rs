@@ -18,11 +18,8 @@ use process::{
     logging::{self, LogFormat},
 };
 use sidecar::{CleanRoom, Link, Trust};
+use tasks::error::{Exit, Result};
 use tokio::sync::oneshot;
-use toolkit::{
-    error::{CliError, Exit, Result},
-    output::one_line,
-};
 
 use super::{
     checks::Checks,
@@ -34,8 +31,8 @@ use super::{
 };
 use crate::{
     context::{Context, Session},
-    support::sidecar::sidecar_error,
-    support::{hosted_rooms::HostedRooms, operator_key::OperatorKey},
+    output::one_line,
+    support::{hosted_rooms::HostedRooms, operator_key::OperatorKey, sidecar::sidecar_error},
 };
 
 /// Interval at which the pinned receipt is saved while the workload runs, in case this process is killed.
@@ -113,7 +110,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
     work_directory::sweep(None);
     let own_key = OperatorKey::find(&context.profile()?, context)?;
     // Without a key of the profile's, nothing depends on the service, so a mistake is reported before it is contacted.
-    let credentials = own_key.is_none().then(|| args.evidence.credentials()).transpose()?;
+    let credentials = own_key.is_none().then(|| args.evidence.credentials()).transpose().map_err(sidecar_error)?;
     let mut api_args = args.api.clone();
     if args.workload.is_implied() {
         api_args.data_dir.get_or_insert_with(|| ".".into());
@@ -123,9 +120,10 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
         let mut operator_key = args.evidence.trusted_host_key.clone();
         let credentials = match (credentials, &own_key) {
             (Some(credentials), _) => credentials,
-            (None, Some(key)) if key.is_needed(&args.contract, session).await? => {
-                args.evidence.credentials_or_trusted_host(operator_key.get_or_insert_with(|| key.file.clone()))?
-            }
+            (None, Some(key)) if key.is_needed(&args.contract, session).await? => args
+                .evidence
+                .credentials_or_trusted_host(operator_key.get_or_insert_with(|| key.file.clone()))
+                .map_err(sidecar_error)?,
             (None, _) => args.evidence.credentials().map_err(sidecar_error)?,
         };
         let selected = args.workload.for_contract(&args.contract, session).await?;
@@ -260,12 +258,12 @@ async fn serve(
     let outcome = tokio::select! {
         outcome = workload.run(address.port(), signals, context) => outcome,
         // The workload receives SIGTERM when this process exits.
-        failed = &mut serving => return Ok(failed?),
+        failed = &mut serving => return failed.map_err(sidecar_error),
         () = saving => Ok(()),
     };
     drop(stop);
     let served = serving.await;
-    outcome.and(served.map_err(Into::into))
+    outcome.and(served.map_err(sidecar_error))
 }
 
 /// Saves the clean room's pinned receipt in the profile, where the next run and all other commands check it.

@@ -3,11 +3,11 @@
 use std::{fs, future::pending, io, sync::Arc};
 
 use rustix::process::Signal;
+use tasks::error::{Result, TaskError};
 use tokio::{
     signal::unix::{self, SignalKind, signal},
     sync::Notify,
 };
-use toolkit::error::{CliError, Result};
 
 /// Handlers that stay installed for the whole run, so that no signal is lost between two waits.
 pub(super) struct Signals {
@@ -34,7 +34,7 @@ impl Signals {
     pub(super) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             outcome = work => outcome,
-            _ = self.next() => Err(CliError::Interrupted),
+            _ = self.next() => Err(TaskError::Interrupted),
         }
     }
 

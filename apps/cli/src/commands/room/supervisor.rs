@@ -9,23 +9,22 @@ use std::{
 
 use client::{ContractState, LiveService, PinPolicy, ProfileSource, Service};
 use futures_util::future::join_all;
+use hosting::{background::Background, child_process::Process, local_service::log_tail};
 use itertools::Itertools as _;
-use operations::local_service::log_tail;
 use process::{logging, signals::stop_requested};
-use tokio::signal::unix::{self, SignalKind};
-use toolkit::{
-    background::Background,
-    child_process::{Process, THIS_PROGRAM},
-    error::{CliError, Result, bail, usage},
-    new_file,
-    output::{format_now, one_line, short},
-    program,
+use tasks::{
+    agreement::{purpose::Purpose, versions::has_voted_for},
+    error::{Result, TaskError, bail, usage},
+    format_now, new_file,
+    program::{self, THIS_PROGRAM},
+    voting::check::unless_refused,
 };
-use workflows::{check::unless_refused, purpose::Purpose, versions::has_voted_for};
+use tokio::signal::unix::{self, SignalKind};
 
 use super::{lifecycle::StartArgs, work_directory::sweep};
 use crate::{
     context::Context,
+    output::{one_line, short},
     support::{
         hosted_rooms::{HostedRooms, STATE_FILE},
         operator_key::OperatorKey,
@@ -76,7 +75,7 @@ impl<'a> Supervisor<'a> {
         let state = HostedRooms { options: args.options()?, work_dir, ..HostedRooms::default() };
         let mut supervisor = Self { args, background, context, state, processes: BTreeMap::new() };
         let outcome = tokio::select! {
-            stopped = stop_requested() => stopped.map_err(CliError::from),
+            stopped = stop_requested() => stopped.map_err(TaskError::from),
             failed = supervisor.supervise(retries) => failed,
         };
         join_all(supervisor.processes.values_mut().map(|process| process.stop_within(ROOM_STOP_TIMEOUT))).await;

@@ -8,8 +8,8 @@ use std::{
 };
 
 use rustix::process::geteuid;
-use toolkit::{
-    error::{CliError, Result, bail},
+use tasks::{
+    error::{Result, TaskError, bail},
     new_file::is_in_memory,
     python::data_folder,
 };
@@ -66,10 +66,10 @@ impl WorkDirectory {
     /// Locks a directory and deletes the rows that a crash has left there. Returns `None` if a workload is using it.
     fn take(path: &Path, layout: Layout) -> Result<Option<Self>> {
         let file = path.join(layout.lock);
-        let lock = File::create(&file).map_err(CliError::file(&file))?;
+        let lock = File::create(&file).map_err(TaskError::file(&file))?;
         match lock.try_lock() {
             Err(TryLockError::WouldBlock) => return Ok(None),
-            locked => locked.map_err(|why| CliError::file(&file)(why.into()))?,
+            locked => locked.map_err(|why| TaskError::file(&file)(why.into()))?,
         }
         // A job runner finishes its script even if the `cgs room run` that started it was killed.
         if layout == JOBS && File::open(path.join("jobs-room/lock")).is_ok_and(|lock| lock.try_lock().is_err()) {
@@ -145,7 +145,7 @@ fn wait_for_turn(directory: &Path) -> Option<File> {
 /// Creates a private directory. An existing one must not belong to another user, who could replace the workload.
 pub(super) fn create(directory: &Path) -> Result {
     let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
-    let owner = created.and_then(|()| directory.metadata()).map_err(CliError::file(directory))?.uid();
+    let owner = created.and_then(|()| directory.metadata()).map_err(TaskError::file(directory))?.uid();
     if ![0, geteuid().as_raw()].contains(&owner) {
         bail!("{} belongs to another user. Choose a different --work-dir", directory.display());
     }
@@ -161,7 +161,7 @@ fn user_directory(memory: &Path) -> Result<PathBuf> {
     let mut number = 1_u64;
     loop {
         match DirBuilder::new().mode(0o700).create(&path) {
-            Err(why) if why.kind() != ErrorKind::AlreadyExists => return Err(CliError::file(&path)(why)),
+            Err(why) if why.kind() != ErrorKind::AlreadyExists => return Err(TaskError::file(&path)(why)),
             _ if is_own(&path) => return Ok(path),
             _ => number += 1,
         }

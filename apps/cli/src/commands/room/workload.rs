@@ -14,17 +14,14 @@ use std::{
 
 use protocol::jobs::ScriptKind;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
-use toolkit::{
-    error::{CliError, Result, argument, bail, usage},
-    job_runner,
+use tasks::{
+    agreement::purpose::Purpose,
+    error::{Result, TaskError, argument, bail, usage},
+    jobs::{Engine, Lock, runner},
     new_file::make_directory,
     program::{self, Program},
     python::PythonWorkload,
-    query_engine::QUERY_ENGINE,
-};
-use workflows::{
-    jobs::{Engine, Lock},
-    purpose::Purpose,
+    queries::engine::QUERY_ENGINE,
 };
 
 use super::{
@@ -145,7 +142,7 @@ impl WorkloadArgs {
             Some(_) => Engine::Spark { workers: 1 },
             None => Engine::DuckDb,
         };
-        engine.select_lock_for(self.environment.as_deref(), ScriptKind::Sql, purpose).map_err(CliError::Argument)
+        engine.select_lock_for(self.environment.as_deref(), ScriptKind::Sql, purpose).map_err(TaskError::Argument)
     }
 }
 
@@ -313,7 +310,7 @@ impl WorkloadKind {
         let sources = directory.sources();
         let mut arguments: Vec<OsString> = Vec::new();
         if let Some(address) = args.group_address {
-            job_runner::require_java(&sources).await?;
+            runner::require_java(&sources).await?;
             arguments.push(format!("--group-address={address}").into());
             arguments.extend(args.cores.map(|cores| format!("--cores={cores}").into()));
         }
@@ -323,15 +320,15 @@ impl WorkloadKind {
         }
         let on_demand = Lock::named(ON_DEMAND).filter(|_| purpose == Some(Purpose::Jobs));
         if on_demand.is_some() {
-            let file = job_runner::default_lock_file(&sources, ON_DEMAND);
+            let file = runner::default_lock_file(&sources, ON_DEMAND);
             arguments.extend(["--on-demand".into(), file.into()]);
         }
         let workload = match args.jobs {
-            true => job_runner::install(&environment, &sources, context.reporter()).await?,
+            true => runner::install(&environment, &sources, context.reporter()).await?,
             false => QUERY_ENGINE.install(&sources, context.reporter()).await?,
         };
         if args.jobs {
-            job_runner::require_sandbox(&workload, &directory.path).await?;
+            runner::require_sandbox(&workload, &directory.path).await?;
         }
         Ok(Self::BuiltIn { workload, arguments, on_demand })
     }

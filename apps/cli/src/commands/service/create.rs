@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use client::{Profile, custody::Concern};
 use crypto::shell_path;
-use operations::{
-    admission::registered_code,
+use hosting::{
+    address::parse_address,
     local_service::wait_until_open,
     nodes::{
         first_node,
@@ -14,10 +14,9 @@ use operations::{
     },
 };
 use serde_json::json;
-use toolkit::{
-    address::parse_address,
-    error::{CliError, Result},
-    output::Table,
+use tasks::{
+    error::{Result, TaskError},
+    members::admission::registered_code,
 };
 
 use super::{lifecycle::DIRECTORY_FILE, open, verify};
@@ -32,6 +31,7 @@ use crate::{
         node::init::BOUND_KEY_NOTE,
     },
     context::{Context, Results},
+    output::Table,
     support::{
         expected_programs::{ExpectedPrograms, ProgramArgs},
         gate::StandingRisks,
@@ -82,7 +82,7 @@ pub(crate) struct ServiceCreateArgs {
 pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
     let name = parse_name(&args.name)?;
     let me = Newcomer::new(&name, context)?;
-    let founder = FounderName::parse(&name).map_err(CliError::usage)?;
+    let founder = FounderName::parse(&name).map_err(TaskError::usage)?;
     let expected = args.programs.load()?;
     let node = NewNode {
         directory: &args.dir,
@@ -108,7 +108,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
             first_node::require_baseline(&args.dir, !accepts_flaws)?;
             return ask_to_start(&node, context);
         }
-        operations::file_store::enable(&args.dir)?;
+        hosting::file_store::enable(&args.dir)?;
     } else if args.settings.apply(&args.dir, None)? {
         context.note("changed the configuration. If the node is running, restart it");
     }
@@ -129,7 +129,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
         login::run_with(&login, None, &expected, &quiet).await?;
         verify_own(&me, has_profile, &risks, &expected, context).await
     });
-    let hint = |_: &CliError| {
+    let hint = |_: &TaskError| {
         let log = if node.require_tee { "If the node has exited, its log says why. " } else { "" };
         context.note(format!("the service is not ready. {log}To continue, run this command again"));
     };
@@ -139,7 +139,7 @@ pub(super) async fn run(args: &ServiceCreateArgs, context: &Context) -> Result {
         activate::complete(&risks, false, &session.members().await?, session).await?;
         activate::complete_spare_key(session, &quiet).await?;
         open::run(session, &quiet).await?;
-        wait_until_open(session, CliError::Usage).await?;
+        wait_until_open(session, TaskError::Usage).await?;
         rehearse::if_due(session, &quiet).await?;
         Ok(session.connection().service().id())
     });
@@ -180,7 +180,7 @@ async fn verify_own(
     if is_own && report.custody.is_strict {
         return Ok(());
     }
-    Err(CliError::NotAsExpected(
+    Err(TaskError::NotAsExpected(
         "the node runs a service that lacks a protection or has another founder. Start a new node from an unchanged \
          configuration. To use an existing service, see `cgs login --help`"
             .into(),

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use crypto::shell_path;
-use operations::nodes::first_node;
+use hosting::nodes::first_node;
 use serde_json::json;
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use crate::context::Context;
 

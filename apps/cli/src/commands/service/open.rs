@@ -2,10 +2,9 @@
 
 use client::{Action, ServiceStatus};
 use crypto::Certificate;
-use operations::proposals;
+use hosting::proposals;
 use serde_json::json;
-use toolkit::error::Result;
-use workflows::decisions::ProposalBallot;
+use tasks::{error::Result, voting::decisions::ProposalBallot};
 
 use crate::{
     context::{Context, Session},

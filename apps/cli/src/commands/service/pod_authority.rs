@@ -3,7 +3,7 @@
 use client::{Action, Body};
 use protocol::stale_keys::POD_AUTHORITY_BUNDLE;
 use serde::Deserialize;
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use crate::{
     context::{Context, Session},

@@ -3,18 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use crypto::shell_path;
-use operations::recovery::{
+use hosting::recovery::{
     ledger_copy::CONFIG_FILE,
     node_setup::{self, NodeSetup, PreparedNode, SetupRequest},
     reopening::Recovery,
 };
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Exit, Result},
-    output::Table,
-};
+use tasks::error::{Exit, Result, TaskError};
 
-use crate::{commands::ledger::ExpectedService, context::Context, support::gate::StandingRisks};
+use crate::{commands::ledger::ExpectedService, context::Context, output::Table, support::gate::StandingRisks};
 
 /// Recover a service after its machines are lost or a node cannot unseal its keys
 ///
@@ -54,7 +51,7 @@ pub(crate) struct ServiceRecoverArgs {
     #[arg(long, value_name = "DIR", requires = "dir")]
     from: Option<PathBuf>,
     /// The address for the new node to listen on, as HOST:PORT [default: 127.0.0.1:8080]
-    #[arg(long, requires = "dir", value_parser = toolkit::address::parse_address)]
+    #[arg(long, requires = "dir", value_parser = hosting::address::parse_address)]
     address: Option<String>,
     /// The certificate that must be the ledger's latest service certificate [default: the certificate in your profile]
     #[arg(long, value_name = "PEM", requires = "dir")]
@@ -104,7 +101,7 @@ async fn open(args: &ServiceRecoverArgs, url: Option<&str>, context: &Context) -
         let next = if state.is_open() { format!("\nnext: {}", context.command("service info")) } else { String::new() };
         state.text(&profile) + &next
     })?;
-    if state.is_open() { Ok(()) } else { Err(CliError::Verdict(Exit::NotYet)) }
+    if state.is_open() { Ok(()) } else { Err(TaskError::Verdict(Exit::NotYet)) }
 }
 
 fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<NodeSetup>, context: &Context) -> Result {
@@ -120,7 +117,9 @@ fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<NodeSetup>
     let value = json!({ "directory": directory, "remains": remains.value(), "url": url, "next": "start" });
     context.show(&value, || {
         let mut table = Table::pairs();
-        remains.describe(&mut table);
+        for (label, fact) in remains.facts() {
+            table.pair(label, fact);
+        }
         let what = if is_new { "(created)" } else { "(configured for recovery)" };
         table.pair("node", format!("{} {what}", file.display()));
         format!(

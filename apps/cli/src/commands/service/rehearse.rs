@@ -7,8 +7,7 @@ use std::{
 };
 
 use crypto::{Certificate, shell_path};
-use kv::Tx;
-use operations::recovery::{
+use hosting::recovery::{
     drills::{RecoveryDrills, read_recovery_drills},
     ledger_copy::ExternalPaths,
     live_service::{self, Comparison},
@@ -18,14 +17,14 @@ use operations::recovery::{
     service_identity::missing_certificate,
     source::LedgerSource,
 };
+use kv::Tx;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Exit, Result},
+use tasks::{
+    error::{Exit, Result, TaskError},
     files::extend,
-    output::Table,
 };
 
-use crate::{commands::ledger::ExpectedService, context::Context, support::job_metrics::MonitoredJob};
+use crate::{commands::ledger::ExpectedService, context::Context, output::Table, support::job_metrics::MonitoredJob};
 
 /// Run a recovery drill to check that the service can be recovered from a backup
 ///
@@ -85,9 +84,9 @@ pub(super) async fn run(args: &ServiceRehearseArgs, context: &Context) -> Result
     context.note_each(report.renewed_members.as_deref().and_then(renewed_keys::drill_warning));
     recorded?;
     match report.comparison {
-        Comparison::Diverged { .. } => Err(CliError::Verdict(Exit::Forked)),
+        Comparison::Diverged { .. } => Err(TaskError::Verdict(Exit::Forked)),
         _ if faults.is_empty() => Ok(()),
-        _ => Err(CliError::Verdict(Exit::NotAsExpected)),
+        _ => Err(TaskError::Verdict(Exit::NotAsExpected)),
     }
 }
 
@@ -111,9 +110,9 @@ fn empty_record(args: &ServiceRehearseArgs, faults: &[String]) -> Value {
 }
 
 /// Prints the record of a drill that could not read the copy. Auditors read these records, and must see failures too.
-fn show_failure(args: &ServiceRehearseArgs, why: &CliError, context: &Context) -> Result {
+fn show_failure(args: &ServiceRehearseArgs, why: &TaskError, context: &Context) -> Result {
     let verdict = match why.exit() {
-        _ if matches!(why, CliError::OtherService(_)) => "NOT recoverable as the expected service",
+        _ if matches!(why, TaskError::OtherService(_)) => "NOT recoverable as the expected service",
         Exit::NotAsExpected | Exit::ProofFailed => "NOT recoverable",
         _ => "none, because the drill could not be completed",
     };
@@ -228,7 +227,9 @@ impl DrillReport {
         // Print JSON on a single line, so that the reports of many drills can be appended to one file.
         let shown = context.output.entry(&value, || {
             let mut table = Table::pairs();
-            self.remains.describe(&mut table);
+            for (label, fact) in self.remains.facts() {
+                table.pair(label, fact);
+            }
             table.pair("read", format!("in {:.1} s", self.duration.as_secs_f64()));
             table.pair("would be lost", self.loss.text(self.comparison));
             table.pair("last drill", self.rehearsals.text());

@@ -1,9 +1,9 @@
 use client::{Action, ServiceStatus};
-use operations::nodes::validity::ValidityArgs;
+use hosting::nodes::validity::ValidityArgs;
 use serde_json::json;
-use toolkit::{
+use tasks::{
     error::{Result, usage},
-    members,
+    members::directory,
 };
 
 use crate::{
@@ -105,11 +105,11 @@ pub(crate) async fn run(setting: &ServiceSettingCommand, context: &Context) -> R
             }
             let find = |who: &str| {
                 let ids = nodes.iter().map(|node| node.id.as_str());
-                members::find_id("node", "cgs node list", ids, who).map(str::to_owned)
+                directory::find_id("node", "cgs node list", ids, who).map(str::to_owned)
             };
             let (action, proposing) = setting.action(find)?;
             if matches!(setting, ServiceSettingCommand::CertificateValidity { .. }) {
-                context.remark(&format!("note: {}", workflows::PODS_AFTER_RENEWAL));
+                context.remark(&format!("note: {}", tasks::PODS_AFTER_RENEWAL));
             }
             let actions = [action];
             match setting {

@@ -11,14 +11,14 @@ use client::{
 };
 use itertools::Itertools;
 use serde_json::json;
-use toolkit::{
-    error::{CliError, Exit, Result},
-    members::{member_json, name_in_column, roles},
-    output::{Table, one_line, pluralise, short},
+use tasks::{
+    error::{Exit, Result, TaskError},
+    members::directory::{member_json, roles},
 };
 
 use crate::{
     context::{Context, Session},
+    output::{Table, name_in_column, one_line, pluralise, short},
     support::{
         expected_programs::{ExpectedPrograms, ProgramArgs},
         gate::risk_parser,
@@ -139,7 +139,8 @@ async fn verify(
     };
     let assessing = Box::pin(assess(session, expectations, &expected.trusted, args.requires_all_shares));
     let may_be_brief = args.is_step && !context.verbose;
-    let founders = async { if may_be_brief { workflows::terms::presets::founders(session).await } else { Ok(None) } };
+    let founders =
+        async { if may_be_brief { tasks::agreement::terms::presets::founders(session).await } else { Ok(None) } };
     let (assessed, founders) = tokio::join!(assessing, founders);
     let (mut assessment, protection, report) = assessed?;
     let judged = &assessment.judged;
@@ -170,8 +171,8 @@ async fn verify(
     }
     match outcome {
         Verdict::Verified => Ok((assessment, report)),
-        Verdict::NotVerifiable => Err(CliError::Verdict(Exit::NotVerifiable)),
-        Verdict::NotAsExpected => Err(CliError::Verdict(Exit::NotAsExpected)),
+        Verdict::NotVerifiable => Err(TaskError::Verdict(Exit::NotVerifiable)),
+        Verdict::NotAsExpected => Err(TaskError::Verdict(Exit::NotAsExpected)),
     }
 }
 

@@ -4,7 +4,7 @@
 
 use client::{Action, ChangeKind, UserIdentity};
 use governance::jwt::{is_github, repository_without_ids};
-use toolkit::error::{Result, bail, usage};
+use tasks::error::{Result, bail, usage};
 
 use crate::{
     context::{Context, Session},

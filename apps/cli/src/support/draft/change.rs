@@ -2,18 +2,17 @@
 
 use client::ContractState;
 use crypto::{shell_path, shell_word};
-use operations::terms::purpose::PurposeChoice;
 use serde_json::{Value, json};
-use text_diff::{MergeOutcome, merge};
-use toolkit::{
-    error::{CliError, Result},
+use tasks::{
+    CurrentText,
+    agreement::terms::purpose::PurposeChoice,
+    error::{Result, TaskError},
     files::Source,
-    output::short,
 };
-use workflows::CurrentText;
+use text_diff::{MergeOutcome, merge};
 
 use super::{Base, TextTarget, WrittenDraft, purpose_diff, versions};
-use crate::support::terms;
+use crate::{output::short, support::terms};
 
 struct DraftChange<'a> {
     target: &'a TextTarget<'a>,
@@ -54,7 +53,7 @@ impl DraftChange<'_> {
     }
 
     /// Returns the error for a concurrent change, including a diff between the current draft and the caller's file.
-    fn explain_conflict(&self, now: &CurrentText, base: &str, can_merge: bool) -> CliError {
+    fn explain_conflict(&self, now: &CurrentText, base: &str, can_merge: bool) -> TaskError {
         let id = self.target.id;
         let version = &now.version;
         let file = self.source.file.display().to_string();
@@ -67,7 +66,7 @@ impl DraftChange<'_> {
             (false, true) => "The changes conflict and cannot be merged automatically. Merge".to_owned(),
             (false, false) => "Merge".to_owned(),
         };
-        CliError::Conflict(format!(
+        TaskError::Conflict(format!(
             "nothing was written, because {id} has changed since version {base}. Your file differs from the current \
              draft as follows:\n\n{difference}\n{advice} the changes into your file, then run: {}",
             self.retry_command(version),
@@ -125,13 +124,13 @@ impl TextTarget<'_> {
             Err(why) if why.status() == Some(409) => {
                 let again = change.retry_command(&self.fetch_current().await?.version);
                 let show = context.command(&format!("{noun} show {}", shell_word(id)));
-                return Err(CliError::Conflict(format!(
+                return Err(TaskError::Conflict(format!(
                     "the {noun} {id} already exists. To view it, run: {show}\nTo replace it with your file, run: {again}"
                 )));
             }
             Err(why) if why.is_refused_with(protocol::codes::CONTRACT_ALREADY_ACCEPTED) => {
                 let text = format!("{}{}", why.to_string().trim_end_matches('.'), self.amend_hint());
-                return Err(CliError::Named { text, source: Box::new(why) });
+                return Err(TaskError::Named { text, source: Box::new(why) });
             }
             Err(why) if why.status() == Some(412) => change.merge(&self.fetch_current().await?).await?,
             Err(other) => return Err(other),
@@ -163,11 +162,11 @@ impl TextTarget<'_> {
         result: &str,
         proposal: &str,
         again: Option<String>,
-    ) -> Result<CliError> {
+    ) -> Result<TaskError> {
         let Self { id, session, context, .. } = self;
         let noun = self.kind.name();
         let named = shell_word(id);
-        let (proposer, withdraw) = if self.kind == workflows::TextKind::UserDocument {
+        let (proposer, withdraw) = if self.kind == tasks::TextKind::UserDocument {
             let proposer = session.user_proposal(proposal).await?.proposer_id;
             (proposer, format!("{noun} withdraw {named}"))
         } else {
@@ -186,7 +185,7 @@ impl TextTarget<'_> {
             (
                 who,
                 context.command(&match self.kind {
-                    workflows::TextKind::UserDocument => "review".to_owned(),
+                    tasks::TextKind::UserDocument => "review".to_owned(),
                     _ => format!("review {} --reject", short(proposal)),
                 }),
             )
@@ -194,7 +193,7 @@ impl TextTarget<'_> {
         let propose = context.command(&format!("{noun} propose {named}"));
         let steps = [Some(end), again, Some(propose)].into_iter().flatten();
         let steps = steps.map(|step| format!("\n  {step}")).collect::<String>();
-        Ok(CliError::Conflict(format!(
+        Ok(TaskError::Conflict(format!(
             "{result}: {id} is open for voting, and changing the draft does not change the proposed text. {who}, \
              then propose the updated draft:{steps}"
         )))

@@ -4,12 +4,12 @@ use client::{ContractState, TxId};
 use crypto::shell_path;
 use process::signals::stop_requested;
 use serde_json::{Value, json};
-use text_diff::{MergeOutcome, has_markers, merge};
-use toolkit::{
-    error::{CliError, Result, bail},
+use tasks::{
+    CurrentText, Seal,
+    error::{Result, TaskError, bail},
     files::{self, Form},
 };
-use workflows::{CurrentText, Seal};
+use text_diff::{MergeOutcome, has_markers, merge};
 
 use super::{
     TextTarget,
@@ -100,7 +100,7 @@ impl EditSession<'_> {
                     written = self.target.put(&mine, Some(&self.base)) => written,
                     interrupted = stop_requested() => {
                         interrupted?;
-                        Err(CliError::Interrupted)
+                        Err(TaskError::Interrupted)
                     }
                 };
                 match written {
@@ -117,7 +117,7 @@ impl EditSession<'_> {
                 }
             }
         }
-        Err(CliError::Conflict(format!("nothing was written, because other members keep changing {}", self.target.id)))
+        Err(TaskError::Conflict(format!("nothing was written, because other members keep changing {}", self.target.id)))
     }
 
     fn difference(&self, mine: &Value) -> String {
@@ -148,7 +148,7 @@ impl EditSession<'_> {
 
     fn parse(&self, text: &str) -> Result<Value> {
         if self.unresolved.is_some_and(|length| has_markers(text, length)) {
-            return Err(CliError::Conflict(format!(
+            return Err(TaskError::Conflict(format!(
                 "nothing was written, because the file still contains conflict markers (<<<<<<<, >>>>>>>). Resolve \
                  the conflicts and remove the markers in {}",
                 self.file.path().display()
@@ -165,7 +165,7 @@ impl EditSession<'_> {
         let before = &self.base.version;
         let version = &now.version;
         if now.state != ContractState::Draft {
-            return Err(CliError::Conflict(format!("nothing was written, because {id} is now {}", now.state)));
+            return Err(TaskError::Conflict(format!("nothing was written, because {id} is now {}", now.state)));
         }
         let current = format!("{id}, version {version}");
         let previous = format!("{id}, version {before}");
@@ -184,7 +184,7 @@ impl EditSession<'_> {
                 None
             }
             MergeOutcome::TooDifferent => {
-                return Err(CliError::Conflict(format!(
+                return Err(TaskError::Conflict(format!(
                     "nothing was written, because the two versions of {id} are too different to merge"
                 )));
             }

@@ -8,13 +8,14 @@ use std::{
 };
 
 use rustix::fs::{Access, access};
+use tasks::{
+    error::{Result, TaskError, bail, usage},
+    files,
+};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
-use toolkit::{
-    error::{CliError, Result, bail, usage},
-    files,
-    output::{confirmation::has_terminal, visible},
-};
+
+use crate::output::{confirmation::has_terminal, visible};
 
 /// Memory-backed directories, in order of preference.
 const MEMORY_BACKED_DIRS: [&str; 1] = ["/dev/shm"];
@@ -114,7 +115,7 @@ impl EditedFile {
         let base = is_sealed.then(memory_backed_dir).flatten().unwrap_or_else(std::env::temp_dir);
         let directory =
             tempfile::Builder::new().prefix("cgs-").permissions(Permissions::from_mode(0o700)).tempdir_in(&base);
-        let directory = directory.map_err(CliError::file(base.as_path()))?;
+        let directory = directory.map_err(TaskError::file(base.as_path()))?;
         let name: String = id.chars().take(MAX_NAME_CHARS).collect();
         let path = directory.path().join(format!("{name}.{extension}"));
         let mut file = Self { directory, path, written: String::new(), is_perhaps_open: false };
@@ -201,7 +202,7 @@ async fn open(file: &Path) -> Result<bool> {
         }
     };
     let (editor, waits) = blocking_command(&editor);
-    let mut command = toolkit::program::tool("sh");
+    let mut command = tasks::program::tool("sh");
     command.arg("-c").arg(format!("{editor} \"$@\"")).arg("sh").arg(file);
     // Ignore Ctrl-C in this process while the editor runs, since it is meant for the editor.
     let _interrupts = signal(SignalKind::interrupt())?;

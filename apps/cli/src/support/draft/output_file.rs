@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use toolkit::{
+use tasks::{
+    CurrentText,
     error::{Exit, Result, bail},
     files,
 };
-use workflows::CurrentText;
 
 use super::{TextTarget, fetch_version};
 
@@ -63,12 +63,12 @@ impl TextTarget<'_> {
         if is_same(content) {
             return Ok(false);
         }
-        let current = workflows::if_found(self.fetch_current().await)?;
+        let current = tasks::if_found(self.fetch_current().await)?;
         if current.as_ref().is_some_and(|current| is_same(&current.data)) {
             return Ok(false);
         }
         let draft = || current.as_ref().map_or(self.kind.draft(None, self.id), CurrentText::draft);
-        let versions = workflows::if_found(self.session.draft_versions(draft())?.all().await)?.unwrap_or_default();
+        let versions = tasks::if_found(self.session.draft_versions(draft())?.all().await)?.unwrap_or_default();
         for version in versions.iter().rev() {
             match fetch_version(draft(), &version.version, self.session).await {
                 Ok(previous) if is_same(&self.text_of(previous.data.clone())) => return Ok(false),

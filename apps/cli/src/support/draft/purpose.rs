@@ -1,13 +1,15 @@
 //! Decides the purpose of a contract's draft, and makes its terms suit that purpose.
 
-use operations::terms::purpose::complete_terms;
 use protocol::terms::Terms;
 use serde_json::Value;
-use toolkit::error::Result;
-use workflows::{
+use tasks::{
     CurrentText, DraftDetails,
-    check::unless_refused,
-    purpose::{Purpose, as_line},
+    agreement::{
+        purpose::{Purpose, as_line},
+        terms::purpose::complete_terms,
+    },
+    error::Result,
+    voting::check::unless_refused,
 };
 
 use super::TextTarget;

@@ -3,17 +3,14 @@
 use std::{fs::File, io::Read as _, path::Path};
 
 use serde_json::Value;
-use toolkit::{
-    error::{CliError, Result, usage},
-    files::{self, Source},
-    output::one_line,
-};
-use workflows::{
+use tasks::{
     TextKind,
-    decisions::{OwnCopy, SignedFile},
+    error::{Result, TaskError, usage},
+    files::{self, Source},
+    voting::decisions::{OwnCopy, SignedFile},
 };
 
-use crate::context::Context;
+use crate::{context::Context, output::one_line};
 
 pub(crate) fn read_source(source: &Source, kind: TextKind, context: &Context) -> Result<Value> {
     let why = match source.read() {
@@ -52,7 +49,7 @@ fn read_file(path: &Path) -> Result<SignedFile> {
     let mut content = Vec::new();
     let reading =
         File::open(path).and_then(|file| file.take(SignedFile::MAX_BYTES as u64 + 1).read_to_end(&mut content));
-    reading.map_err(CliError::file(path))?;
+    reading.map_err(TaskError::file(path))?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     SignedFile::new(&name, &content).map_err(|why| usage!("{}: {why}", path.display()))
 }

@@ -1,7 +1,7 @@
 //! Fetches an earlier version of a draft.
 
 use client::{DraftId, EarlierDraft, TxId, sealed_commitment};
-use toolkit::error::{Result, argument, bail};
+use tasks::error::{Result, argument, bail};
 
 use crate::context::Session;
 

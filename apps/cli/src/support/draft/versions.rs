@@ -5,18 +5,19 @@ use client::{
 };
 use serde::Serialize;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Result},
+use tasks::{
+    CurrentText, TextKind,
+    agreement::terms::is_sealed,
+    error::{Result, TaskError},
     files::{self, Form},
-    members::MemberDirectory,
-    output::{Table, short},
-    time_format::{format_minute, timestamp},
+    format_minute, format_timestamp, if_found,
+    members::directory::MemberDirectory,
 };
-use workflows::{CurrentText, TextKind, if_found, terms::is_sealed};
 
 use super::{OutputFile, TextTarget, describe, text, version_lookup::fetch_version};
 use crate::{
     context::{Context, Session},
+    output::{Table, short},
     support::review,
 };
 
@@ -35,7 +36,7 @@ struct VersionRow {
 
 impl VersionRow {
     fn new(version: String, state: ContractState, time: Option<i64>, by: Option<Principal>) -> Self {
-        Self { version, state, time, changed_at: time.map(timestamp), by }
+        Self { version, state, time, changed_at: time.map(format_timestamp), by }
     }
 }
 
@@ -189,6 +190,6 @@ pub(super) async fn merge_base(target: &TextTarget<'_>, now: &CurrentText, versi
     earlier.ok().map(|draft| draft.data)
 }
 
-pub(crate) fn is_version_not_found(why: &CliError) -> bool {
-    matches!(why, CliError::Client(ClientError::Refused { code, .. }) if code == "VersionNotFound")
+pub(crate) fn is_version_not_found(why: &TaskError) -> bool {
+    matches!(why, TaskError::Client(ClientError::Refused { code, .. }) if code == "VersionNotFound")
 }

@@ -1,13 +1,15 @@
 //! Asks at a terminal what a vote for a replacement carries over, and keeps the answer in the profile (D189).
 
 use client::Action;
-use toolkit::{
+use tasks::{
     error::Result,
+    voting::decisions::{CARRY_OVER_NOTE, CarryOffer},
+};
+
+use crate::{
+    context::{Context, Session},
     output::{confirmation, one_line},
 };
-use workflows::decisions::{CARRY_OVER_NOTE, CarryOffer};
-
-use crate::context::{Context, Session};
 
 /// Prints and returns what the caller can carry over.
 pub(crate) async fn offer(

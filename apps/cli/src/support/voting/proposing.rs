@@ -1,23 +1,26 @@
 use client::{Action, Ballot, PrivateActions, Proposal};
-use operations::nodes::node_changes;
+use hosting::nodes::node_changes;
 use serde_json::{Value, json};
-use toolkit::{
-    error::{CliError, Exit, Result},
-    members::MemberDirectory,
-    output::{one_line, short},
-};
-use workflows::{
-    check::check_actions,
-    decisions::{ProposalBallot, VoteOutcome, departures::decided_removals, failure_reason, is_majority_enough},
-    policy_change::as_whole_policy,
-    service_keys::KeyGeneration,
+use tasks::{
+    error::{Exit, Result, TaskError},
+    members::directory::MemberDirectory,
+    policies::change::as_whole_policy,
+    voting::{
+        check::check_actions,
+        decisions::{ProposalBallot, VoteOutcome, departures::decided_removals, failure_reason, is_majority_enough},
+        service_keys::KeyGeneration,
+    },
 };
 
 use super::{carry_over, note_changes};
 use crate::{
     context::{Context, Session},
-    support::gate::AcceptArgs,
-    support::{gate, personal_data::PublishPersonalDataArgs, service_key},
+    output::{one_line, short},
+    support::{
+        gate::{self, AcceptArgs},
+        personal_data::PublishPersonalDataArgs,
+        service_key,
+    },
 };
 
 /// A proposal's state after a request, and the members that have yet to vote.
@@ -75,7 +78,7 @@ pub(crate) async fn propose(
 async fn check_before_proposing(actions: &[Action], session: &Session, context: &Context) -> Result {
     let findings = check_actions(actions, session).await?;
     if let Some(error) = findings.iter().find(|finding| finding.is_error()) {
-        return Err(CliError::usage(error.text.clone()));
+        return Err(TaskError::usage(error.text.clone()));
     }
     note_changes(actions, None, session, context).await?;
     gate::print(&findings, context);
@@ -248,14 +251,14 @@ impl ProposalOutcome {
     /// Prints the outcome without failing on a negative result. `more` holds extra fields for the JSON output.
     pub(crate) fn show(&self, more: Value, context: &Context) -> Result {
         let mut value = self.value();
-        toolkit::files::extend(&mut value, "", more);
+        tasks::files::extend(&mut value, "", more);
         context.show(&value, || self.text(context))
     }
 
     /// Returns an error if the proposal or the caller's ballot failed, so that scripts get a non-zero exit code. Call
     /// this after printing the outcome.
     pub(crate) fn check(&self) -> Result {
-        if self.has_failed { Err(CliError::Verdict(Exit::Failed)) } else { Ok(()) }
+        if self.has_failed { Err(TaskError::Verdict(Exit::Failed)) } else { Ok(()) }
     }
 
     pub(crate) fn value(&self) -> Value {
@@ -309,13 +312,13 @@ impl ProposalOutcome {
 
 /// Warns about open proposals that set the same value as `actions`.
 pub(crate) async fn warn_of_conflicts(actions: &[Action], session: &Session, context: &Context) -> Result {
-    if !actions.iter().any(|action| workflows::replace_same_value(action, action)) {
+    if !actions.iter().any(|action| tasks::replace_same_value(action, action)) {
         return Ok(());
     }
     let mut people: Option<MemberDirectory> = None;
     for proposal in session.open_proposals().await? {
         let open = session.proposal_actions(&proposal.id).await?;
-        let is_repeated = |action: &&Action| actions.iter().any(|own| workflows::replace_same_value(own, action));
+        let is_repeated = |action: &&Action| actions.iter().any(|own| tasks::replace_same_value(own, action));
         let Some(repeated) = open.iter().find(is_repeated) else {
             continue;
         };
@@ -323,7 +326,7 @@ pub(crate) async fn warn_of_conflicts(actions: &[Action], session: &Session, con
             Some(people) => people,
             none => none.insert(session.people().await?),
         };
-        if let Some(value) = workflows::replaced_value(repeated, people.names()) {
+        if let Some(value) = tasks::replaced_value(repeated, people.names()) {
             let show = context.command(&format!("proposal show {}", short(&proposal.id)));
             context.note(format!(
                 "warning: another open proposal sets {}. If both are accepted, the one accepted last takes effect. \

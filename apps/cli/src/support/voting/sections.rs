@@ -4,22 +4,22 @@ use client::Action;
 use itertools::Itertools;
 use serde_json::Value;
 use strict_input::json::unquoted;
-use text_diff::{Excerpt, TimeLimit, excerpts, mark_words};
-use toolkit::{
-    error::Result,
-    members::MemberDirectory,
-    output::{Table, one_line, quoted},
-};
-use workflows::{
+use tasks::{
     Phrase, TextKind,
-    decisions::{ChangedRecord, Content, ProposedText, Section, describe_changes},
-    description::{ProposalDescription, SignedValue},
+    error::Result,
     format_minute,
-    policy_description::{ComparedRequirements, PolicyRequirement, accepted_values},
+    members::directory::MemberDirectory,
+    policies::description::{ComparedRequirements, PolicyRequirement, accepted_values},
+    voting::{
+        decisions::{ChangedRecord, Content, ProposedText, Section, describe_changes},
+        description::{ProposalDescription, SignedValue},
+    },
 };
+use text_diff::{Excerpt, TimeLimit, excerpts, mark_words};
 
 use crate::{
     context::{Context, Session},
+    output::{Table, one_line, quoted},
     support::{deployment_check::CheckedDeployment, terms},
 };
 
@@ -158,7 +158,7 @@ fn format_record(record: &ChangedRecord) -> String {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use workflows::terms::comparison::{Replacement, TermChange};
+    use tasks::agreement::terms::comparison::{Replacement, TermChange};
 
     use super::*;
     use crate::testing::people;

@@ -12,7 +12,7 @@ use protocol::{
         MAX_SERVICE_OUTPUT_KIB, MAX_WORKERS, OutputStore, PrivateOutput,
     },
 };
-use workflows::{
+use tasks::{
     jobs::{
         Engine, EnvironmentChoice, FileSelection, InputName, JobDefinition, JobOptions, Lock, Script, StoreChoice,
         environment_label, environment_name, format_label,
@@ -352,7 +352,7 @@ impl JobForm<'_> {
         });
         let inputs: Vec<InputRow> =
             rows.sorted_by(|first, other| (&first.owner, &first.data).cmp(&(&other.owner, &other.data))).collect();
-        let terms = workflows::terms::in_force(&context.service().contract_terms(contract).await?);
+        let terms = tasks::agreement::terms::in_force(&context.service().contract_terms(contract).await?);
         render_part(&JobForm {
             allows_spark: terms.spark,
             has_tables,

@@ -4,8 +4,7 @@
 use client::{Action, Proposal, ProposalState};
 use futures_util::future::join_all;
 use serde_json::{Map, Value, json};
-
-use workflows::decisions::ProposalDetails;
+use tasks::voting::decisions::ProposalDetails;
 
 use super::{ChangeSection, policy_part, proposal_url};
 use crate::{

@@ -2,10 +2,10 @@
 
 use askama::filters::Safe;
 use serde_json::Value;
-use workflows::{
+use tasks::{
     TextKind,
-    decisions::{ProposedText, Section},
-    draft_history::load_history,
+    agreement::draft_history::load_history,
+    voting::decisions::{ProposedText, Section},
 };
 
 use super::{ChangeSection, StatedTerms, render, terms_section};

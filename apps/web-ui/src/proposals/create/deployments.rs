@@ -13,9 +13,9 @@ use deployment::{
 use itertools::Itertools;
 use protocol::{JsonFields as _, consent::PolicyEdit};
 use serde_json::{Map, Value};
-use workflows::{
-    policy_change::{Operation, PolicyChange, SOFTWARE_PUBLISHER},
-    policy_lint::{HOST_DATA, container_policy::ContainerPolicy},
+use tasks::policies::{
+    change::{Operation, PolicyChange, SOFTWARE_PUBLISHER},
+    lint::{HOST_DATA, container_policy::ContainerPolicy},
 };
 
 use super::{ProposeError, fields::ProposalFields};
@@ -235,7 +235,7 @@ fn require_known_claims(change: PolicyChange) -> Result<PolicyChange, String> {
 /// Renders whether a proposed deployment matches its contract, and what its clean rooms must attest to. Returns `None`
 /// for other proposals.
 pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageContext) -> Result<Option<Safe<String>>> {
-    let arguments = |name| workflows::check::arguments_of(actions, name);
+    let arguments = |name| tasks::voting::check::arguments_of(actions, name);
     let spec = arguments("set_deployment_spec").next();
     // A trusted host runs no deployment that could be checked.
     let is_deployed =
@@ -246,7 +246,7 @@ pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageCont
     };
     let service = visit.service();
     // The proposal has no ID yet.
-    let checking = Box::pin(workflows::deployments::check_proposal("", actions, &[], service));
+    let checking = Box::pin(tasks::policies::deployments::check_proposal("", actions, &[], service));
     let (voted, plans) = tokio::try_join!(service.policy(contract), checking)?;
     let voted = voted.claims;
     let policy = PolicyEdit::new(contract, actions).apply(&voted);
@@ -265,7 +265,7 @@ pub(super) async fn render_deployment_check(actions: &[Action], visit: &PageCont
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use workflows::policy_lint::NO_HOST_DATA;
+    use tasks::policies::lint::NO_HOST_DATA;
 
     use super::*;
 

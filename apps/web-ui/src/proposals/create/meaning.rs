@@ -1,7 +1,7 @@
 //! Shows a proposer the same plain-language description of its actions that the voters will see.
 
 use client::Action;
-use workflows::{
+use tasks::voting::{
     check::{ProposalFinding, check_actions},
     description::ProposalDescription,
 };
@@ -17,7 +17,7 @@ pub(super) async fn describe_and_check(
     let me = visit.session.member_id();
     let mut words = ProposalDescription::fetch(actions, visit.service(), me, &visit.members, &visit.names).await?;
     let mut findings = check_actions(actions, visit.service()).await?;
-    let replayable = operations::nonce::warnings(actions, visit.service()).await?;
+    let replayable = tasks::policies::nonce::warnings(actions, visit.service()).await?;
     findings.extend(replayable.into_iter().map(ProposalFinding::warning));
     let (errors, others): (Vec<_>, Vec<_>) = findings.into_iter().partition(ProposalFinding::is_error);
     words.warnings.extend(others.iter().filter(|finding| !finding.is_implied).map(finding_sentence));

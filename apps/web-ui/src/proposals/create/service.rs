@@ -3,7 +3,7 @@
 use client::{Action, IssuerTrust, Validity};
 use crypto::Certificate;
 use serde_json::json;
-use workflows::{delegations::DELEGATIONS, versions::Versions};
+use tasks::{agreement::versions::Versions, voting::delegations::DELEGATIONS};
 
 use super::{ProposeError, fields::ProposalFields};
 use crate::context::PageContext;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use workflows::answers::{Estimate, Figure, GroupingKind, Report, Row};
+use tasks::queries::answers::{Estimate, Figure, GroupingKind, Report, Row};
 
 use super::with_minus;
 

@@ -1,5 +1,5 @@
 use serde_json::{Value, json};
-use workflows::answers::{ExportFormat, Provenance, TOO_UNCERTAIN};
+use tasks::queries::answers::{ExportFormat, Provenance, TOO_UNCERTAIN};
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use workflows::queries::{Bound, BoundKind, Translation};
+use tasks::queries::{Bound, BoundKind, Translation};
 
 use crate::queries::parameters::Choices;
 

@@ -49,7 +49,7 @@ fn extent(column: &Column) -> String {
         Column::Integer { least, most, decimals, .. } => {
             let point = if *decimals == 0 { "" } else { "." };
             let zeros = "0".repeat(usize::from(*decimals));
-            let [least, most] = [least, most].map(|end| workflows::format_number(end).replace('-', "−"));
+            let [least, most] = [least, most].map(|end| tasks::format_number(end).replace('-', "−"));
             format!("{least}{point}{zeros} to {most}{point}{zeros}")
         }
         Column::Text { choices, .. } if choices.len() > MAX_LISTED_CHOICES => {

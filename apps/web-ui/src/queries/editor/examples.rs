@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tabular::{Column, Rows};
-use workflows::queries::AvailableTables;
+use tasks::queries::AvailableTables;
 
 use crate::queries::{
     catalog::DescribedTable,

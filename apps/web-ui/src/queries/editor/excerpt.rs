@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use askama::Template;
-use workflows::queries::{QueryDefinition, QueryMistake};
+use tasks::queries::{QueryDefinition, QueryMistake};
 
 /// The line that contains a mistake, divided at the part to which the mistake refers.
 #[derive(Template)]

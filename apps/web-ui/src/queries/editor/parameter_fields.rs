@@ -3,7 +3,7 @@
 use askama::{Template, filters::Safe};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use workflows::{
+use tasks::{
     parameters::{Parameter, ParameterText},
     queries::{parameter_uses, parse_parameters},
 };

@@ -2,10 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use strict_input::amount::Amount;
-use workflows::{
-    privacy::format_amount,
-    queries::{DEFAULT_AMOUNT, DEFAULT_SMALLEST_GROUP},
-};
+use tasks::queries::{DEFAULT_AMOUNT, DEFAULT_SMALLEST_GROUP, privacy::format_amount};
 
 use crate::queries::parameters::{Choices, SelectOption, select};
 

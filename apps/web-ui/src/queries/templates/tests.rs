@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
-use workflows::{queries::Draft, tables::TableState};
+use tasks::{data::tables::TableState, queries::Draft};
 
 use super::*;
 

@@ -9,7 +9,7 @@ use axum::{
 };
 use http::header;
 use serde::Deserialize;
-use workflows::jobs::{
+use tasks::jobs::{
     output::{Entry, OutputError},
     statement,
 };

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 
 use askama::Template;
-use workflows::jobs::output::Entry;
+use tasks::jobs::output::Entry;
 
 use crate::{
     output_layout::{

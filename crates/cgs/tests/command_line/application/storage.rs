@@ -111,7 +111,7 @@ fn setup_remembers_its_key_service_and_is_undone_without_the_service() {
     person.decide("oidc enable");
     person.decide("oidc issuer set https://tokens.example/cgs");
     let profiles = client::Profiles::in_directory(person.profiles.clone());
-    let remembered = || json!(workflows::key_services::remembered(&profiles, "me", "trial").unwrap());
+    let remembered = || json!(tasks::data::key_services::remembered(&profiles, "me", "trial").unwrap());
     let unknown = person.run_line("data setup trial --remove").expect_exit(2);
     assert!(unknown.contains("knows of no setup"), "{unknown}");
 

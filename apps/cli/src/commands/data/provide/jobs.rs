@@ -1,19 +1,18 @@
 //! Imports a table for jobs, and asks the owner about whatever the file leaves open.
 
-use operations::data::{
-    Original,
-    import::{ImportedTable, describe_question, merge_choices, parse_choice, to_cli_error},
-    option_hints::hint,
-    provide::CurrentData,
-};
 use tabular::typed::{ColumnChoice, ImportError, Options, Question};
-use toolkit::{
+use tasks::{
+    data::{
+        Original,
+        import::{ImportedTable, describe_question, merge_choices, parse_choice, to_cli_error},
+        option_hints::hint,
+        provide::CurrentData,
+    },
     error::{Result, bail, usage},
-    output::confirmation,
 };
 
 use super::{ProvideArgs, ask_about_hidden};
-use crate::context::Context;
+use crate::{context::Context, output::confirmation};
 
 /// The options that apply only to a table for jobs.
 #[derive(Debug, clap::Args)]

@@ -1,14 +1,12 @@
 //! Shows what a table's description makes public, before its owner signs it.
 
 use tabular::{Column, PUBLICATION_NOTICE, Rows, Table};
-use toolkit::{
-    error::{Result, bail},
-    output::confirmation,
-};
+use tasks::error::{Result, bail};
 
 use crate::{
     commands::data::join_key,
     context::{Context, Session},
+    output::confirmation,
 };
 
 /// Shows what a description adds to the `published` one, and returns whether that includes listed values. A script must

@@ -2,17 +2,16 @@
 
 use std::path::PathBuf;
 
-use operations::data::{
-    Original,
-    provide::CurrentData,
-    table::{self, CheckedTable, Publication, ReadOptions},
-};
 use tabular::{FileError, Table, TableWarning};
-use toolkit::{
+use tasks::{
+    data::{
+        Original,
+        provide::CurrentData,
+        table::{self, CheckedTable, Publication, ReadOptions},
+        tables::{TableState, inherited_table},
+    },
     error::{Result, argument, bail, usage},
-    output::confirmation,
 };
-use workflows::tables::{TableState, inherited_table};
 
 use super::{
     ProvideArgs, ask_about_hidden,
@@ -21,6 +20,7 @@ use super::{
 use crate::{
     commands::data::table::{print_report, read},
     context::{Context, Session},
+    output::confirmation,
 };
 
 /// The options that apply only to a table for queries.

@@ -1,7 +1,7 @@
 //! The clean room tokens that an owner's key service and storage must accept.
 
 use protocol::owner_access::OwnerIdentity;
-use toolkit::error::{Result, bail};
+use tasks::error::{Result, bail};
 
 use super::pins::Pins;
 use crate::commands::data::kek_options::name_for;

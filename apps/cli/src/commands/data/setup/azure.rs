@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crypto::shell_word;
 use owner_services::{BlobStore, EntraApplication, Kek, OUTPUT_FOLDER, ReleasableKey, Store};
 use serde_json::{Value, json};
-use toolkit::error::{Result, bail};
+use tasks::error::{Result, bail};
 
 use super::{
     accepted_tokens::AcceptedTokens,

@@ -4,7 +4,7 @@ use crypto::shell_word;
 use owner_services::{BlobStore, Endpoint, ReleasableKey};
 use protocol::without_nulls;
 use serde_json::{Value, json};
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use super::{
     entra::ASSIGNEE,

@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 
 use client::TokenKeys;
-use toolkit::error::{Result, bail};
+use tasks::error::{Result, bail};
 
 use crate::{
     commands::oidc::write_site,

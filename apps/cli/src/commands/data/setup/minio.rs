@@ -4,7 +4,7 @@ use crypto::shell_word;
 use owner_services::S3Store;
 use protocol::owner_access::AWS_AUDIENCE;
 use serde_json::{Value, json};
-use toolkit::error::Result;
+use tasks::error::Result;
 
 use super::{
     accepted_tokens::AcceptedTokens,

@@ -8,7 +8,7 @@ use attestation::{
 };
 use protocol::owner_access::claim;
 use serde_json::{Map, Value};
-use toolkit::error::{Result, bail, usage};
+use tasks::error::{Result, bail, usage};
 
 /// Maximum number of register combinations that are derived from a policy.
 const MAX_MEASUREMENTS: usize = 64;

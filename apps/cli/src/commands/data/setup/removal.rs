@@ -1,9 +1,10 @@
 //! `cgs data setup --remove`, which prints the script that undoes a setup.
 
-use operations::data::setups::SetupRecord;
 use owner_services::{Kek, Store};
-use toolkit::error::{Result, argument};
-use workflows::{key_services, owner_store::ProfileStore};
+use tasks::{
+    data::{key_services, owner_store::ProfileStore, setups::SetupRecord},
+    error::{Result, argument},
+};
 
 use super::{SetupArgs, accepted_tokens::AcceptedTokens, aws, azure, minio, pins::Pins, script, vault};
 use crate::context::Context;

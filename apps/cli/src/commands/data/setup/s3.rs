@@ -2,7 +2,7 @@
 
 use owner_services::{OUTPUT_FOLDER, S3Store};
 use serde_json::{Map, Value, json};
-use toolkit::error::{Result, bail};
+use tasks::error::{Result, bail};
 
 pub(super) const POLICY_VERSION: &str = "2012-10-17";
 

@@ -1,10 +1,11 @@
 //! Formats an answer's report for the terminal.
 
-use toolkit::output::{PAGE_WIDTH, Table, one_line, paragraph, visible, width, wrap};
-use workflows::answers::{
+use tasks::queries::answers::{
     Answer, COUNT_TOO_HIGH, Caveat, Cell, Column, CrossTable, Detail, Figure, PROBABLY_TOO_HIGH, ROUNDING_NOTE, Report,
     Row, TOO_FEW, TOO_UNCERTAIN,
 };
+
+use crate::output::{PAGE_WIDTH, Table, one_line, paragraph, visible, width, wrap};
 
 /// With more columns, a list is easier to read than a cross table.
 const MAX_CROSS_COLUMNS: usize = 6;

@@ -1,0 +1,24 @@
+//! The tasks of whoever hosts a node or a local service. They link the node, and need Linux.
+//!
+//! | Module | Subject |
+//! |---|---|
+//! | [`nodes`] | Cluster health, node configuration and node replacement |
+//! | [`recovery`] | Disaster recovery and recovery drills |
+//! | [`file_store`] | The encrypted files that a node keeps for owners and trusted hosts |
+//! | [`local_service`], [`local_api`] | A service and a clean room on this machine |
+//! | [`child_process`], [`background`], [`address`] | Local processes and their addresses |
+//!
+//! As in [`tasks`], nothing prompts.
+
+mod active_profile;
+pub mod address;
+pub mod background;
+pub mod child_process;
+pub mod file_store;
+pub mod local_api;
+pub mod local_service;
+pub mod nodes;
+pub mod proposals;
+pub mod recovery;
+
+pub use active_profile::ActiveProfile;

@@ -1,0 +1,10 @@
+//! Contracts and documents: their drafts, terms, annexes and versions.
+
+pub mod annexes;
+pub mod draft_history;
+pub mod parties;
+pub mod purpose;
+pub(crate) mod recent_contracts;
+pub mod terms;
+pub(crate) mod text;
+pub mod versions;

@@ -1,0 +1,161 @@
+//! Builds a replacement from the terms and the policy in force, so that it loses nothing by omission.
+
+use attestation::TrustedOperator;
+use client::{Action, ClientError, Service};
+use protocol::terms::Terms;
+use serde_json::{Map, Value};
+
+use crate::{CurrentText, policies::change::PolicyChange};
+
+/// Returns the actions that propose a draft. A replacement also gets the attestation policy that is in force for the
+/// contract that it replaces.
+pub async fn actions(draft: &CurrentText, service: &Service) -> client::Result<Vec<Action>> {
+    let policy = match draft.known_terms().replaces {
+        Some(replaced) => match service.policy(&replaced).await {
+            // The service reports an unknown contract when the draft is proposed.
+            Err(ClientError::Name { .. } | ClientError::Refused { status: 404, .. }) => Map::new(),
+            policy => policy?.claims,
+        },
+        None => Map::new(),
+    };
+    let policy = copy_policy(&policy).into_iter().map(|change| change.action(&draft.id));
+    Ok(draft.action().into_iter().chain(policy).collect())
+}
+
+/// Returns the terms that replace those of `contract`. The terms in `changes` take the place of their counterparts. A
+/// changed budget keeps whatever the change does not specify.
+pub fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
+    let mut terms = Terms {
+        replaces: Some(contract.to_owned()),
+        parties: changes.parties.or(in_force.parties),
+        results: changes.results.or(in_force.results),
+        valid_until: changes.valid_until.or(in_force.valid_until),
+        sealed: changes.sealed || in_force.sealed,
+        private_outputs: changes.private_outputs || in_force.private_outputs,
+        spark: changes.spark || in_force.spark,
+        ..in_force
+    };
+    for limit in changes.limits {
+        match terms.limits.iter_mut().find(|known| known.identity() == limit.identity()) {
+            Some(known) => *known = limit,
+            None => terms.limits.push(limit),
+        }
+    }
+    for mut budget in changes.budgets {
+        match terms.budgets.iter_mut().find(|known| known.name == budget.name) {
+            Some(known) => {
+                budget.unit = budget.unit.or(known.unit.take());
+                budget.owners = budget.owners.or(known.owners.take());
+                budget.warn_at = budget.warn_at.or(known.warn_at);
+                budget.only_approved |= known.only_approved;
+                *known = budget;
+            }
+            None => terms.budgets.push(budget),
+        }
+    }
+    terms
+}
+
+/// Returns whether results need approval under these terms. Drafts keep their reviewers unless the author says otherwise.
+pub fn has_reviewers(terms: Option<&Value>) -> bool {
+    terms.is_some_and(|terms| Terms::from_json_lossy(terms).results.is_some())
+}
+
+/// Returns whether `changes` introduce an expiry date or a kind of limit, which an extension cannot do. Another limit of a
+/// known kind is more likely a mistyped increase.
+pub fn adds_restriction(in_force: &Terms, changes: &Terms) -> bool {
+    let mut limits = changes.limits.iter();
+    (changes.valid_until.is_some() && in_force.valid_until.is_none())
+        || limits.any(|limit| {
+            in_force
+                .limits
+                .iter()
+                .all(|known| (&known.kind, known.countersigner()) != (&limit.kind, limit.countersigner()))
+        })
+}
+
+/// Returns the ID that follows a contract's: `study-2` after `study`, and `study-3` after that.
+pub fn next_id(contract: &str) -> String {
+    // A longer number is more likely a year than a version.
+    let version = |(stem, digits): (&str, &str)| {
+        let number = digits.parse::<u8>().ok().filter(|number| *number < 99 && number.to_string() == digits)?;
+        Some(format!("{stem}-{}", number + 1))
+    };
+    contract.rsplit_once('-').and_then(version).unwrap_or_else(|| format!("{contract}-2"))
+}
+
+#[must_use]
+pub fn admits_only_trusted_hosts(policy: &Map<String, Value>) -> bool {
+    policy.keys().all(|claim| claim == TrustedOperator::CLAIM)
+}
+
+/// Returns the changes that give a new contract this policy.
+pub(crate) fn copy_policy(policy: &Map<String, Value>) -> Vec<PolicyChange> {
+    let hosts = TrustedOperator::listed_in(policy);
+    let mut changes: Vec<PolicyChange> = hosts.iter().map(PolicyChange::for_trusted_host).collect();
+    let mut others = policy.clone();
+    others.retain(|claim, _| claim != TrustedOperator::CLAIM);
+    if !others.is_empty() {
+        changes.extend(PolicyChange { claims: others, ..PolicyChange::for_host_data("") }.by_kind());
+    }
+    changes
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn replacement_keeps_every_term_that_is_not_changed() {
+        let terms = |most: u64, replaces: &str| {
+            Terms::from_json_lossy(&json!({
+                "parties": ["ada", "birch"], "validUntil": "2099-01-01T00:00:00Z", "sealed": true, "spark": true,
+                "limits": [{"kind": "token", "most": 5}], "replaces": replaces,
+                "budgets": [{"name": "privacy", "most": most, "unit": "rho", "onlyApproved": true, "owners": ["ada"]}],
+            }))
+        };
+        let changes = Terms::from_json_lossy(&json!({"budgets": [{"name": "privacy", "most": 2000}]}));
+        assert_eq!(replacing("b", terms(1000, "a"), Terms::default()), terms(1000, "b"));
+        assert_eq!(replacing("b", terms(1000, "a"), changes), terms(2000, "b"));
+        let alone = Terms { parties: Some(vec!["ada".into()]), ..Terms::default() };
+        assert_eq!(
+            replacing("b", terms(1000, "a"), alone.clone()),
+            Terms { parties: alone.parties, ..terms(1000, "b") }
+        );
+    }
+
+    #[test]
+    fn only_a_first_expiry_date_or_limit_is_a_new_restriction() {
+        let end = Terms::from_json_lossy(&json!({"validUntil": "2099-01-01T00:00:00Z"}));
+        let limit = |kind, most| Terms::from_json_lossy(&json!({"limits": [{"kind": kind, "most": most}]}));
+        assert!(adds_restriction(&limit("token", 5), &end));
+        assert!(adds_restriction(&limit("token", 5), &limit("secret", 5)));
+        assert!(!adds_restriction(&limit("token", 5), &limit("token", 9)));
+        assert!(!adds_restriction(&end, &end));
+        let listed = Terms { limits: vec![protocol::terms::Limit::for_countersigner("ada")], ..Terms::default() };
+        assert!(adds_restriction(&listed, &limit("secret", 5)) && adds_restriction(&limit("secret", 5), &listed));
+    }
+
+    #[test]
+    fn next_id_counts_versions_but_not_years() {
+        for (id, next) in
+            [("study", "study-2"), ("study-2", "study-3"), ("study-2027", "study-2027-2"), ("q-01", "q-01-2")]
+        {
+            assert_eq!(next_id(id), next);
+        }
+    }
+
+    #[test]
+    fn copied_policy_equals_the_original() {
+        let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
+        let apply =
+            |changes: &[PolicyChange]| changes.iter().fold(Map::new(), |policy, change| change.apply_to(policy));
+        let policy = apply(&[
+            PolicyChange::for_trusted_host(&TrustedOperator::new(key.public(), "helio")),
+            PolicyChange::for_host_data(&"ab".repeat(32)),
+        ]);
+        assert_eq!(apply(&copy_policy(&policy)), policy);
+    }
+}

@@ -1,0 +1,111 @@
+//! Whether clean rooms can use a table. The service keeps a table's consent and its key separately.
+
+use client::Service;
+use serde::Serialize;
+
+use super::{PublishedTable, data_name};
+use crate::agreement::versions::Versions;
+
+/// A table's state, according to the service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum TableState {
+    Available,
+    /// Consent is withdrawn, but the key is still stored.
+    Paused,
+    /// Consent is given and the key is stored, but the owner has yet to decide whether to remove the table.
+    AwaitingRemoval,
+    /// Consent is given, but the contract has no key for the table.
+    KeyMissing,
+    /// Consent is withdrawn, and the key is deleted. Restoring the table allows new queries.
+    Withdrawn,
+}
+
+impl TableState {
+    /// Reads the state of a table. A key that the contract has inherited counts as the contract's own.
+    pub async fn read(service: &Service, contract: &str, table: &PublishedTable) -> client::Result<Self> {
+        let has_consent = table.is_allowed(service, contract).await?;
+        let secrets = service.secret_pauses(contract).await?;
+        let is_paused = secrets.into_iter().find_map(|(id, is_paused)| is_key(table, &id).then_some(is_paused));
+        Ok(match (has_consent, is_paused) {
+            (true, Some(false)) => Self::Available,
+            (true, Some(true)) => Self::AwaitingRemoval,
+            (false, Some(_)) => Self::Paused,
+            (true, None) => Self::KeyMissing,
+            (false, None) => Self::Withdrawn,
+        })
+    }
+
+    #[must_use]
+    pub fn has_consent(self) -> bool {
+        matches!(self, Self::Available | Self::AwaitingRemoval | Self::KeyMissing)
+    }
+
+    pub fn has_key(self) -> bool {
+        matches!(self, Self::Available | Self::AwaitingRemoval | Self::Paused)
+    }
+
+    /// Returns the words that mark the table in a list, unless the table is available.
+    pub fn label(self) -> Option<&'static str> {
+        match self {
+            Self::Available => None,
+            Self::Paused => Some("paused"),
+            Self::AwaitingRemoval => Some("paused before a removal"),
+            Self::KeyMissing => Some("key missing"),
+            Self::Withdrawn => Some("withdrawn"),
+        }
+    }
+
+    /// Returns a sentence about what clean rooms can do with the table.
+    pub fn effect(self) -> &'static str {
+        match self {
+            Self::Available => "It can be used in queries.",
+            Self::Paused => "No one can query it until its owner gives consent again.",
+            Self::AwaitingRemoval => "No one can query it until its owner has decided whether to remove it.",
+            Self::KeyMissing => "Its key is missing, so a new clean room cannot read it.",
+            Self::Withdrawn => "Clean rooms can no longer obtain its key.",
+        }
+    }
+}
+
+/// What removing data means for the results that were computed from it.
+pub const REMOVAL_EFFECT: &str = "Answers and job outputs that were computed from this data can never be opened again.";
+
+/// Returns whether the secret `id` is the table's key.
+fn is_key(table: &PublishedTable, id: &str) -> bool {
+    let suffix = format!("_{}", data_name(&table.first.table));
+    id.strip_suffix(&suffix).is_some_and(|owner| table.is_signed_by(owner))
+}
+
+/// Describes the state of the table that has `document` among its descriptions, for an owner who has changed its consent
+/// to that document. Returns `None` for an available table, under a replaced contract, and for any other document.
+pub async fn consent_note(service: &Service, contract: &str, document: &str) -> client::Result<Option<String>> {
+    let name =
+        document.strip_prefix(&format!("{contract}.")).and_then(|rest| rest.split('.').next()).unwrap_or_default();
+    let table = PublishedTable::read(service, contract, name).await?;
+    let Some(table) = table.filter(|table| table.versions().any(|version| version.document == document)) else {
+        return Ok(None);
+    };
+    let versions = Versions::read(service, contract).await?;
+    if versions.latest() != contract {
+        return Ok(None);
+    }
+    let state = TableState::read(service, contract, &table).await?;
+    let effect = state.effect();
+    Ok(match state {
+        TableState::Paused => Some(format!(
+            "the table {name} is only paused. {effect} To delete the key too, which closes the table's answers, run: \
+             cgs data remove {contract} {name}"
+        )),
+        TableState::AwaitingRemoval => Some(format!(
+            "the table {name} is still paused. {effect} To decide, run: cgs data remove {contract} {name}"
+        )),
+        TableState::Withdrawn => Some(format!("the table {name} is withdrawn. {effect}")),
+        TableState::KeyMissing => Some(format!(
+            "the table {name} is not available yet. {effect} To allow new queries, run: cgs data provide \
+             {contract} PATH --name {}",
+            crypto::shell_word(data_name(&table.first.table))
+        )),
+        TableState::Available => None,
+    })
+}

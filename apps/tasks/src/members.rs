@@ -1,0 +1,10 @@
+//! Members and users: their admission, keys and token issuers, and their confirmation of a restart.
+
+pub mod admission;
+pub mod directory;
+pub mod issuer_entry;
+pub mod join_request;
+pub mod key_files;
+pub mod key_set;
+pub mod member_entry;
+pub mod restart;

@@ -1,6 +1,0 @@
-//! The async runtime on which a command runs.
-
-/// Creates a single-threaded runtime with I/O and timers.
-pub fn async_runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
-}
