@@ -16,5 +16,4 @@ pub mod renewed_keys;
 pub mod reopening;
 pub mod rollback_notice;
 pub mod service_identity;
-pub mod share_key;
 pub mod source;

@@ -2,9 +2,11 @@
 
 pub mod admission;
 pub mod directory;
+pub mod drill;
 pub mod issuer_entry;
 pub mod join_request;
 pub mod key_files;
 pub mod key_set;
 pub mod member_entry;
 pub mod restart;
+pub mod share_key;

@@ -1,5 +1,6 @@
 //! Pages for members, users and their invitations.
 
+pub(crate) mod drill;
 pub(crate) mod spare_key;
 mod users;
 

@@ -50,6 +50,7 @@ pub use connection::{
 pub use error::{Advise, ClientError, RefusalCause, Result, advise_with, plain_reason, script_trace};
 pub use identity::{
     Identity, PASSPHRASE, PASSPHRASE_FILE, Prompt, Token, ask_passphrases_with, keep_passphrase, passphrase_for,
+    passphrase_without_prompt,
 };
 pub use live::{Connected, LiveService, NODES_INTERVAL, ServiceError, ServiceSource};
 pub use message::{Answer, Body};

@@ -4,12 +4,14 @@ use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{ClientError, PinPolicy, Service, TxId, custody::Risk};
-use tasks::error::{Result, usage};
+use tasks::{
+    error::{Result, usage},
+    members::share_key::ShareKey,
+};
 
 use super::{
     reopening::{Recovery, RecoveryState},
     rollback_notice,
-    share_key::ShareKey,
 };
 use crate::ActiveProfile;
 
@@ -133,7 +135,7 @@ async fn submit_recovery_share(
     key: Option<&Path>,
     profile: &ActiveProfile<'_>,
 ) -> Result<bool> {
-    let key = ShareKey::find(key, profile)?;
+    let key = ShareKey::find(profile.share_key(key))?;
     let encrypted = STANDARD.decode(recovery.recovering.encrypted_share().await?);
     let encrypted = encrypted.map_err(|why| usage!("the recovery share is not valid base64: {why}"))?;
     let share = key.open(&encrypted)?;

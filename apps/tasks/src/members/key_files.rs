@@ -77,10 +77,9 @@ pub fn read_signing_key(file: &Path) -> Result<SigningKey> {
 }
 
 /// Reads the private key used to decrypt a recovery share, and returns it as PEM.
-pub fn read_share_decryption_key(file: &Path) -> Result<Zeroizing<String>> {
-    let (key, _) = take(file, "a private key for decrypting recovery shares", |keys| {
-        keys.decryption_key(&|| client::passphrase_for(file))
-    })?;
+pub fn read_share_decryption_key(file: &Path, passphrase: key_files::Passphrase) -> Result<Zeroizing<String>> {
+    let expected = "a private key for decrypting recovery shares";
+    let (key, _) = key_files::take(file, passphrase, expected, |keys| keys.decryption_key(&|| passphrase(file)))?;
     Ok(key)
 }
 

@@ -16,6 +16,7 @@ use axum::extract::{Path, Query, State};
 use client::{Action, ClientError, PrivateActions, Proposal, custody::Acceptance};
 use futures_util::future::join_all;
 use http::StatusCode;
+use protocol::action_names::TRANSITION_SERVICE_TO_OPEN;
 use serde::Deserialize;
 use serde_json::json;
 use strict_input::visible::collapse_whitespace;
@@ -34,6 +35,7 @@ use crate::{
     document_view::TimeLimit,
     error_page::{Refusal, Result},
     form::{Form, check_seen, reason_length_error, seen},
+    members::drill,
     page::{PageLayout, Section, page_with, redirect_to},
     proposals,
     rich_text::RichText,
@@ -387,6 +389,9 @@ async fn submit(
                 "the proposer's vote on a new proposal was refused"
             );
         }
+    }
+    if actions.iter().any(|action| action.name == TRANSITION_SERVICE_TO_OPEN) {
+        drill::run_if_due(&visit.site, &visit.session).await;
     }
     Ok(made.id)
 }

@@ -223,6 +223,7 @@ pub(super) async fn accept(
             changes.join("; ")
         ))
     })?;
+    crate::members::drill::run_if_due(&site, &session).await;
     // If the spare key cannot be registered now, the member's page offers to do so.
     if acknowledged.needs_spare_key && spare_key::register_downloaded(&site, &session).await.is_err() {
         return Ok(redirect_to(&format!("/ui/members/{}#spare", key.id)));

@@ -1,17 +1,10 @@
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use hosting::recovery::{
-    drills::{RecoveryDrills, ShareHolder},
-    share_key::ShareKey,
-};
-use ledger::shares::Share;
+use hosting::recovery::drills::{RecoveryDrills, ShareHolder};
 use serde_json::json;
-use tasks::error::{Result, TaskError, usage};
+use tasks::{error::Result, members::drill};
 
 use crate::context::{Context, Session};
-
-/// The age in seconds at which another command repeats a drill.
-const DRILL_INTERVAL: i64 = 330 * 86_400;
 
 /// Run a recovery drill to prove that you can decrypt your recovery share
 ///
@@ -35,37 +28,15 @@ pub(crate) struct MemberRehearseArgs {
 pub(super) async fn run(args: &MemberRehearseArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            drill(args.encryption_key.as_deref(), session, context).await?;
+            drill::run(session, context.active_profile()?.share_key(args.encryption_key.as_deref())).await?;
             show(session, context).await
         })
         .await
 }
 
-/// Runs the caller's drill, unless it has recently run one or has no share yet.
+/// See [`drill::run_if_due`].
 pub(crate) async fn if_due(session: &Session, context: &Context) -> Result {
-    let session = &session.sharing_reads();
-    // The drill itself fetches the share again if this request fails.
-    let (recoveries, members, is_open, _) =
-        tokio::join!(session.recoveries(), session.members(), session.is_open(), session.encrypted_recovery_share());
-    let done = recoveries?.rehearsals;
-    let me = members?.into_iter().find(|member| session.me() == Some(&member.id));
-    let is_due = |id: &str| done.get(id).is_none_or(|at| *at < client::now() - DRILL_INTERVAL);
-    if me.is_some_and(|me| me.holds_share() && is_due(&me.id)) && is_open? {
-        Box::pin(drill(None, session, context)).await?;
-    }
-    Ok(())
-}
-
-async fn drill(key_file: Option<&Path>, session: &Session, context: &Context) -> Result {
-    let open = |encrypted: &[u8]| -> Result<Share> {
-        // Load the key that decrypts the recovery share only when there is a share to decrypt, because members
-        // without a share have no such key.
-        let key = ShareKey::find(key_file, &context.active_profile()?)?;
-        let share = key.open(encrypted)?;
-        Share::from_bytes(&share).map_err(|why| usage!("the service returned an invalid recovery share: {why}"))
-    };
-    session.service.rehearse_recovery::<TaskError>(open).await?;
-    Ok(())
+    drill::run_if_due(session, context.active_profile()?.share_key(None)).await
 }
 
 async fn show(session: &Session, context: &Context) -> Result {

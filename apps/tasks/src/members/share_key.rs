@@ -2,15 +2,25 @@
 
 use std::path::{Path, PathBuf};
 
-use client::{ClientError, custody::RecoveryKey};
+use client::{ClientError, Profiles, custody::RecoveryKey};
 use crypto::Zeroizing;
+use process::input::key_files::Passphrase;
 use signer::KeyReference;
-use tasks::{
+
+use crate::{
     error::{Result, usage},
     members::key_files,
 };
 
-use crate::ActiveProfile;
+/// Where a member's recovery key is.
+#[derive(Debug, Clone, Copy)]
+pub struct ShareKeySource<'a> {
+    pub profiles: &'a Profiles,
+    pub profile: &'a str,
+    /// The key's file, unless it is next to the profile's signing key.
+    pub file: Option<&'a Path>,
+    pub passphrase: Passphrase,
+}
 
 pub struct ShareKey {
     file: PathBuf,
@@ -19,14 +29,14 @@ pub struct ShareKey {
 
 impl ShareKey {
     /// Reads the key from the given file or, by default, from the file next to the member's signing key.
-    pub fn find(given: Option<&Path>, active: &ActiveProfile<'_>) -> Result<Self> {
-        let file = match given {
+    pub fn find(source: ShareKeySource<'_>) -> Result<Self> {
+        let file = match source.file {
             Some(file) => file.to_owned(),
-            None => default_share_key_path(active)?,
+            None => default_share_key_path(source)?,
         };
 
-        let pem = key_files::read_share_decryption_key(&file)?;
-        active.profiles.check_recovery_key_is_unshared(&active.name, &RecoveryKey::from_private_pem(&file, &pem)?)?;
+        let pem = key_files::read_share_decryption_key(&file, source.passphrase)?;
+        source.profiles.check_recovery_key_is_unshared(source.profile, &RecoveryKey::from_private_pem(&file, &pem)?)?;
         Ok(Self { file, pem })
     }
 
@@ -43,8 +53,8 @@ impl ShareKey {
 }
 
 /// Returns the path of the recovery share's key, which is stored next to the member's signing key.
-fn default_share_key_path(active: &ActiveProfile<'_>) -> Result<PathBuf> {
-    let profile = active.profiles.load(&active.name)?;
+fn default_share_key_path(source: ShareKeySource<'_>) -> Result<PathBuf> {
+    let profile = source.profiles.load(source.profile)?;
     let near = profile.member_key_file.as_deref().ok_or(ClientError::NoIdentity)?;
     profile.recovery_key_file().ok_or_else(|| {
         let near = match &profile.member_certificate_file {
