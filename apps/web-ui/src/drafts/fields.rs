@@ -13,7 +13,7 @@ use tasks::{
     CurrentText,
     agreement::{
         purpose::{MissingTerm, Purpose},
-        terms::presets::add_owner,
+        terms::presets::{add_owner, give_budgets_to_reviewers},
     },
 };
 
@@ -240,6 +240,9 @@ impl TermFields {
         if has_results {
             self.give_roles_to_new_parties(&old, &mut new);
         }
+        if self.budget.is_chosen && self.replaces.is_empty() {
+            choose_budget_owners(&old, &mut new);
+        }
         let new = Value::from(new);
         match self.purpose.map(|purpose| purpose.check_terms(Some(&new))) {
             Some(Err(MissingTerm::Results)) => Err("Select who approves results and who receives them.".into()),
@@ -391,6 +394,20 @@ fn parse_positive_number(what: &str, typed: &str) -> Result<u64, String> {
     })
 }
 
+/// Gives a new budget to the reviewers. The form has no field for a budget's owners, so they follow the reviewers for as
+/// long as the two are the same.
+fn choose_budget_owners(old: &Map<String, Value>, new: &mut Map<String, Value>) {
+    let before = Terms::from_json_lossy(&old.clone().into());
+    let reviewers = before.results.map(|results| results.reviewers);
+    if before.budgets.iter().any(|budget| budget.owners.is_none() || budget.owners != reviewers) {
+        return;
+    }
+    let mut terms = Terms::from_json_lossy(&new.clone().into());
+    terms.budgets.iter_mut().for_each(|budget| budget.owners = None);
+    give_budgets_to_reviewers(&mut terms);
+    new.extend(terms.to_json().into_iter().filter(|(name, _)| name == key::BUDGETS));
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -441,7 +458,10 @@ mod tests {
     fn contract_for_questions_gets_budget_reviewers_and_recipients() {
         let form = [("party", "ada"), ("party", "birch"), ("purpose", "queries"), ("budget", "1")];
         let terms = fields(&form).apply(None).unwrap();
-        assert_eq!(terms["budgets"], json!([{"name": "privacy of people", "most": 1000, "unit": "rho"}]));
+        assert_eq!(
+            terms["budgets"],
+            json!([{"name": "privacy of people", "most": 1000, "unit": "rho", "owners": ["ada", "birch"]}])
+        );
         let results = Terms::parse(&terms).unwrap().results.unwrap();
         assert_eq!((results.needs, results.recipients.len()), (2, 2));
         assert!(results.is_reviewable());

@@ -109,7 +109,7 @@ async fn use_file(
     table.keeps_key =
         is_by_hand && !file.fields.rotates_key && found.0.state == TableState::Available && !needs_new_key(visit, name);
     // Giving consent requires a different role and possibly a second approver, so the portal has a separate form for it.
-    table.gives_consent = crate::user::current_user().is_none();
+    table.gives_consent = !found.0.state.has_consent() && crate::user::current_user().is_none();
     let report = table.report.clone();
     crate::user::describe_signature(&format!(
         "replace the file of the table {name} in {contract}{}{}{}",

@@ -106,10 +106,7 @@ impl PresetArgs {
             if terms.budgets.is_empty() {
                 terms.budgets.extend(default_budget::with_total(default_budget::TOTAL));
             }
-            let reviewers = terms.results.as_ref().map(|results| results.reviewers.clone());
-            for budget in terms.budgets.iter_mut().filter(|budget| budget.owners.is_none()) {
-                budget.owners.clone_from(&reviewers);
-            }
+            presets::give_budgets_to_reviewers(&mut terms);
         }
         Ok(terms)
     }

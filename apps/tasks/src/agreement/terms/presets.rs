@@ -50,6 +50,15 @@ pub fn add_owner(terms: &mut Terms, owner: &str) -> Result<(), NoRoles> {
     Ok(())
 }
 
+/// Makes the reviewers, who own the data, the owners of each budget that lists none. Such a budget would otherwise
+/// belong to all parties, so that an analyst or a host would have to approve every query.
+pub fn give_budgets_to_reviewers(terms: &mut Terms) {
+    let reviewers = terms.results.as_ref().map(|results| &results.reviewers);
+    for budget in terms.budgets.iter_mut().filter(|budget| budget.owners.is_none()) {
+        budget.owners = reviewers.cloned();
+    }
+}
+
 /// Returns the members that held the first recovery shares, who are assumed to host the nodes. Returns `None` if the
 /// service has not recorded them.
 ///
