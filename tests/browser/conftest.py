@@ -10,12 +10,15 @@ from playwright.sync_api import Browser
 from harness import WITHOUT_GRAPHICS, chromium
 from watchdog import supervised
 
+pytest.register_assert_rewrite("collaboration")
+
 # Applies separately to a test's setup, body and teardown, because the first test of a file also sets up for the others.
 LIMIT_SECONDS = 300.0
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "accessibility: checks every linked page with axe-core")
+    config.addinivalue_line("markers", "time_limit(seconds): replaces the time limit of the test's body")
 
 
 @pytest.hookimpl(wrapper=True)
@@ -25,8 +28,9 @@ def pytest_runtest_setup() -> Generator[None, None, None]:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call() -> Generator[None, None, None]:
-    with supervised(LIMIT_SECONDS):
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+    marker = item.get_closest_marker("time_limit")
+    with supervised(marker.args[0] if marker else LIMIT_SECONDS):
         return (yield)
 
 

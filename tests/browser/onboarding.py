@@ -10,6 +10,8 @@ from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
+from servers import wait_until
+
 
 def make_key(page: Page, name: str, directory: Path) -> Path:
     """Makes the key of a party, and returns the certificate for the founder."""
@@ -72,15 +74,20 @@ def approve(page: Page) -> None:
 
 
 def stop_services(directory: Path) -> None:
-    """Ends the nodes that a page has started, which outlive it."""
+    """Ends the nodes that a page has started, which outlive it, and waits until they have closed their files."""
+    for process in lock_holders(directory):
+        with suppress(ProcessLookupError):
+            os.kill(process, signal.SIGTERM)
+    wait_until("the nodes have exited", lambda: not lock_holders(directory))
+
+
+def lock_holders(directory: Path) -> set[int]:
+    """Returns the processes that have locked a file below a directory."""
     # Only root can read a node's working directory in /proc, so find each node by the lock that it holds on its files.
     files = set()
     for path in directory.rglob("*"):
         with suppress(OSError):
             status = path.stat()
             files.add(f"{os.major(status.st_dev):02x}:{os.minor(status.st_dev):02x}:{status.st_ino}")
-    for lock in Path("/proc/locks").read_text().splitlines():
-        process, file = lock.split()[-4:-2]
-        if file in files and int(process) > 0:
-            with suppress(ProcessLookupError):
-                os.kill(int(process), signal.SIGTERM)
+    locks = (lock.split()[-4:-2] for lock in Path("/proc/locks").read_text().splitlines())
+    return {int(process) for process, file in locks if file in files and int(process) > 0}
