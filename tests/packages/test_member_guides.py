@@ -37,4 +37,5 @@ def test_queries_guide_reaches_an_answer_without_the_hosts_approval(tmp_path: Pa
         assert re.search(r"^heart +[\d,]+ ± ", answer, re.MULTILINE), answer
         assert zipfile.is_zipfile(everybody[HOST].home / "spending.xlsx")
         everybody["birch"].run("cgs query run costs spending smallest=50")
+        assert "already submitted" in everybody["birch"].run("cgs query run costs spending --set smallest=50")
         assert "0.98 left" in everybody["birch"].run("cgs contract show costs")

@@ -117,6 +117,10 @@ fn table_is_widened_and_carried_over_with_its_analysis() {
     let copy = me.online("me", async |service| service.user_document("study-2.wards").await);
     assert_eq!(copy.data["analysis"]["tables"], json!({"patients": versions[0]}));
     assert_eq!(me.run_json("query run study-2 wards")["analysis"], "study-2.wards");
+    // No clean room is running, and giving up leaves the run open.
+    me.run_line("query run study-2 wards --wait --timeout 0").expect_exit(6);
+    let runs = me.run_json("query list study-2");
+    assert_eq!((runs.as_array().unwrap().len(), &runs[0]["state"]), (1, &json!("Asked")));
 
     // The file was encrypted for the replaced contract, so only the inherited grant covers it.
     assert_eq!(key_transaction(&me, "study-2"), None);
