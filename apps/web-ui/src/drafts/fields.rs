@@ -13,7 +13,7 @@ use tasks::{
     CurrentText,
     agreement::{
         purpose::{MissingTerm, Purpose},
-        terms::presets::{add_owner, give_budgets_to_reviewers},
+        terms::presets::add_owner,
     },
 };
 
@@ -240,9 +240,7 @@ impl TermFields {
         if has_results {
             self.give_roles_to_new_parties(&old, &mut new);
         }
-        if self.budget.is_chosen && self.replaces.is_empty() {
-            choose_budget_owners(&old, &mut new);
-        }
+        self.budget.choose_owners(&old, &mut new);
         let new = Value::from(new);
         match self.purpose.map(|purpose| purpose.check_terms(Some(&new))) {
             Some(Err(MissingTerm::Results)) => Err("Select who approves results and who receives them.".into()),
@@ -394,20 +392,6 @@ fn parse_positive_number(what: &str, typed: &str) -> Result<u64, String> {
     })
 }
 
-/// Gives a new budget to the reviewers. The form has no field for a budget's owners, so they follow the reviewers for as
-/// long as the two are the same.
-fn choose_budget_owners(old: &Map<String, Value>, new: &mut Map<String, Value>) {
-    let before = Terms::from_json_lossy(&old.clone().into());
-    let reviewers = before.results.map(|results| results.reviewers);
-    if before.budgets.iter().any(|budget| budget.owners.is_none() || budget.owners != reviewers) {
-        return;
-    }
-    let mut terms = Terms::from_json_lossy(&new.clone().into());
-    terms.budgets.iter_mut().for_each(|budget| budget.owners = None);
-    give_budgets_to_reviewers(&mut terms);
-    new.extend(terms.to_json().into_iter().filter(|(name, _)| name == key::BUDGETS));
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -536,6 +520,26 @@ mod tests {
 
         form.recipients.insert("cedar".into());
         assert_eq!(form.apply(Some(&old)).unwrap()["results"]["reviewers"], json!(["ada", "birch"]));
+    }
+
+    #[test]
+    fn budget_owners_follow_the_parties_and_reviewers() {
+        let parties = ["ada", "birch", "cedar"].map(|name| ("party", name));
+        let mut old = fields(&[&parties[..], &[("purpose", "queries")]].concat()).apply(None).unwrap();
+        let other = json!({"name": "other", "most": 5, "unit": "rho", "owners": ["ada", "cedar"]});
+        old["budgets"].as_array_mut().unwrap().push(other);
+        let owners = |replaces: &str, parties: &str, reviewers: &str| {
+            let mut form = TermFields::from_draft("2.1", Some(&old), Some(Purpose::Queries));
+            form.replaces = replaces.into();
+            [form.parties, form.reviewers] = [parties, reviewers].map(|ids| ids.split(' ').map(Into::into).collect());
+            (form.recipients, form.first, form.needs) = (form.reviewers.clone(), form.reviewers.clone(), String::new());
+            let terms = Terms::parse(&form.apply(Some(&old)).unwrap()).unwrap();
+            terms.budgets.into_iter().map(|budget| budget.owners.unwrap().join(" ")).collect::<Vec<_>>()
+        };
+        assert_eq!(owners("", "ada birch cedar", "ada birch"), ["ada birch", "ada cedar"]);
+        assert_eq!(owners("study", "ada birch cedar", "ada"), ["ada birch cedar", "ada cedar"]);
+        assert_eq!(owners("study", "ada birch", "ada birch"), ["ada birch", "ada"]);
+        assert_eq!(owners("study", "ada birch dana host", "ada dana"), ["ada birch dana", "ada"]);
     }
 
     #[test]
