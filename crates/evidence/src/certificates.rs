@@ -5,7 +5,8 @@ mod online;
 use std::{
     collections::{BTreeSet, VecDeque},
     fs,
-    io::{self, Read},
+    io::{self, Read, Write as _},
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -16,7 +17,6 @@ use attestation::{
 };
 use crypto::{Certificate, certificates_from_pem};
 use parking_lot::Mutex;
-use strict_input::text::Access;
 
 use crate::{EvidenceError, Result, http::Http};
 use online::ChainRequest;
@@ -424,13 +424,17 @@ pub(crate) fn read_bounded(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
 }
 
 /// Replaces a file atomically, so that readers never see partial content. Several processes can safely do this
-/// concurrently.
+/// concurrently. The host may control the directory, so a symbolic link is replaced instead of its target.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     if fs::read(path).is_ok_and(|present| present == bytes) {
         return Ok(());
     }
-    fs::create_dir_all(path.parent().unwrap_or(Path::new(".")))?;
-    strict_input::text::replace(path, bytes, Access::Kept)
+    let folder = path.parent().unwrap_or(Path::new("."));
+    fs::create_dir_all(folder)?;
+    let mut new = tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o666)).tempfile_in(folder)?;
+    new.write_all(bytes)?;
+    new.persist(path)?;
+    Ok(())
 }
 
 #[cfg(test)]
@@ -456,6 +460,16 @@ mod tests {
         let chain = |family, key| chain_url("https://kdsintf.amd.com", family, key);
         assert_eq!(chain(Family::Genoa, ChipKey::Vcek), "https://kdsintf.amd.com/vcek/v1/Genoa/cert_chain");
         assert_eq!(chain(Family::Milan, ChipKey::Vlek), "https://kdsintf.amd.com/vlek/v1/Milan/cert_chain");
+    }
+
+    #[test]
+    fn saved_certificate_replaces_a_link_and_not_its_target() {
+        let folder = tempfile::tempdir().unwrap();
+        let [pin, link] = ["pin", "chain.pem"].map(|name| folder.path().join(name));
+        fs::write(&pin, "receipt").unwrap();
+        std::os::unix::fs::symlink(&pin, &link).unwrap();
+        replace(&link, b"chain").unwrap();
+        assert_eq!([&pin, &link].map(|file| fs::read_to_string(file).unwrap()), ["receipt", "chain"]);
     }
 
     #[test]
