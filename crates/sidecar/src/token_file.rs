@@ -193,7 +193,10 @@ fn directory(path: &Path) -> &Path {
 
 /// Creates a temporary file beside `path` that only its owner, and `group` if given, can read.
 fn create_beside(path: &Path, group: Option<u32>) -> io::Result<NamedTempFile> {
-    let file = NamedTempFile::new_in(directory(path))?;
+    let name = format!(".{}.{}", path.file_name().unwrap_or_default().display(), std::process::id());
+    // A killed process can have left a token behind, and a restarted container has the same process ID.
+    let _ = fs::remove_file(directory(path).join(&name));
+    let file = tempfile::Builder::new().prefix(&name).rand_bytes(0).tempfile_in(directory(path))?;
     if group.is_some() {
         fchown(&file, None, group)?;
         file.as_file().set_permissions(Permissions::from_mode(0o640))?;
@@ -235,6 +238,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("token");
         fs::write(&path, "older, and open to everybody").unwrap();
+        fs::write(directory.path().join(format!(".token.{}", std::process::id())), "left behind").unwrap();
         for text in ["one", "another"] {
             write(&path, &secret(text), None).unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), text);

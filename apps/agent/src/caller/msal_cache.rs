@@ -19,9 +19,11 @@ use base64::prelude::*;
 use crypto::Zeroizing;
 use serde::Deserialize;
 use serde_json::Value;
-use tempfile::NamedTempFile;
+
+use crate::private_files;
 
 const FILE: &str = "token_cache.json";
+const NEW_FILE: &str = "token_cache.json.new";
 /// Maximum size of the cache file, in bytes.
 const MAX_BYTES: u64 = 1 << 20;
 /// Number of attempts to replace the cache while another program is writing it. `PAUSE` is the delay between attempts.
@@ -182,7 +184,10 @@ fn replace_secret(content: &mut Value, kind: &str, entry: &str, earlier: &str, s
 /// Atomically replaces the cache file with `content`, unless another program has changed the file since `version` was
 /// read. Returns whether the file was replaced.
 fn replace(path: &Path, content: &[u8], version: FileVersion) -> io::Result<bool> {
-    let mut new = NamedTempFile::new_in(path.parent().unwrap_or(path))?;
+    // The name is fixed, so that a token that an interrupted process left behind is removed.
+    let directory = path.parent().unwrap_or(path);
+    private_files::remove_file(&directory.join(NEW_FILE))?;
+    let mut new = tempfile::Builder::new().prefix(NEW_FILE).rand_bytes(0).tempfile_in(directory)?;
     new.write_all(content)?;
     new.as_file().sync_all()?;
     copy_owner_and_permissions(new.path(), path)?;
@@ -311,6 +316,7 @@ mod tests {
     fn store_replaces_only_matching_entries() {
         let (directory, cache, mut wanted) = cache();
         fs::set_permissions(cache.path(), fs::Permissions::from_mode(0o640)).unwrap();
+        fs::write(directory.path().join(NEW_FILE), "left by a killed process").unwrap();
         let found = cache.sign_in().unwrap().unwrap();
         cache.store(&found, &token(300), Some("next")).unwrap();
         wanted["IdToken"]["ana"]["secret"] = token(300).into();

@@ -9,7 +9,15 @@ use std::{
     },
     os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
     path::Path,
+    time::Duration,
 };
+
+/// The end of a temporary file's name.
+const UNFINISHED: &str = ".cgs-unfinished";
+
+/// Age after which a temporary file is assumed to have been left by a killed process. Writing a file takes only
+/// seconds.
+const MAX_AGE: Duration = Duration::from_secs(3600);
 
 /// The permissions to give a replaced file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +61,8 @@ pub fn replace_with(path: &Path, access: Access, fill: impl FnOnce(&mut File) ->
     };
     // Unlike `tempfile_in`, this keeps the temporary name out of error messages.
     let create = |path: &Path| OpenOptions::new().write(true).create_new(true).mode(new_mode).open(path);
-    let mut new = tempfile::Builder::new().make_in(directory, create)?;
+    remove_unfinished(directory);
+    let mut new = tempfile::Builder::new().suffix(UNFINISHED).make_in(directory, create)?;
     if let Some(present) = present {
         new.as_file().set_permissions(Permissions::from_mode(present.permissions().mode() & kept_bits))?;
     }
@@ -61,6 +70,17 @@ pub fn replace_with(path: &Path, access: Access, fill: impl FnOnce(&mut File) ->
     new.as_file().sync_all()?;
     new.persist(&target)?;
     sync_directory(directory)
+}
+
+/// Removes the temporary files of killed processes, which can hold secrets. A failure does not block the replacement.
+fn remove_unfinished(directory: &Path) {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    for entry in entries.filter(|entry| entry.file_name().to_string_lossy().ends_with(UNFINISHED)) {
+        let changed = entry.metadata().and_then(|metadata| metadata.modified());
+        if changed.is_ok_and(|changed| changed.elapsed().is_ok_and(|age| age > MAX_AGE)) {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
 }
 
 /// Syncs a directory so that its new entries are durable. Succeeds without effect if the file system does not support
@@ -99,6 +119,27 @@ mod tests {
         replace(&link, b"private", Access::Owner).unwrap();
         assert_eq!((mode(&file), fs::read(&file).unwrap()), (0o600, b"private".to_vec()));
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
+    }
+
+    #[test]
+    fn stale_temp_files_are_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let own = folder.path().join(".notes.new");
+        let [left, written] = ["left", "written"].map(|name| folder.path().join(format!(".{name}{UNFINISHED}")));
+        for file in [&left, &written, &own] {
+            fs::write(file, "secret").unwrap();
+        }
+        for old in [&left, &own] {
+            let time = std::time::SystemTime::now() - 2 * MAX_AGE;
+            File::options().write(true).open(old).unwrap().set_modified(time).unwrap();
+        }
+        let fill = |_: &mut File| {
+            let names = fs::read_dir(folder.path())?.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+            assert_eq!(names.filter(|name| name.ends_with(UNFINISHED)).count(), 2, "the new file has such a name");
+            Ok(())
+        };
+        replace_with(&folder.path().join("file"), Access::Kept, fill).unwrap();
+        assert_eq!([left, written, own].map(|file| file.exists()), [false, true, true]);
     }
 
     #[test]
