@@ -48,7 +48,7 @@ fn advice_for_refusal(code: &str, message: &str) -> &'static str {
 fn advice_for_code(code: &str) -> &'static str {
     match code {
         "ServiceResuming" => {
-            "Members confirm with `cgs member confirm-restart`. Run `cgs status` to see who still needs to."
+            "Members confirm by running `cgs member confirm-restart`. Run `cgs status` to see who still needs to."
         }
         "ServiceNotResuming" => "Run `cgs status` to see the service's state.",
         "ResumeMismatch" => "The service has restarted again. Retry the command.",
@@ -70,7 +70,7 @@ fn advice_for_code(code: &str) -> &'static str {
         "ProposalNotOpen" => "Run `cgs proposal show` to see the outcome.",
         "StateDigestMismatch" => "The service state changed after you read it. Run `cgs member activate` again.",
         "QuestionNeeded" => "Use `cgs job run` for a job, or `cgs query run` for a query.",
-        "AnchorRefused" => "To create a new anchor, run `cgs service certificate --anchor`.",
+        "AnchorRefused" => "If a new anchor is needed, create it with `cgs service certificate --anchor`.",
         "SoftwareNotProven" => "A clean room presents its statement with `cgs sidecar --software-statement`.",
         "CountersignerExists" => "To take over, run `cgs consent successor`.",
         "PolicyNotApproved" => {
@@ -87,8 +87,12 @@ fn advice_for_code(code: &str) -> &'static str {
         "InputReplaced" => "To propose a new version, run `cgs job propose`.",
         "OutputsNotAllowed" => "The owner repeats `cgs data provide` or `cgs data grant` with --job-outputs.",
         "TrustedHostNotAllowed" => {
-            "An owner allows a trusted host by repeating `cgs data provide`, `cgs data grant` or `cgs secret put` \
-             with --allow-trusted-host."
+            "If only an owner's permission is missing, and the owner accepts that the host can read its data, it repeats \
+             `cgs data provide`, `cgs data grant` or `cgs secret put` with --allow-trusted-host."
+        }
+        "HandoverRefused" => {
+            "A member that must run a recovery drill uses `cgs member rehearse`, and one that must renew its keys uses \
+             `cgs member renew`."
         }
         "PodAuthorityMissing" => "Run `cgs service pod-authority`.",
         "SigningKeyNotAvailable" => {

@@ -3,7 +3,9 @@
 mod countersigner;
 
 use client::{AccessWithdrawal, Status, Switch};
+use crypto::shell_word;
 use itertools::Itertools;
+use protocol::codes;
 use serde_json::json;
 use tasks::{
     error::{Result, TaskError},
@@ -119,7 +121,13 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
         }
         None => {
             let refused = TaskError::for_object("contract show", &one.contract);
-            session.set_consent(&one.contract, to).await.map_err(refused)?;
+            session.set_consent(&one.contract, to).await.map_err(refused).map_err(|why| match why.code() {
+                Some(codes::NOT_PARTY) => TaskError::Named {
+                    text: format!("{why} Run `cgs secret delete {} NAME`.", shell_word(&one.contract)),
+                    source: Box::new(why),
+                },
+                _ => why,
+            })?;
         }
     }
     let moved = match context.versions(session).await {

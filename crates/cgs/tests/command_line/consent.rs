@@ -108,7 +108,7 @@ fn sole_party_cannot_change_who_receives_a_deposit() {
         assert_eq!(study.release("study"), 200, "{change}");
     }
     let refused = birch.run_line("consent withdraw study").expect_exit(4);
-    assert!(refused.contains("cgs secret delete CONTRACT NAME"), "{refused}");
+    assert!(refused.contains("cgs secret delete study NAME"), "{refused}");
 
     founder.run_json("contract create next --file study.json --party member0 --replaces study");
     founder.decide("contract propose next");
