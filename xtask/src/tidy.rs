@@ -20,6 +20,7 @@ const LEFTOVERS: [&str; 6] = [
     concat!("/ho", "me/"),
     concat!("/wo", "rk/"),
 ];
+const SUGGESTED_COMMAND: &str = "the node suggests a command: say it in words, and add a hint in apps/cli (D239)";
 
 /// Returns one line for each rule violation.
 pub(crate) fn complaints() -> Result<Vec<String>> {
@@ -37,6 +38,9 @@ pub(crate) fn complaints() -> Result<Vec<String>> {
             tests.extend(functions(text, "fn "));
         } else if name.ends_with(".py") {
             tests.extend(functions(text, "def "));
+        }
+        if name.starts_with("service/") && name.ends_with(".rs") {
+            found.extend(suggested_commands(text).map(|line| format!("{name}:{line}: {SUGGESTED_COMMAND}")));
         }
         check_leftovers(name, text, &mut found);
         skips::check(name, text, &mut found);
@@ -71,6 +75,13 @@ fn check_leftovers(name: &str, text: &str, found: &mut Vec<String>) {
     }
 }
 
+/// Returns the numbers of the lines that suggest a command, apart from comments.
+fn suggested_commands(text: &str) -> impl Iterator<Item = usize> {
+    let suggests = |line: &str| line.contains("`cgs ") || line.contains("run: cgs ");
+    let code = (1..).zip(text.lines()).filter(|(_, line)| !line.trim_start().starts_with("//"));
+    code.filter(move |(_, line)| suggests(line)).map(|(number, _)| number)
+}
+
 /// Returns the names of all functions in a source file. `word` is the language's function keyword, such as `fn `.
 fn functions(text: &str, word: &str) -> Vec<String> {
     let name = |line: &str| {
@@ -83,7 +94,13 @@ fn functions(text: &str, word: &str) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::functions;
+    use super::{functions, suggested_commands};
+
+    #[test]
+    fn commands_are_found_outside_comments() {
+        let text = "/// See `cgs status`.\n\"Run `cgs status`.\"\nb\"cgs raft log\"\n\"To see it, run: cgs status\"\n";
+        assert_eq!(suggested_commands(text).collect::<Vec<_>>(), [2, 4]);
+    }
 
     #[test]
     fn function_names_are_extracted() {
