@@ -34,6 +34,11 @@ pub(crate) fn quoted(text: &str) -> String {
     text.lines().map(|line| format!("  | {}\n", tasks::jobs::visible_script(line))).collect()
 }
 
+/// Returns a member's name, truncated to fit in a table column.
+pub(crate) fn name_in_column(member: &Member) -> String {
+    cut(member.name().unwrap_or("-"), MAX_NAME_WIDTH).into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -49,9 +54,4 @@ mod tests {
         assert_eq!((short("0123456789abcdef"), short("ab")), ("0123456789ab", "ab"));
         assert_eq!(date(1_700_000_000), "2023-11-14");
     }
-}
-
-/// Returns a member's name, truncated to fit in a table column.
-pub(crate) fn name_in_column(member: &Member) -> String {
-    cut(member.name().unwrap_or("-"), MAX_NAME_WIDTH).into_owned()
 }

@@ -30,15 +30,14 @@ fn contract(data: Value, terms: &Value, policy: Value) -> CurrentContract {
 
 /// Returns a service state that uses every feature of `consortium.yaml`.
 fn present() -> CurrentState {
-    let mut present = CurrentState::default();
-    present.members = (0..NAMES.len())
+    let members = (0..NAMES.len())
         .map(|at| {
             record::<Member>(json!({
                 "memberId": id(at), "memberData": { "identifier": NAMES[at] }, "recoveryRole": "Participant", "status": "Active",
             }))
         })
         .collect();
-    present.recovery_threshold = 3;
+    let mut present = CurrentState { members, recovery_threshold: 3, ..CurrentState::default() };
     let (key, _) = crypto::wrap::generate_rsa_pair().unwrap();
     present.issuers = record(json!({
         "issuers": {
