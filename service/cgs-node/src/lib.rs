@@ -62,7 +62,7 @@ pub fn run_if_script_host() -> Option<ExitCode> {
 pub struct RunArgs {
     /// The configuration file. Relative paths in it are resolved against the working directory
     #[arg(long, short, value_name = "FILE", required = true)]
-    config: Option<PathBuf>,
+    pub config: Option<PathBuf>,
     /// Create a new service despite leftovers from a previous one. Fails if the directories still contain a service
     #[arg(long)]
     new_service: bool,
@@ -88,7 +88,7 @@ pub struct RunArgs {
 pub struct CheckArgs {
     /// The configuration file to check
     #[arg(value_name = "FILE")]
-    config: PathBuf,
+    pub config: PathBuf,
     /// Check whether a new service can be created despite leftovers from a previous one
     #[arg(long)]
     new_service: bool,

@@ -72,14 +72,15 @@ pub enum NodeError {
         "{certificate} is the certificate of a previous service (command.service_certificate_file), but its ledger \
          is not in {ledger} and its keys are not in {state}. Nothing was changed. If a volume is not mounted, mount \
          it. If it was wiped, restore both directories. Then restart the node. To create a new service instead, \
-         {anew}"
+         {}",
+        if *is_untrusted { "delete that certificate" } else { "start the node with `--new-service`" }
     )]
     Emptied {
         certificate: PathBuf,
         ledger: PathBuf,
         state: PathBuf,
-        /// How to create a new service.
-        anew: &'static str,
+        /// Whether the host wrote the configuration. It then cannot add an option to the measured command line.
+        is_untrusted: bool,
     },
     /// A previous service's snapshot exists, but its ledger and keys are missing.
     #[error(

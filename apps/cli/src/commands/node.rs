@@ -7,6 +7,8 @@ pub(crate) mod init;
 pub(crate) mod list;
 mod replace;
 
+use std::path::Path;
+
 use tasks::error::{Result, TaskError};
 
 use crate::context::Context;
@@ -50,12 +52,13 @@ enum NodeCommand {
 
 pub(crate) fn run(args: &NodeArgs, context: &Context) -> Result {
     let Some(verb) = &args.verb else {
-        return cgs_node::run(&args.run, Some(hosting::file_store::open)).map_err(node_error);
+        let file = args.run.config.clone().unwrap_or_default();
+        return cgs_node::run(&args.run, Some(hosting::file_store::open)).map_err(|why| node_error(why, &file));
     };
     match verb {
         NodeCommand::Init(args) => init::run(args, context),
         NodeCommand::Configure(args) => configure::run(args, context),
-        NodeCommand::Check(args) => cgs_node::check(args, context.output).map_err(node_error),
+        NodeCommand::Check(args) => cgs_node::check(args, context.output).map_err(|why| node_error(why, &args.config)),
         NodeCommand::List => block_on(list::run(context)),
         NodeCommand::Trust(args) => block_on(admin::trust(args, context)),
         NodeCommand::Remove(args) => block_on(admin::remove(args, context)),
@@ -69,12 +72,14 @@ fn block_on(work: impl Future<Output = Result>) -> Result {
     crate::runtime::async_runtime()?.block_on(work)
 }
 
-fn node_error(error: cgs_node::CommandError) -> TaskError {
+fn node_error(error: cgs_node::CommandError, file: &Path) -> TaskError {
     let advice = match error {
         cgs_node::CommandError::Io(source) => return TaskError::Io(source),
         cgs_node::CommandError::Config(_) => None,
         cgs_node::CommandError::NoConfig(_) => Some("To create a configuration, run `cgs node init my-service`".into()),
-        cgs_node::CommandError::Node(ref why) | cgs_node::CommandError::Check { ref why, .. } => hints::advice(why),
+        cgs_node::CommandError::Node(ref why) | cgs_node::CommandError::Check { ref why, .. } => {
+            hints::advice(why, file)
+        }
     };
     TaskError::Node(advice.map_or_else(|| error.to_string(), |advice| format!("{error}. {advice}")))
 }

@@ -74,11 +74,7 @@ pub(crate) fn refuse_leftovers(disk: &dyn Disk, config: &Config) -> Result {
             certificate: absolute(&certificate),
             ledger: absolute(ledger),
             state: absolute(state),
-            // The operator cannot add an option to a measured command line.
-            anew: match config.is_untrusted {
-                true => "delete that certificate",
-                false => "start the node with `--new-service`",
-            },
+            is_untrusted: config.is_untrusted,
         }),
     }
 }

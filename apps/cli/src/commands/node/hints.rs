@@ -1,11 +1,20 @@
 //! Suggests the command to run after a node has refused to start.
 
+use std::path::Path;
+
 use crypto::shell_path;
 use node::{JoinDetails, NodeError};
 
-/// Returns a sentence, without its full stop, to append to the error's message.
-pub(super) fn advice(error: &NodeError) -> Option<String> {
+/// Returns a sentence, without its full stop, to append to the error's message. `file` is the configuration.
+pub(super) fn advice(error: &NodeError, file: &Path) -> Option<String> {
+    let create = format!("cgs node --config {} --new-service", shell_path(file));
     Some(match error {
+        NodeError::OtherFolder { folder, config, .. } => format!(
+            "Run `cd {} && cgs node --config {}` for the existing service, or `{create}` for a separate one",
+            shell_path(folder),
+            shell_path(config)
+        ),
+        NodeError::Emptied { is_untrusted: false, .. } => format!("That command is `{create}`"),
         NodeError::Damaged { ledger, .. } => format!("Run `cgs ledger verify {}`", shell_path(ledger)),
         NodeError::BelowBaseline { risk, .. } => {
             format!("To accept the risk, repeat `cgs service create` with `--accept {risk}`")
@@ -22,7 +31,7 @@ pub(super) fn advice(error: &NodeError) -> Option<String> {
         }
         NodeError::OneOfSeveral => "`cgs node init --join` writes the configuration for joining".into(),
         NodeError::HandedOver { .. } | NodeError::SuccessorInterrupted => "See `cgs service recover --help`".into(),
-        NodeError::NoOther { why } => return advice(why),
+        NodeError::NoOther { why } => return advice(why, file),
         _ => return None,
     })
 }
@@ -42,7 +51,7 @@ mod tests {
     #[test]
     fn nested_error_suggests_its_command_with_a_quoted_directory() {
         let why = Box::new(NodeError::Recovered { service: "ab".into(), folder: "my service".into() });
-        let advice = advice(&NodeError::NoOther { why }).unwrap();
+        let advice = advice(&NodeError::NoOther { why }, Path::new("node.json")).unwrap();
         assert!(advice.contains("`cgs service recover 'my service'`"), "{advice}");
     }
 }
