@@ -66,6 +66,9 @@ def describe(value: object, names: dict[str, str]) -> str:
 def normalise(value: object, names: dict[str, str]) -> object:
     """Masks a record, and shows the payloads of its signed requests."""
     match value:
+        case {"parties": parties, "budgets": [*budgets]} if any("owners" not in budget for budget in budgets):
+            # A budget without owners belongs to all parties.
+            return normalise({**value, "budgets": [{"owners": parties, **budget} for budget in budgets]}, names)
         case dict():
             return {mask(key, names): normalise(field, names) for key, field in value.items()}
         case list():

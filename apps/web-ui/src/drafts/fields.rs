@@ -240,7 +240,7 @@ impl TermFields {
         if has_results {
             self.give_roles_to_new_parties(&old, &mut new);
         }
-        self.budget.choose_owners(&old, &mut new);
+        self.budget.update_owners(&old, &mut new);
         let new = Value::from(new);
         match self.purpose.map(|purpose| purpose.check_terms(Some(&new))) {
             Some(Err(MissingTerm::Results)) => Err("Select who approves results and who receives them.".into()),
@@ -442,10 +442,7 @@ mod tests {
     fn contract_for_questions_gets_budget_reviewers_and_recipients() {
         let form = [("party", "ada"), ("party", "birch"), ("purpose", "queries"), ("budget", "1")];
         let terms = fields(&form).apply(None).unwrap();
-        assert_eq!(
-            terms["budgets"],
-            json!([{"name": "privacy of people", "most": 1000, "unit": "rho", "owners": ["ada", "birch"]}])
-        );
+        assert_eq!(terms["budgets"], json!([{"name": "privacy of people", "most": 1000, "unit": "rho"}]));
         let results = Terms::parse(&terms).unwrap().results.unwrap();
         assert_eq!((results.needs, results.recipients.len()), (2, 2));
         assert!(results.is_reviewable());
@@ -526,20 +523,19 @@ mod tests {
     fn budget_owners_follow_the_parties_and_reviewers() {
         let parties = ["ada", "birch", "cedar"].map(|name| ("party", name));
         let mut old = fields(&[&parties[..], &[("purpose", "queries")]].concat()).apply(None).unwrap();
+        old["budgets"][0]["owners"] = old["parties"].clone();
         let other = json!({"name": "other", "most": 5, "unit": "rho", "owners": ["ada", "cedar"]});
         old["budgets"].as_array_mut().unwrap().push(other);
-        let owners = |replaces: &str, parties: &str, reviewers: &str| {
+        let owners = |parties: &str, reviewers: &str| {
             let mut form = TermFields::from_draft("2.1", Some(&old), Some(Purpose::Queries));
-            form.replaces = replaces.into();
             [form.parties, form.reviewers] = [parties, reviewers].map(|ids| ids.split(' ').map(Into::into).collect());
             (form.recipients, form.first, form.needs) = (form.reviewers.clone(), form.reviewers.clone(), String::new());
             let terms = Terms::parse(&form.apply(Some(&old)).unwrap()).unwrap();
             terms.budgets.into_iter().map(|budget| budget.owners.unwrap().join(" ")).collect::<Vec<_>>()
         };
-        assert_eq!(owners("", "ada birch cedar", "ada birch"), ["ada birch", "ada cedar"]);
-        assert_eq!(owners("study", "ada birch cedar", "ada"), ["ada birch cedar", "ada cedar"]);
-        assert_eq!(owners("study", "ada birch", "ada birch"), ["ada birch", "ada"]);
-        assert_eq!(owners("study", "ada birch dana host", "ada dana"), ["ada birch dana", "ada"]);
+        assert_eq!(owners("ada birch cedar", "ada"), ["ada birch cedar", "ada cedar"]);
+        assert_eq!(owners("ada birch", "ada birch"), ["ada birch", "ada"]);
+        assert_eq!(owners("ada birch dana host", "ada dana"), ["ada birch dana", "ada"]);
     }
 
     #[test]

@@ -126,37 +126,24 @@ impl BudgetFields {
         Ok(Some(budgets.into()))
     }
 
-    /// Sets the budgets' owners in the terms `new`, because the form has no field for them. Whoever is no longer a party
-    /// leaves every budget, unless it is the last owner.
-    pub(super) fn choose_owners(&self, old: &Map<String, Value>, new: &mut Map<String, Value>) {
+    /// Updates the budgets that list their owners in the terms `new`, because the form has no field for them. A former
+    /// party leaves each budget, unless it is the last owner, and a new reviewer joins the budget that the form edits.
+    pub(super) fn update_owners(&self, old: &Map<String, Value>, new: &mut Map<String, Value>) {
         let [before, after] = [old, &*new].map(|terms| Terms::from_json_lossy(&terms.clone().into()));
-        let is_edited = self.is_chosen && !self.is_fixed;
+        let [earlier, reviewers] = [&before, &after].map(|terms| terms.results.as_ref().map(|roles| &roles.reviewers));
         for json in new.get_mut(key::BUDGETS).and_then(Value::as_array_mut).into_iter().flatten() {
             let Some(budget) = json.text("name").and_then(|name| after.budget(name)) else { continue };
-            let owners = match is_edited && budget.name == DEFAULT_BUDGET {
-                true => default_budget_owners(&before, &after),
-                false => budget.owners.clone(),
-            };
-            let is_party = |owner: &String| after.parties.iter().flatten().contains(owner);
-            let owners = owners.into_iter().flatten().filter(is_party).collect_vec();
+            let Some(owners) = &budget.owners else { continue };
+            let is_edited = self.is_chosen && !self.is_fixed && budget.name == DEFAULT_BUDGET;
+            let is_added = |id: &&String| is_edited && earlier.is_some_and(|earlier| !earlier.contains(id));
+            let owners = owners.iter().chain(reviewers.into_iter().flatten().filter(is_added));
+            let owners =
+                owners.filter(|id| after.parties.iter().flatten().contains(id)).unique().cloned().collect_vec();
             if !owners.is_empty() {
                 json["owners"] = owners.into();
             }
         }
     }
-}
-
-/// A new budget protects the reviewers, and follows them while the first version is a draft. Any other budget gains
-/// each new reviewer, but keeps protecting those who stop reviewing.
-fn default_budget_owners(before: &Terms, after: &Terms) -> Option<Vec<String>> {
-    let [earlier, reviewers] = [before, after].map(|terms| terms.results.as_ref().map(|results| &results.reviewers));
-    let Some(budget) = before.budget(DEFAULT_BUDGET) else { return reviewers.cloned() };
-    let owners = budget.owners.as_ref()?;
-    if after.replaces.is_none() && Some(owners) == earlier {
-        return reviewers.cloned();
-    }
-    let added = reviewers.into_iter().flatten().filter(|id| earlier.is_none_or(|earlier| !earlier.contains(id)));
-    Some(owners.iter().chain(added).unique().cloned().collect())
 }
 
 fn is_for_queries(terms: &Terms) -> bool {
