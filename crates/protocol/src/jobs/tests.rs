@@ -151,7 +151,7 @@ fn spark_job_needs_workers_pyspark_and_enough_resources() {
         ("/limits/memoryMiB", json!(1023), "at least 1024"),
         ("/limits/processes", json!(511), "at least 512"),
         ("/limits/scratchMiB", json!(63), "at least 64"),
-        ("/inputs/patients/format", json!("tar"), "--parts"),
+        ("/inputs/patients/format", json!("tar"), "as separate files"),
     ] {
         let mut job = spark.clone();
         *job.pointer_mut(field).unwrap() = value;

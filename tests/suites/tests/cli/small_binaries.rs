@@ -9,6 +9,9 @@ use suites::{
     sidecar_binary,
 };
 
+/// Only `cgs` suggests its own commands (D239).
+const FULL_BINARY_HINT: &str = ". To create a configuration, run `cgs node init my-service`";
+
 /// Runs a command line with `cgs` and with the `small` binary, and compares their exit codes and output.
 fn assert_same_behaviour(small: PathBuf, directory: &Path, line: &str, code: i32) -> Result<()> {
     let [full, small] = [cgs_binary(), small].map(|binary| {
@@ -17,7 +20,8 @@ fn assert_same_behaviour(small: PathBuf, directory: &Path, line: &str, code: i32
         let finished = run(command.current_dir(directory).args(line.split(' ')))?;
         Result::Ok((finished.code, finished.stdout, finished.stderr))
     });
-    let (full, small) = (full?, small?);
+    let (mut full, small) = (full?, small?);
+    full.2 = full.2.replace(FULL_BINARY_HINT, "");
     assert_eq!(small, full, "{line}");
     assert_eq!(small.0, code, "{line}: {}", small.2);
     Ok(())
