@@ -66,10 +66,10 @@ def describe(value: object, names: dict[str, str]) -> str:
 def normalise(value: object, names: dict[str, str]) -> object:
     """Masks a record, and shows the payloads of its signed requests."""
     match value:
-        case {"parties": parties, "budgets": [*budgets]} if any("owners" not in budget for budget in budgets):
-            # A budget without owners belongs to all parties.
-            return normalise({**value, "budgets": [{"owners": parties, **budget} for budget in budgets]}, names)
         case dict():
+            if "parties" in value and isinstance(value.get("budgets"), list):
+                # A budget without owners belongs to all parties.
+                value = {**value, "budgets": [{"owners": value["parties"], **budget} for budget in value["budgets"]]}
             return {mask(key, names): normalise(field, names) for key, field in value.items()}
         case list():
             items = [normalise(item, names) for item in value]
