@@ -73,8 +73,11 @@ impl RunningTestNode {
         Self { ready, dispatcher, interface }
     }
 
-    async fn stop(self) {
+    /// Returns the ledger's last seqno, which can follow the test's own writes: the rekey after the opening continues in
+    /// the background.
+    async fn stop(self) -> u64 {
         self.ready.service.replica().stop().await.unwrap();
+        self.ready.service.state().tx_id().seqno
     }
 
     async fn send(&self, method: &str, path: &str, body: Vec<u8>) -> (u16, Value) {
@@ -276,7 +279,7 @@ async fn recovery_continues_after_damaged_file_is_replaced() {
     node.open(&fixture, None).await;
     let earlier = node.certificate().await;
     let written = node.write(PRIVATE, "secret").await;
-    node.stop().await;
+    let last = node.stop().await;
     fixture.config["command"]["type"] = json!("Recover");
     let node = recover_until_shares(&fixture, &earlier).await;
     let (status, refused) = node.get(&format!("/node/receipt?transaction_id={written}")).await;
@@ -297,10 +300,7 @@ async fn recovery_continues_after_damaged_file_is_replaced() {
     // The recovery must not finish while a ledger chunk that it needs is missing.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let state = node.get("/node/state").await.1;
-    assert_eq!(
-        (&state["state"], &state["recovery_target_seqno"]),
-        (&json!("ReadingPrivateLedger"), &json!(written.seqno + 1))
-    );
+    assert_eq!((&state["state"], &state["recovery_target_seqno"]), (&json!("ReadingPrivateLedger"), &json!(last)));
     assert!(node.get("/node/service/recoveries").await.1["private"]["total"].is_u64());
     fs::rename(fixture.path("chunk"), &chunk).unwrap();
     node.wait_until_open().await;
