@@ -20,7 +20,9 @@ const LEFTOVERS: [&str; 6] = [
     concat!("/ho", "me/"),
     concat!("/wo", "rk/"),
 ];
-const SUGGESTED_COMMAND: &str = "the node suggests a command: say it in words, and add a hint in apps/cli (D239)";
+const SUGGESTED_COMMAND: &str = "only a front end names a command: say it in words, or state a hint (D239)";
+/// The front ends, and the audit, whose report lists the commands that reproduce it.
+const NAME_COMMANDS: [&str; 5] = ["apps/agent/", "apps/audit/", "apps/cli/", "apps/web-ui/", "crates/cgs/"];
 
 /// Returns one line for each rule violation.
 pub(crate) fn complaints() -> Result<Vec<String>> {
@@ -39,7 +41,7 @@ pub(crate) fn complaints() -> Result<Vec<String>> {
         } else if name.ends_with(".py") {
             tests.extend(functions(text, "def "));
         }
-        if name.starts_with("service/") && name.ends_with(".rs") {
+        if is_library(name) {
             found.extend(suggested_commands(text).map(|line| format!("{name}:{line}: {SUGGESTED_COMMAND}")));
         }
         check_leftovers(name, text, &mut found);
@@ -73,6 +75,12 @@ fn check_leftovers(name: &str, text: &str, found: &mut Vec<String>) {
             found.push(format!("{name}:{}: left over: {word}", number + 1));
         }
     }
+}
+
+fn is_library(name: &str) -> bool {
+    let is_product = ["apps/", "crates/", "service/"].iter().any(|part| name.starts_with(part));
+    let is_source = name.ends_with(".rs") && name.contains("/src/");
+    is_product && is_source && !NAME_COMMANDS.iter().any(|part| name.starts_with(part))
 }
 
 /// Returns the numbers of the lines that suggest a command, apart from comments.

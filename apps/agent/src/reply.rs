@@ -264,6 +264,8 @@ impl From<ClientError> for Failure {
         let (status, code) = match &why {
             why if why.is_outcome_unknown() => (504, "OutcomeUnknown"),
             ClientError::Refused { status, code, message } => return Self::new(*status, code, message),
+            // With a status of 500 or above, a team portal keeps the approval request open for another attempt.
+            ClientError::Local { code, .. } => (500, *code),
             ClientError::Blocked { refusal } => return Self::blocked(refusal),
             ClientError::Unreachable { .. } => return Self::unsent(&why.to_string()),
             ClientError::NotYet { .. } | ClientError::Recovering { .. } => (503, "ServiceNotReady"),
@@ -279,6 +281,7 @@ impl From<ClientError> for Failure {
             ClientError::File { .. }
             | ClientError::Content { .. }
             | ClientError::Passphrase { .. }
+            | ClientError::ResultKeyLost { .. }
             | ClientError::Crypto(_) => (500, "AgentSettings"),
             _ => (502, "ServiceAnswerInvalid"),
         };

@@ -184,7 +184,7 @@ pub enum AuditError {
     /// The directory is missing the start of the ledger, on which every later decision depends.
     #[error(
         "an audit requires the complete ledger, but this copy starts at transaction {first}, probably because it \
-         came from a node that joined later. A member can download a complete copy with `cgs service backup DIR`"
+         came from a node that joined later. A member can download a complete copy"
     )]
     Incomplete {
         /// Seqno of the first available transaction.

@@ -12,17 +12,18 @@ use tasks::{
     agreement::versions::Versions,
     data::Owner,
     error::{Result, TaskError, did_you_mean, usage},
+    hint::Note,
     members::{
         directory::MemberDirectory,
-        key_files,
         restart::{self, RestartOutcome},
     },
     reporter::Reporter,
-    suggested_commands::FollowUp,
 };
 
 use crate::{
+    hints::{self, FollowUp},
     output::{Format, Printer, confirmation, one_line},
+    support::renewed_certificates,
     support::{contract_name::ContractName, known_names::NameCache, operator_key::keys_directory},
 };
 
@@ -71,6 +72,7 @@ pub(crate) struct Context {
     pub(crate) pin: PinPolicy,
     /// Whether connecting confirms a restart that has lost nothing.
     confirms_restarts: bool,
+    follow_up: FollowUp,
     reporter: Reporter,
     /// Returns the command-line arguments that are neither subcommands nor options.
     typed: fn() -> Vec<String>,
@@ -99,7 +101,7 @@ impl Context {
     /// Creates the context. `typed` returns the command-line arguments that are neither subcommands nor options.
     pub(crate) fn new(global: Global, typed: fn() -> Vec<String>) -> Self {
         let output = Printer::new(global.output);
-        let reporter = Reporter::new(global.follow_up(), move |note| output.remark(note));
+        let follow_up = global.follow_up();
         Self {
             profiles: global.profile_dir.or_else(default_directory).map(Profiles::in_directory),
             output,
@@ -107,7 +109,8 @@ impl Context {
             profile: global.profile,
             pin: if global.accept_rollback { PinPolicy::Forget } else { PinPolicy::Enforce },
             confirms_restarts: !global.accept_rollback,
-            reporter,
+            reporter: reporter(follow_up.clone(), output),
+            follow_up,
             typed,
             results: Results::Printed,
             contract: None,
@@ -116,11 +119,11 @@ impl Context {
 
     /// Returns the context in which another command runs as a step of this one.
     pub(crate) fn for_step(&self, profile: &str, results: Results) -> Self {
-        let output = self.output;
         Self {
             profiles: self.profiles.clone(),
             profile: Some(profile.to_owned()),
-            reporter: Reporter::new(self.follow_up().clone(), move |note| output.remark(note)),
+            follow_up: self.follow_up.clone(),
+            reporter: reporter(self.follow_up.clone(), self.output),
             results,
             contract: None,
             ..*self
@@ -178,7 +181,7 @@ impl Context {
 
     /// Returns the caller's global options, for use in suggested follow-up commands.
     pub(crate) fn follow_up(&self) -> &FollowUp {
-        self.reporter.follow_up()
+        &self.follow_up
     }
 
     pub(crate) fn reporter(&self) -> &Reporter {
@@ -207,7 +210,7 @@ impl Context {
 
     /// Formats a suggested follow-up command that selects the same profile.
     pub(crate) fn command(&self, words: &str) -> String {
-        self.reporter.command(words)
+        self.follow_up.command(words)
     }
 
     /// Formats a follow-up command, which selects the caller's profile only if the caller is one of those who must run
@@ -218,7 +221,12 @@ impl Context {
 
     /// Adds the profile options to the follow-up commands in `text`. See [`FollowUp::complete`].
     pub(crate) fn complete(&self, text: &str) -> String {
-        self.reporter.complete(text)
+        self.follow_up.complete(text)
+    }
+
+    /// Returns a note's text with a command for each of its hints.
+    pub(crate) fn word(&self, note: &Note) -> String {
+        self.follow_up.word(note)
     }
 
     /// Prints a command's result: `value` in JSON mode, and the output of `text` otherwise.
@@ -249,6 +257,11 @@ impl Context {
     /// Prints each of `warnings` with [`Self::note`], after the prefix `warning:`.
     pub(crate) fn warn_each(&self, warnings: impl IntoIterator<Item: Display>) {
         self.note_each(warnings.into_iter().map(|warning| format!("warning: {warning}")));
+    }
+
+    /// Prints each of `notes` to standard error, with the commands for its hints.
+    pub(crate) fn advise_each(&self, notes: impl IntoIterator<Item = Note>) {
+        notes.into_iter().for_each(|note| self.reporter.advise(&note));
     }
 
     /// Prints each of `remarks` with [`Self::remark`].
@@ -291,7 +304,7 @@ impl Context {
                 self.confirm_restart(session).await?;
             }
             let outcome = work(session).await;
-            if let Err(TaskError::Usage(_) | TaskError::Argument(_)) = outcome {
+            if let Err(TaskError::Usage(_) | TaskError::Argument(_)) = outcome.as_ref().map_err(TaskError::kind) {
                 for withdrawal in withdrawals.iter().filter(|withdrawal| !earlier.contains(withdrawal)) {
                     profiles.discard_withdrawal(&profile, withdrawal)?;
                 }
@@ -311,7 +324,7 @@ impl Context {
             self.note(format!(
                 "warning: the service has not confirmed this, so your profile will send it again. Any name after the contract's is \
                  unchecked, so check its spelling: {}",
-                one_line(&why.to_string())
+                one_line(&hints::client_message(why))
             ));
             return self.show(&serde_json::json!({ "withdrawn": withdrawals, "recorded": false }), || {
                 "withdrawn: this profile countersigns for no copy of the service that lacks the withdrawal".into()
@@ -334,12 +347,12 @@ impl Context {
             _ if own.contains(withdrawal) => {}
             None => output.remark(format!("note: your earlier {withdrawal} is now in force")),
             Some(why) if why.code() == Some(protocol::codes::AWAITING_OWNER) => {
-                output.remark(format!("warning: {}", one_line(&why.to_string())));
+                output.remark(format!("warning: {}", one_line(&hints::client_message(&why))));
             }
             Some(why) => output.remark(format!(
                 "warning: your earlier {withdrawal} was refused. Unless it had already taken effect, check its \
                  spelling: {}",
-                one_line(&why.to_string())
+                one_line(&hints::client_message(&why))
             )),
         });
         // A failure leaves the withdrawal pending, which is reported when the command ends.
@@ -519,8 +532,8 @@ impl Context {
         let (Ok(profile), Ok(members)) = (profile, session.service.members().await) else {
             return error;
         };
-        let renewed = match key_files::explain_renewed_files(&session.profile, &profile, &members) {
-            None => key_files::explain_vault_renewal(&session.profile, profile, members).await,
+        let renewed = match renewed_certificates::explain_renewed_files(&session.profile, &profile, &members) {
+            None => renewed_certificates::explain_vault_renewal(&session.profile, profile, members).await,
             renewed => renewed,
         };
         match renewed {
@@ -550,7 +563,7 @@ impl Context {
         });
         match meant {
             Some(question) => {
-                let why = format!("{}{question}", error.to_string().trim_end_matches('.'));
+                let why = format!("{}{question}", hints::message(&error).trim_end_matches('.'));
                 TaskError::Unknown { source: Box::new(error), why }
             }
             None => error,
@@ -625,9 +638,13 @@ impl Session {
     }
 }
 
+fn reporter(follow_up: FollowUp, output: Printer) -> Reporter {
+    Reporter::new(move |note| output.remark(follow_up.word(note)))
+}
+
 /// Adds member names to a service error that refers to members as `m[ID]`.
 async fn name_members(error: TaskError, session: &Session) -> TaskError {
-    let text = error.to_string();
+    let text = hints::message(&error);
     if error.code().is_none() || !text.contains("m[") {
         return error;
     }

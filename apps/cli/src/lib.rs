@@ -9,7 +9,7 @@
 //!    the help text for its commands.
 //! 3. [`context`] opens the profile and connects to its service as a [`context::Session`].
 //! 4. [`crate::output`] prints the result as text or JSON. [`tasks::error`] defines the exit codes, and
-//!    [`tasks::suggested_commands`] formats suggested next commands.
+//!    [`hints`] turns the libraries' hints into commands.
 //!
 //! Commands share [`support::voting`] for proposals and ballots, [`support::draft`] for texts that several members
 //! edit, and [`support::review`] to ensure that texts are read before they are signed.
@@ -29,7 +29,7 @@ mod args;
 mod command_line;
 mod commands;
 mod context;
-mod error_hints;
+mod hints;
 mod output;
 mod passphrase;
 mod runtime;
@@ -69,10 +69,7 @@ pub fn dispatch(python_sources: python::Sources) -> ExitCode {
         // A closed pipe is not an error: readers such as `head` and `grep -m1` already have what they need.
         Err(error) if error.is_broken_pipe() => ExitCode::SUCCESS,
         Err(error) => {
-            if let Some(text) = error.stderr_message() {
-                // Add the caller's profile options to suggested commands only in single-line messages. Multi-line
-                // messages may quote documents, and their commands already include the options.
-                let text = if text.contains('\n') { text } else { follow_up.complete(&text) };
+            if let Some(text) = follow_up.final_message(&error) {
                 process::report::print_error(&text);
             }
             if let Some(text) = error.with_script_trace().filter(|_| logging::is_detailed()) {
@@ -84,7 +81,6 @@ pub fn dispatch(python_sources: python::Sources) -> ExitCode {
 }
 
 fn run(cli: Cli, contract: Option<ContractName>) -> Result {
-    client::advise_with(error_hints::advice_for_error);
     if let Command::Sidecar(args) = &cli.command {
         // Run the sidecar without a `Context`, because clean rooms have no profiles.
         let running = cgs_sidecar::run(args, Printer::new(cli.global.output));

@@ -20,6 +20,7 @@ pub(crate) mod outage;
 pub(crate) mod personal_data;
 pub(crate) mod records;
 pub(crate) mod removal;
+pub(crate) mod renewed_certificates;
 pub(crate) mod restart;
 pub(crate) mod results;
 pub(crate) mod review;

@@ -23,7 +23,7 @@ impl fmt::Display for Overlap {
             Some(id) => write!(
                 f,
                 "together with proposal {id:.12}, a proposed change could leave the policy without a requirement that \
-                 its voters rely on. Approve only one of the two, or state each whole policy with `cgs policy replace`"
+                 its voters rely on. Approve only one of the two, or propose each whole policy as a replacement"
             ),
             None => write!(
                 f,

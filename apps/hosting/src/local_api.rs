@@ -61,7 +61,7 @@ pub async fn send_request(
 
 /// Requests `path`, and returns a reader for a response of any size. The reader blocks its thread.
 pub async fn download(address: &str, path: &str) -> Result<impl Read + Send + use<>, TaskError> {
-    let failed = |why| usage!("the request to the sidecar at {address} failed: {why}. Is `cgs sidecar` running there?");
+    let failed = |why| usage!("the request to the sidecar at {address} failed: {why}. Is a sidecar running there?");
     let response = request(address, Method::GET, path, None).await.map_err(failed)?;
     if !response.status().is_success() {
         return Err(read_response(response).await.map_err(failed)?.to_error());

@@ -266,7 +266,7 @@ impl AuditLog {
         let key = SigningKey::generate(Curve::P256).map_err(|why| failed(&why))?;
         let public = key.public().to_pem();
         let member = agent.member_key().ok_or_else(|| {
-            let why = "the portal requires a member key, but this profile has none: run `cgs login` with a member key";
+            let why = "the portal requires a member key, but this profile has none: log in with a member key";
             PortalError::setting("profile", why)
         })?;
         let statement = KeyStatement { desk_key: public, previous: end.previous.clone() };

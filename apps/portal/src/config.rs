@@ -278,11 +278,7 @@ impl Config {
         let has_files = listen.certificate_file.is_some() && listen.key_file.is_some();
         let has_file = listen.certificate_file.is_some() || listen.key_file.is_some();
         [
-            (
-                self.profile.is_empty(),
-                "profile",
-                "is empty: specify the member's profile, as shown by `cgs profile list`",
-            ),
+            (self.profile.is_empty(), "profile", "is empty: specify the name of the member's profile"),
             (
                 origin(&self.public_url).is_none(),
                 "public_url",

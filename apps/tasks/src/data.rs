@@ -13,7 +13,6 @@ pub mod import;
 pub mod input_version;
 pub mod key_file;
 pub mod key_services;
-pub mod option_hints;
 mod original;
 mod owner;
 pub mod owner_store;

@@ -5,12 +5,12 @@ mod spelling;
 pub use process::exit::{Exit, MEANINGS, help};
 use std::{io, path::PathBuf, process::ExitCode};
 
-use client::{ClientError, Profiles, backup::BackupError};
+use client::{ClientError, backup::BackupError};
 use ledger::{LedgerError, receipt::ReceiptError, verify::VerifyError};
-use process::{input::InputError, report::with_advice};
+use process::input::InputError;
 use sidecar::SidecarError;
 
-use crate::voting::decisions::SignError;
+use crate::{hint::Hint, hint::Note, voting::decisions::SignError};
 
 pub type Result<T = (), E = TaskError> = std::result::Result<T, E>;
 
@@ -20,14 +20,9 @@ pub enum TaskError {
     /// A request to the service failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A request concerning one object failed. The message suggests `cgs {command} {id}` for details.
-    #[error("{}", with_id(source, command, id))]
-    About {
-        source: Box<ClientError>,
-        /// The suggested command, without the object's ID.
-        command: &'static str,
-        id: String,
-    },
+    /// An error whose message suggests further steps. [`Self::kind`] unwraps it.
+    #[error("{note}")]
+    Hinted { source: Box<TaskError>, note: Note },
     /// The service does not recognise the caller or a name, and the likely cause is local.
     #[error("{why}")]
     Unknown {
@@ -63,7 +58,7 @@ pub enum TaskError {
     /// Printing or starting a process failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// More than one record matches. The message lists a command for each candidate.
+    /// More than one record matches. The message lists the candidates.
     #[error("{0}")]
     Ambiguous(String),
     /// An argument's value is invalid, or is inconsistent with the files that it is used with.
@@ -203,36 +198,43 @@ impl TaskError {
 
     /// Creates an error for a command that completed its work before a later step failed with `why`.
     pub fn done(text: impl Into<String>, why: &Self) -> Self {
-        Self::Done { text: text.into(), exit: why.exit() }
+        Self::noted(|text| Self::Done { text, exit: why.exit() }, Note { text: text.into(), ..why.note() })
     }
 
-    /// Returns a closure for `map_err` that attaches an object's ID to a client error. If the error message suggests
-    /// `command`, the ID is appended to that command.
-    pub fn for_object(command: &'static str, id: &str) -> impl FnOnce(ClientError) -> Self {
-        let id = id.to_owned();
-        move |error| Self::About { source: Box::new(error), command, id }
+    /// Creates an error of some kind, such as [`Self::Usage`], whose message is a note.
+    pub fn noted(kind: impl FnOnce(String) -> Self, note: Note) -> Self {
+        Self::Hinted { source: Box::new(kind(note.text.clone())), note }
+    }
+
+    /// Appends a hint to the message, as a further sentence.
+    #[must_use]
+    pub fn then(self, hint: Hint) -> Self {
+        Self::Hinted { note: self.note().then(hint), source: Box::new(self) }
+    }
+
+    /// Returns the error without its hints, for matching on its variant.
+    pub fn kind(&self) -> &Self {
+        match self {
+            Self::Hinted { source, .. } => source.kind(),
+            error => error,
+        }
+    }
+
+    /// Returns the message with its hints.
+    pub fn note(&self) -> Note {
+        match self {
+            Self::Hinted { note, .. } => note.clone(),
+            Self::Client(error) | Self::Backup(BackupError::Client(error)) => error.into(),
+            error => Note::new(error),
+        }
     }
 
     /// Returns the client's error, however it has been annotated.
     pub fn client_error(&self) -> Option<&ClientError> {
         match self {
             Self::Client(error) => Some(error),
-            Self::About { source, .. } => Some(source),
-            Self::Named { source, .. } => source.client_error(),
+            Self::Hinted { source, .. } | Self::Named { source, .. } => source.client_error(),
             _ => None,
-        }
-    }
-
-    /// Returns the message for standard error, or `None` if the output already says everything.
-    pub fn stderr_message(&self) -> Option<String> {
-        match self {
-            Self::Verdict(_) => None,
-            Self::Client(ClientError::NoProfile { name, directory }) => {
-                let names = Profiles::in_directory(directory.clone()).names().unwrap_or_default();
-                Some(format!("{self}{}", did_you_mean(name, names.iter().map(String::as_str))))
-            }
-            Self::Done { text, .. } => Some(text.clone()),
-            other => Some(with_advice(other.to_string())),
         }
     }
 
@@ -282,8 +284,7 @@ impl TaskError {
             Self::Client(error) | Self::CleanRoom(SidecarError::Service(error)) => error.exit(),
             Self::Backup(BackupError::Client(error)) => error.exit(),
             Self::Backup(error) => backup_exit_code(error),
-            Self::About { source, .. } => source.exit(),
-            Self::Unknown { source, .. } | Self::Named { source, .. } => source.exit(),
+            Self::Hinted { source, .. } | Self::Unknown { source, .. } | Self::Named { source, .. } => source.exit(),
             Self::Ambiguous(_) | Self::Argument(_) => Exit::Arguments,
             Self::Conflict(_) => Exit::Conflict,
             Self::NotAsExpected(_) => Exit::NotAsExpected,
@@ -303,15 +304,10 @@ impl TaskError {
     pub fn status(&self) -> Option<u16> {
         match self {
             Self::Client(ClientError::Refused { status, .. }) => Some(*status),
-            Self::Named { source, .. } => source.status(),
+            Self::Hinted { source, .. } | Self::Named { source, .. } => source.status(),
             _ => None,
         }
     }
-}
-
-/// Formats an error, appending `id` to the command that its message suggests.
-fn with_id(error: &ClientError, command: &str, id: &str) -> String {
-    error.to_string().replace(&format!("`cgs {command}`"), &format!("`cgs {command} {id}`"))
 }
 
 fn backup_exit_code(error: &BackupError) -> Exit {

@@ -46,6 +46,7 @@ pub mod data;
 pub mod error;
 pub mod files;
 mod format;
+pub mod hint;
 pub mod jobs;
 pub mod log;
 pub mod manual;
@@ -61,7 +62,6 @@ pub mod queries;
 pub mod reporter;
 pub mod results;
 pub mod status;
-pub mod suggested_commands;
 #[cfg(test)]
 mod testing;
 pub mod voting;

@@ -375,8 +375,7 @@ mod tests {
             let member = json!({"memberId": "a", "certificate": "", "recoveryRole": "Participant", "status": status});
             serde_json::from_value(member).unwrap()
         };
-        let finding =
-            |(what, level, text): &(&'static str, Level, &str)| Finding { what, level: *level, text: (*text).into() };
+        let finding = |(what, level, text): &(&'static str, Level, &str)| Finding::new(*level, what, *text);
         Assessment {
             judged: serde_json::from_value(judged).unwrap(),
             constitution: String::new(),

@@ -247,6 +247,7 @@ impl Refusal {
                 "Not signed. This profile has no pinned receipt, so it cannot detect missing transactions."
             }
             _ if status == StatusCode::NOT_FOUND => "Not found.",
+            _ if status == StatusCode::INTERNAL_SERVER_ERROR => "This could not be completed.",
             _ => refused,
         };
         Self { is_for_start: why.is_unconfigured(), ..Self::new(status, headline, user_message(why)) }

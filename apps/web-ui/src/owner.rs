@@ -30,7 +30,7 @@ impl AgentOwner {
                 .page_files()
                 .ok()
                 .map(|own| AgentFiles { own, shared: agent.data_store().map(Path::to_owned) }),
-            reporter: Reporter::new(Default::default(), |note| tracing::warn!(note, "while granting data")),
+            reporter: Reporter::new(|note| tracing::warn!(%note,  "while granting data")),
         }
     }
 
@@ -48,11 +48,10 @@ pub(crate) fn failed(why: TaskError) -> ClientError {
     to_client_error(why, FAILED)
 }
 
-/// Converts a workflow's error for a signed action. An error that is not the service's gets `code`.
-pub(crate) fn to_client_error(why: TaskError, code: &str) -> ClientError {
+/// Converts a task's error for a signed action. An error that is not the service's gets `code`.
+pub(crate) fn to_client_error(why: TaskError, code: &'static str) -> ClientError {
     match why {
         TaskError::Client(why) => why,
-        // With a status of 500 or above, a team portal keeps the approval request open for another attempt.
-        why => ClientError::Refused { status: 502, code: code.into(), message: why.to_string() },
+        why => ClientError::Local { code, message: why.to_string() },
     }
 }

@@ -61,9 +61,7 @@ enum Role {
 #[must_use]
 pub fn run() -> ExitCode {
     if !getpid().is_init() {
-        console::print(
-            "this program runs only as the first process of a guest image. See `cgs deployment guest --help`",
-        );
+        console::print("this program runs only as the first process of a guest image");
         return ExitCode::from(2);
     }
     panic::set_hook(Box::new(|panic| console::print(panic)));

@@ -18,13 +18,13 @@ pub(crate) enum InitError {
     /// The processor did not provide an attestation report.
     #[error(
         "cannot obtain an attestation report from /dev/sev-guest: {why}. This image runs only in an SEV-SNP guest. \
-         Start it with the command that `cgs deployment guest` prints"
+         Start it with the QEMU command that cgs generated for it"
     )]
     NoReport { why: String },
     /// The VM was launched for another service or contract than the data disk specifies.
     #[error(
         "this VM's host data is {found}, but service_cert.pem and the contract {contract:?} require {expected}. Put \
-         the certificate and contract that you passed to `cgs deployment guest` on the data disk"
+         the certificate and contract for which you generated the launch command on the data disk"
     )]
     WrongHostData { contract: String, expected: String, found: String },
 }

@@ -137,8 +137,7 @@ async fn require_policy(contract: &str, room: &CleanRoom) -> Result {
     let contract = one_line(contract);
     Err(usage!(
         "the service has no contract {contract:?} with an attestation policy. Check the spelling of --contract. If \
-         it is correct, the members must first accept a policy: cgs policy propose {}",
-        crypto::shell_word(&contract)
+         it is correct, the members must first accept a policy"
     ))
 }
 

@@ -200,7 +200,7 @@ impl Settings {
             (None, Some(text)) => (text.clone(), "ccrgovPin".into()),
             (None, None) => return Ok(None),
         };
-        let malformed = |why: String| usage!("{from} is not a pinned receipt printed by `cgs sidecar`: {why}");
+        let malformed = |why: String| usage!("{from} is not a pinned receipt that a sidecar has printed: {why}");
         let handed: PinHandover = serde_json::from_str(&text).map_err(|why| malformed(why.to_string()))?;
         match handed.pin.tx_id() {
             Some(_) => Ok(Some(handed)),

@@ -12,8 +12,7 @@ pub fn read(file: &Path) -> Result<Vec<u8>> {
     let statement = input::bytes(file)?;
     if statement.trim_ascii_start().starts_with(b"{") {
         return Err(usage!(
-            "{} contains JSON (possibly a Sigstore bundle). Expected a signed statement in COSE format (RFC 9052), as \
-             written by `cgs software sign`",
+            "{} contains JSON (possibly a Sigstore bundle). Expected a signed statement in COSE format (RFC 9052)",
             file.display()
         ));
     }

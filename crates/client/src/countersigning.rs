@@ -426,7 +426,7 @@ impl Service {
             message: format!(
                 "The service has recorded your {withdrawal}, but the profile that countersigns for you has not seen it, \
                  so a copy of the service could ignore it. Repeat this on that machine, or stop its agent and web UI. If \
-                 that profile is lost, run `cgs consent leave` with your spare key."
+                 that profile is lost, leave the contract with your spare key."
             ),
         })
     }

@@ -11,7 +11,7 @@ use protocol::{JsonFields, codes};
 use serde::{Deserialize, Serialize};
 use strict_input::visible::shorten;
 
-use crate::{Action, Member, Names, Proposal, Result, Service};
+use crate::{Action, Hint, Member, Names, Proposal, Result, Service};
 pub use protocol::api::InboxKind;
 
 /// Summary line for an [`InboxKind::Membership`] item.
@@ -78,10 +78,12 @@ pub struct InboxItem {
     /// Unix time, in seconds, since which the item has been pending, according to the service's clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<i64>,
-    /// Sentences that explain how to resolve the item, if one command is not enough. Commands are in backticks. Escape
-    /// the text as for `summary`.
+    /// Sentences that explain how to resolve the item, if one step is not enough. Escape them as for `summary`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub advice: Option<String>,
+    /// The hints that `advice` states.
+    #[serde(skip)]
+    pub hints: Vec<Hint>,
     /// The name of the result, if the caller can read it, or of the deleted secret. Escape it as for `summary`.
     #[serde(default, skip_serializing)]
     pub name: Option<String>,
@@ -104,10 +106,16 @@ impl InboxItem {
             by_name: None,
             since: None,
             advice: None,
+            hints: Vec::new(),
             name: None,
             until: None,
             awaits_others: false,
         }
+    }
+
+    /// Sets the advice to an explanation, followed by a hint.
+    fn advising(self, explanation: &str, hint: Hint) -> Self {
+        Self { advice: Some(format!("{explanation}. {hint}.")), hints: vec![hint], ..self }
     }
 
     /// Returns whether the caller cannot act on the item yet, because it is a result that the caller can read only

@@ -56,7 +56,7 @@ impl Invitation {
     /// # Errors
     /// [`ClientError::File`](crate::ClientError::File) or [`ClientError::Content`](crate::ClientError::Content).
     pub fn read(path: &Path) -> Result<Self> {
-        files::read_json(path, "an invitation file created by `cgs member invite`")
+        files::read_json(path, "an invitation file")
     }
 
     /// Writes the invitation as indented JSON.
@@ -88,6 +88,6 @@ mod tests {
         assert_eq!(Invitation::read(&path).unwrap(), invitation);
         std::fs::write(&path, "{}").unwrap();
         let error = Invitation::read(&path).unwrap_err().to_string();
-        assert!(error.contains("invitation.json") && error.contains("cgs member invite"), "{error}");
+        assert!(error.contains("invitation.json") && error.contains("not an invitation file"), "{error}");
     }
 }

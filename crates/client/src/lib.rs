@@ -101,11 +101,11 @@ pub use application::{RecordWithReceipt, RunRecords};
 pub use ballot::Ballot;
 pub use changes::ChangeKind;
 pub use connection::{
-    API_VERSION, Advise, Answer, Body, ClientError, Connection, CopyWatch, Identity, LiveService, NODES_INTERVAL,
-    Names, NodePolicy, PASSPHRASE, PASSPHRASE_FILE, Prompt, RefusalCause, RequestFilter, Result, ServiceError,
-    ServiceSource, SignedWitnesses, TRUST_INTERVAL, Token, TrustChange, TrustWatch, Witness, Witnesses, WriteLog,
-    advise_with, ask_passphrases_with, keep_passphrase, now, passphrase_for, passphrase_without_prompt, path::Range,
-    plain_reason, script_trace,
+    API_VERSION, Answer, Body, ClientError, Connection, CopyWatch, Hint, Identity, LiveService, NODES_INTERVAL, Names,
+    NodePolicy, PASSPHRASE, PASSPHRASE_FILE, Prompt, RefusalCause, RequestFilter, Result, ServiceError, ServiceSource,
+    SignedWitnesses, TRUST_INTERVAL, Token, TrustChange, TrustWatch, Witness, Witnesses, WriteLog,
+    ask_passphrases_with, keep_passphrase, now, passphrase_for, passphrase_without_prompt, path::Range, plain_reason,
+    script_trace,
 };
 pub use consensus::{Acknowledgement, Consensus, NodeRole};
 pub use governance::{Effect, Write};

@@ -7,7 +7,7 @@ use protocol::JsonFields;
 use serde_json::Value;
 
 use crate::{
-    ClientError, CopyWatch, Result, Service,
+    ClientError, CopyWatch, Hint, Result, Service,
     custody::{Concern, RiskFinding},
     pin::Fork,
 };
@@ -64,13 +64,14 @@ impl Service {
     /// # Errors
     /// [`ClientError::Blocked`] unless this handle [accepts](Self::accepting) `sole-decryptor`.
     pub fn check_token_key_source(&self, source: &str) -> Result<()> {
+        let hint = Hint::HostTokenKeys;
         let text = format!(
             "your services would fetch the token signing keys from {source}. Whoever controls the responses, for example \
              with an old disk of the service, can sign in to your services as a clean room. Vault can store the keys \
-             instead, and `cgs data setup --host-keys DIR` writes a key set for an issuer URL that you control"
+             instead, and {hint}"
         );
         let finding = RiskFinding::caused_by(Concern::SoleDecryptor, text, [format!("token-keys:{source}")]);
-        self.require_acceptance(vec![finding])
+        self.require_acceptance(vec![finding.stating([hint])])
     }
 
     /// Runs the [deposit gate](Self::check_deposit) for a contract, and returns the token signing keys of the same copy

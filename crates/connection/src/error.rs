@@ -2,10 +2,7 @@
 
 mod reference;
 
-use std::{
-    path::{Path, PathBuf},
-    sync::OnceLock,
-};
+use std::path::{Path, PathBuf};
 
 use crypto::{CryptoError, ExposedKey, KeyFileError};
 use http::Method;
@@ -14,7 +11,7 @@ use ledger::receipt::ReceiptError;
 use protocol::exit::Exit;
 use signer::SignerError;
 
-use crate::finding::Refusal;
+use crate::{Hint, finding::Refusal};
 
 pub use reference::{RefusalCause, plain_reason, script_trace};
 
@@ -36,10 +33,7 @@ pub enum ClientError {
         why: String,
     },
     /// No node received the request, or a read-only request got no response. The request is safe to retry.
-    #[error(
-        "{url} is unreachable: {why}. Check that the node is running and that the address is correct.{}",
-        next_step(self, "")
-    )]
+    #[error("{url} is unreachable: {why}. {}.", Hint::CheckNode)]
     Unreachable {
         /// The service URL.
         url: String,
@@ -48,8 +42,8 @@ pub enum ClientError {
     },
     /// A write was sent but no response arrived, so the service may have executed it.
     #[error(
-        "{url} did not respond to {request}: {why}. The outcome is unknown, so the request may have taken effect. {}",
-        retry_advice(*look)
+        "{url} did not respond to {request}: {why}. The outcome is unknown, so the request may have taken effect. {}.",
+ Hint::CheckOutcome { request: request.clone() }
     )]
     OutcomeUnknown {
         /// The service URL.
@@ -58,14 +52,12 @@ pub enum ClientError {
         request: String,
         /// The underlying network or TLS error.
         why: String,
-        /// A command that shows whether the write took effect, if there is one.
-        look: Option<&'static str>,
     },
     /// The members are recovering the service, which has a new identity and is not open yet.
     #[error(
         "{url} reports that the service is being recovered ({status}). The service cannot handle this request until \
-         it reopens. Members can run `cgs member recover` to see who still needs to act, and to submit their \
-         recovery share if they have not yet done so."
+         it reopens. {}.",
+        Hint::JoinRecovery
     )]
     Recovering {
         /// The service URL.
@@ -76,9 +68,8 @@ pub enum ClientError {
     /// The TLS certificate was not issued by the pinned service.
     #[error(
         "{url} could not be verified as the pinned service: {why}. This can happen if the connection is intercepted, \
-         if the address belongs to a different service, or if the service has a new identity after a recovery. Get \
-         the current certificate from another member over a trusted channel{}",
-        next_step(self, ".")
+         if the address belongs to a different service, or if the service has a new identity after a recovery. {}.",
+        Hint::GetCertificate
     )]
     ServiceChanged {
         /// The service URL.
@@ -89,9 +80,8 @@ pub enum ClientError {
     /// The original service is still running, so recovering a copy would create a second service.
     #[error(
         "the original service is still running at {url} with a majority of its nodes. Recovering a copy would create \
-         a second service, so nothing was signed and no recovery share was submitted. Your profile is unchanged.{} \
-         To replace the original with the copy, the operator must first stop all of the original nodes.",
-        next_step(self, "")
+         a second service, so nothing was signed and no recovery share was submitted. Your profile is unchanged. {}. \
+         To replace the original with the copy, the operator must first stop all of the original nodes.", Hint::KeepOriginal { url: url.clone() }
     )]
     ServiceLives {
         /// URL of the original service.
@@ -106,7 +96,7 @@ pub enum ClientError {
         why: String,
     },
     /// The node's attestation evidence does not satisfy the connection's [`NodePolicy`](crate::NodePolicy).
-    #[error("the node at {url} failed attestation: {why}. Nothing was sent to the node.{}", next_step(self, ""))]
+    #[error("the node at {url} failed attestation: {why}. Nothing was sent to the node. {}.", Hint::ExpectSoftware)]
     NotProven {
         /// The node's URL.
         url: String,
@@ -114,7 +104,7 @@ pub enum ClientError {
         why: String,
     },
     /// The service responded with an error status.
-    #[error("{status} {code}: {}", with_advice(self, message))]
+    #[error("{status} {code}: {}", plain_reason(message))]
     Refused {
         /// The HTTP status.
         status: u16,
@@ -122,6 +112,14 @@ pub enum ClientError {
         code: String,
         /// The service's error message. If the constitution rejected the request, the message includes the script's
         /// stack trace.
+        message: String,
+    },
+    /// A step on the caller's machine failed, inside an operation that otherwise fails with the service's errors.
+    #[error("{message}")]
+    Local {
+        /// Identifies the step.
+        code: &'static str,
+        /// What failed.
         message: String,
     },
     /// The response is not in the documented format.
@@ -150,9 +148,9 @@ pub enum ClientError {
     #[error(
         "the service was rolled back or forked: {fork}. Its history no longer matches what you saw before, so you \
          cannot rely on its responses, and votes may be undone. Tell the other members. If the service was \
-         deliberately restored from a backup and all members agree, pass --accept-rollback to discard the pinned \
-         receipt. If you do so after a recovery, or after a restart that members must confirm, your data is withheld \
-         until you review and confirm your consents."
+         deliberately restored from a backup and all members agree, {}. If you do so after a recovery, or after a \
+         restart that members must confirm, your data is withheld until you review and confirm your consents.",
+        Hint::AcceptRollback
     )]
     Forked {
         /// How the ledger diverges from the pinned history.
@@ -162,8 +160,8 @@ pub enum ClientError {
     #[error(
         "nothing was signed, because this profile has no record of the service before the restart (transaction \
          {transaction}) and cannot check for missing transactions. Use the profile that you had before the restart. \
-         If you have lost that profile and the other members confirm that no transactions are missing, run `cgs \
-         member confirm-restart --accept-rollback` to sign without the check."
+         If you have lost that profile and the other members confirm that no transactions are missing, {}.",
+        Hint::ConfirmUnchecked
     )]
     NothingSeen {
         /// ID of the transaction that recorded the restart.
@@ -186,10 +184,10 @@ pub enum ClientError {
         got: TxId,
     },
     /// The call requires a member key, but the connection has none.
-    #[error("this operation requires a member key, but the profile does not have one{}", next_step(self, ""))]
+    #[error("this operation requires a member key, but the profile does not have one: {}", Hint::LogInAsMember)]
     NoIdentity,
     /// The profile does not exist.
-    #[error("profile {name:?} was not found in {}{}", directory.display(), next_step(self, ""))]
+    #[error("profile {name:?} was not found in {}. {}", directory.display(), Hint::CreateProfile { name: name.clone() })]
     NoProfile {
         /// The requested profile name.
         name: String,
@@ -209,11 +207,24 @@ pub enum ClientError {
     /// A secret was not sent, because it is a member's private key.
     #[error(
         "nothing was sent, because the secret is the private key of member {owner}. Clean rooms must never receive a \
-         member's key. To provide data, run `cgs data provide`"
+         member's key. {}",
+        Hint::ProvideData
     )]
     MemberKey {
         /// Name of the member that owns the key.
         owner: String,
+    },
+    /// The key that would open a result is not in the profile.
+    #[error(
+        "{id} was encrypted for a signing key that this profile does not have. If that key is lost, the result must be \
+         rejected and run again. {}",
+        Hint::RejectResult { contract: contract.clone(), id: id.clone() }
+    )]
+    ResultKeyLost {
+        /// The result's contract.
+        contract: String,
+        /// The result's ID.
+        id: String,
     },
     /// The profile's checks found risks that its owner has not accepted, so the request was not sent (D63).
     #[error("{refusal}")]
@@ -331,6 +342,26 @@ impl ClientError {
         }
     }
 
+    /// Returns the hints that the message states.
+    pub fn hints(&self) -> Vec<Hint> {
+        vec![match self {
+            Self::Unreachable { .. } => Hint::CheckNode,
+            Self::OutcomeUnknown { request, .. } => Hint::CheckOutcome { request: request.clone() },
+            Self::Recovering { .. } => Hint::JoinRecovery,
+            Self::ServiceChanged { .. } => Hint::GetCertificate,
+            Self::ServiceLives { url } => Hint::KeepOriginal { url: url.clone() },
+            Self::NotProven { .. } => Hint::ExpectSoftware,
+            Self::Forked { .. } => Hint::AcceptRollback,
+            Self::NothingSeen { .. } => Hint::ConfirmUnchecked,
+            Self::NoIdentity => Hint::LogInAsMember,
+            Self::NoProfile { name, .. } => Hint::CreateProfile { name: name.clone() },
+            Self::MemberKey { .. } => Hint::ProvideData,
+            Self::ResultKeyLost { contract, id } => Hint::RejectResult { contract: contract.clone(), id: id.clone() },
+            Self::Blocked { refusal } => return refusal.hints(),
+            _ => return Vec::new(),
+        }]
+    }
+
     /// Returns the OData error code if the error is [`Self::Refused`].
     pub fn code(&self) -> Option<&str> {
         match self {
@@ -406,66 +437,13 @@ pub enum Fork {
     },
 }
 
-fn retry_advice(command: Option<&str>) -> String {
-    match command {
-        Some(command) => format!("Check with `{command}` before you retry."),
-        None => "Check the current state before you retry.".into(),
-    }
-}
-
 /// Returns advice to append to the error for a private key found in a request: if the key is in PEM format, it may be
 /// only an example, whose body can be omitted. Returns an empty string for other formats.
 fn example_key_advice(key: &ExposedKey) -> &'static str {
     if key.form == "PEM" { ". If it is only an example, omit the lines between BEGIN and END" } else { "" }
 }
 
-// Application-specific advice that is appended to error messages.
-
-/// A callback that returns advice to append to an error message, such as a command to run, or `None` if it has no
-/// advice.
-pub type Advise = fn(&ClientError) -> Option<String>;
-
-static ADVICE_HOOK: OnceLock<Advise> = OnceLock::new();
-
-/// Installs a process-wide callback that appends advice to error messages. Intended for programs that can suggest their
-/// own commands. Only the first call has an effect.
-pub fn advise_with(advise: Advise) {
-    // Only the first callback is kept.
-    let _ = ADVICE_HOOK.set(advise);
-}
-
-/// Returns the installed callback's advice for an error, or `otherwise` if there is none.
-fn next_step(error: &ClientError, otherwise: &str) -> String {
-    let step = ADVICE_HOOK.get().and_then(|advise| advise(error));
-    step.unwrap_or_else(|| otherwise.to_owned())
-}
-
-/// Returns the service's error message, followed by any advice as a separate sentence.
-fn with_advice(error: &ClientError, message: &str) -> String {
-    let message = plain_reason(message);
-    let step = next_step(error, "");
-    if step.is_empty() {
-        return message;
-    }
-    let is_open = message.ends_with(|c: char| c.is_alphanumeric() || "`\"')".contains(c));
-    let stop = if is_open { "." } else { "" };
-    format!("{message}{stop} {step}")
-}
-
 // Errors for requests that got no response from any node.
-
-/// Maps path fragments of write requests to the command that shows whether the write took effect. The first match wins.
-const STATUS_COMMANDS: [(&str, &str); 9] = [
-    ("/secrets/", "cgs secret list"),
-    ("/events", "cgs event list"),
-    ("/app/contracts/", "cgs contract show"),
-    ("/app/memberdocuments/", "cgs document show"),
-    ("/app/userdocuments/", "cgs user-document show"),
-    ("/app/users/proposals/", "cgs user-document show"),
-    ("/app/users/invitations/", "cgs user invitation show"),
-    ("/gov/members/keys/", "cgs member list"),
-    ("/gov/", "cgs proposal list"),
-];
 
 /// Converts an `Unreachable` error into `OutcomeUnknown`, for a write that a node may have executed without responding.
 pub(crate) fn unknown_outcome(error: ClientError, method: &Method, path: &str) -> ClientError {
@@ -473,8 +451,8 @@ pub(crate) fn unknown_outcome(error: ClientError, method: &Method, path: &str) -
         return error;
     };
     let path = path.split('?').next().unwrap_or_default();
-    let look = STATUS_COMMANDS.iter().find(|(part, _)| path.contains(part)).map(|(_, command)| *command);
-    ClientError::OutcomeUnknown { url, request: format!("{method} {path}"), why, look }
+
+    ClientError::OutcomeUnknown { url, request: format!("{method} {path}"), why }
 }
 
 /// Returns the most informative of the errors from trying one request on several nodes.

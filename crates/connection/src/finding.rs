@@ -5,6 +5,8 @@ use std::{collections::BTreeSet, fmt};
 use protocol::custody::Risk;
 use serde::Serialize;
 
+use crate::Hint;
+
 /// Length of a refusal's digest. A host would have to find other causes with the same digest.
 const DIGEST_BYTES: usize = 16;
 
@@ -147,6 +149,9 @@ pub struct RiskFinding {
     /// Whether the owner has accepted all the causes.
     #[serde(rename = "accepted")]
     pub is_accepted: bool,
+    /// The hints that `text` states.
+    #[serde(skip)]
+    pub hints: Vec<Hint>,
 }
 
 impl RiskFinding {
@@ -163,7 +168,22 @@ impl RiskFinding {
             text: text.into(),
             causes: causes.into_iter().collect(),
             is_accepted: false,
+            hints: Vec::new(),
         }
+    }
+
+    /// Appends a hint to the text, as a further sentence.
+    #[must_use]
+    pub fn then(mut self, hint: Hint) -> Self {
+        self.text += &format!(". {hint}");
+        self.stating([hint])
+    }
+
+    /// Lists hints that the text already states.
+    #[must_use]
+    pub fn stating(mut self, hints: impl IntoIterator<Item = Hint>) -> Self {
+        self.hints.extend(hints);
+        self
     }
 
     /// Returns whether the finding stops a deposit.
@@ -230,18 +250,21 @@ impl Refusal {
         }
         risks
     }
+
+    /// Returns the hints that the message states.
+    pub(crate) fn hints(&self) -> Vec<Hint> {
+        self.findings.iter().flat_map(|finding| finding.hints.clone()).chain(self.acceptance()).collect()
+    }
+
+    fn acceptance(&self) -> Option<Hint> {
+        self.findings.iter().all(|finding| finding.risk.is_some()).then(|| Hint::AcceptRisks { risks: self.risks() })
+    }
 }
 
 impl fmt::Display for Refusal {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let texts: Vec<&str> = self.findings.iter().map(|finding| finding.text.as_str()).collect();
         write!(formatter, "nothing was sent, because {}", texts.join(". Also, "))?;
-        if self.findings.iter().all(|finding| finding.risk.is_some()) {
-            formatter.write_str(". To proceed anyway, pass")?;
-            for risk in self.risks() {
-                write!(formatter, " --accept {risk}")?;
-            }
-        }
-        Ok(())
+        self.acceptance().map_or(Ok(()), |hint| write!(formatter, ". {hint}"))
     }
 }

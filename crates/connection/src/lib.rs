@@ -27,6 +27,7 @@ pub mod endpoint;
 pub mod error;
 pub mod files;
 pub mod finding;
+mod hint;
 mod history;
 pub mod identity;
 mod live;
@@ -47,7 +48,8 @@ pub mod witnesses;
 pub use connection::{
     Connection, CopyWatch, FileInfo, LagBackoff, MAX_ADDRESSES, RequestFilter, ResponseStream, WriteLog,
 };
-pub use error::{Advise, ClientError, RefusalCause, Result, advise_with, plain_reason, script_trace};
+pub use error::{ClientError, RefusalCause, Result, plain_reason, script_trace};
+pub use hint::Hint;
 pub use identity::{
     Identity, PASSPHRASE, PASSPHRASE_FILE, Prompt, Token, ask_passphrases_with, keep_passphrase, passphrase_for,
     passphrase_without_prompt,

@@ -309,7 +309,6 @@ impl<S: ServiceSource> LiveService<S> {
                     url: url.clone(),
                     request: "the check that its last response was not rolled back".into(),
                     why: why.clone(),
-                    look: None,
                 }
                 .into()
             }
@@ -329,12 +328,9 @@ impl LostResponse {
             Ok(answer) if is_uncertain(answer) => answer.refusal(),
             Ok(_) => return,
             Err(why) => match why.as_client_error() {
-                Some(ClientError::OutcomeUnknown { url, request, why, look }) => ClientError::OutcomeUnknown {
-                    url: url.clone(),
-                    request: request.clone(),
-                    why: why.clone(),
-                    look: *look,
-                },
+                Some(ClientError::OutcomeUnknown { url, request, why }) => {
+                    ClientError::OutcomeUnknown { url: url.clone(), request: request.clone(), why: why.clone() }
+                }
                 _ => return,
             },
         };

@@ -30,7 +30,7 @@ impl OperatorKey {
         let text = std::fs::File::open(path).and_then(|file| strict_input::text::read(file, MAX_FILE_BYTES));
         let text = Zeroizing::new(text.map_err(EvidenceError::file(path))?);
         let key = SigningKey::from_pem(&text).map_err(|why| {
-            let why = format!("{why}. Use the operator's private key file that `cgs room keygen` wrote");
+            let why = format!("{why}. Use the operator's private key file, not the one that ends in .pub");
             EvidenceError::malformed(path.display().to_string(), why)
         })?;
         Ok(Self { path: path.to_path_buf(), key })

@@ -98,7 +98,7 @@ impl EntraApplication {
         } else {
             let fix = format!(
                 "Check that the application {client_id} exists in the tenant {tenant}, and that it has the federated \
-                 credential that `cgs data setup` prints. A new credential can take a few minutes to apply."
+                 credential from the contract's setup script. A new credential can take a few minutes to apply."
             );
             (Cause::Refused, fix)
         };

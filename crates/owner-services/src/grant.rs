@@ -86,7 +86,7 @@ fn read_line<T: DeserializeOwned>(text: &str, prefix: &str, what: &str) -> Resul
     parsed.map_err(|why| {
         OwnerError::invalid(
             format!("this cgs version cannot use the grant's {what}: {why}"),
-            "Upgrade the sidecar, or repeat `cgs data provide` or `cgs data grant`.",
+            "Upgrade the sidecar, or provide the data again.",
         )
     })
 }

@@ -147,7 +147,7 @@ impl KeyService {
     }
 }
 
-const GRANT_AGAIN: &str = "Repeat `cgs data provide` or `cgs data grant`.";
+const GRANT_AGAIN: &str = "Provide the data again.";
 
 fn public_keys_of(keys: &[Identity]) -> Vec<String> {
     keys.iter().map(|key| key.recipient().to_string()).collect()

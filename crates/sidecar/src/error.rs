@@ -97,7 +97,7 @@ fn service_error_message(error: &ClientError) -> String {
         ClientError::Forked { fork } => format!(
             "the service's history does not match the pinned receipt: {fork}. The service was rolled back or forked, \
              so no requests will be sent to it. If it was deliberately restored and all members agree, restart \
-             without the pinned receipt, or accept the rollback in the profile of `cgs room run`."
+             without the pinned receipt, or accept the rollback in the profile of the clean room's host."
         ),
         ClientError::Unreachable { url, why } => format!(
             "the service at {url} is unreachable: {why}. Check that the node is running and that the address is \

@@ -222,8 +222,7 @@ impl Link {
                     ClientError::Unreachable { url, why } | ClientError::ServiceChanged { url, why },
                 )) if !is_unprocessed && method != Method::GET => {
                     let request = "the check of its custody chain".into();
-                    let look = None;
-                    return Err(ClientError::OutcomeUnknown { url, request, why, look }.into());
+                    return Err(ClientError::OutcomeUnknown { url, request, why }.into());
                 }
                 checked => checked?,
             };

@@ -116,7 +116,7 @@ impl PendingRequest<'_> {
         }
         match outcome {
             Err(SidecarError::Service(ClientError::Unreachable { url, why })) if self.request.may_be_done => {
-                Err(ClientError::OutcomeUnknown { url, request: "the repeated request".into(), why, look: None }.into())
+                Err(ClientError::OutcomeUnknown { url, request: "the repeated request".into(), why }.into())
             }
             outcome => outcome,
         }
@@ -164,7 +164,6 @@ mod tests {
             url: "https://127.0.0.1".into(),
             request: "POST /".into(),
             why: "closed".into(),
-            look: None,
         }
         .into())
     }

@@ -486,11 +486,11 @@ fn resolve_member_id(owner: &str, members: &Value) -> Result<String> {
         (Some(only), None) => Ok(only.id),
         (found, _) => {
             let message = if found.is_some() {
-                format!("More than one member is named {owner:?}. Use the secret ID printed by `cgs secret put`.")
+                format!("More than one member is named {owner:?}. Use the secret ID instead.")
             } else {
                 format!(
                     "No member is named {owner:?}. If the owner has left, the service withholds its data. Otherwise, \
-                     use the secret ID printed by `cgs secret put`."
+                     use the secret ID instead."
                 )
             };
             Err(SidecarError::input("MemberNotFound", message))

@@ -160,7 +160,7 @@ impl TokenFile {
         if shorter < MIN_USEFUL_LIFETIME && self.lifetime >= MIN_USEFUL_LIFETIME {
             tracing::warn!(
                 "this service issues short-lived tokens, so an SDK that rereads the file every ten minutes may use \
-                 an expired token. To extend the lifetime, run `cgs oidc set token-lifetime 3600 --vote`"
+                 an expired token. The members can vote for a token lifetime of 3600 seconds"
             );
         }
         self.lifetime = shorter;

@@ -198,7 +198,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
         AuditError::WrongService(wrong) => {
             hosting::recovery::service_identity::wrong_service(&wrong, &source.origin, service, &directory)
         }
-        AuditError::Incomplete { .. } => argument!("{}: {why}", directory.display()),
+        AuditError::Incomplete { .. } => argument!("{}: {why} with `cgs service backup DIR`", directory.display()),
         AuditError::OtherPortal { .. } => argument!("{why}"),
         other => TaskError::Audit(other.to_string()),
     })?;

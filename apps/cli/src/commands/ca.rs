@@ -2,10 +2,11 @@
 
 use client::{Action, AuthorityStatus};
 use serde_json::json;
-use tasks::error::{Result, TaskError, bail};
+use tasks::error::{Result, bail};
 
 use crate::{
     context::{Context, Session},
+    hints,
     output::{short, show_file},
     support::{service_key, voting::ProposeOptions},
 };
@@ -74,7 +75,7 @@ pub(crate) async fn run(verb: &CaCommand, context: &Context) -> Result {
             CaCommand::Rotate(rotation) => rotate(rotation, session, context).await,
             CaCommand::GenerateKey { contract } => {
                 let made = session.generate_authority_key(contract).await;
-                let key = json!({ "requestId": made.map_err(TaskError::for_object("ca enable", contract))? });
+                let key = json!({ "requestId": made.map_err(hints::for_object("ca enable", contract))? });
                 context.show(&key, || {
                     context.complete(&format!("{contract} has a certificate authority\nnext: cgs ca show {contract}"))
                 })

@@ -1,6 +1,7 @@
 //! `cgs consent`, which manages consent to execute a contract.
 
 mod countersigner;
+mod table_note;
 
 use client::{AccessWithdrawal, Status, Switch};
 use crypto::shell_word;
@@ -15,7 +16,8 @@ use tasks::{
 use crate::{
     commands::user_document,
     context::{Context, Session},
-    error_hints::with_advice,
+    hints,
+    hints::with_advice,
     output::one_line,
     support::guarantee,
 };
@@ -120,7 +122,7 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
             countersigner::resume(&one.contract, session, context).await?;
         }
         None => {
-            let refused = TaskError::for_object("contract show", &one.contract);
+            let refused = hints::for_object("contract show", &one.contract);
             session.set_consent(&one.contract, to).await.map_err(refused).map_err(|why| match why.code() {
                 Some(codes::NOT_PARTY) => TaskError::Named {
                     text: format!("{why} Run `cgs secret delete {} NAME`.", shell_word(&one.contract)),
@@ -139,7 +141,7 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
     let one = moved.as_ref().unwrap_or(one);
     show(one, to == Switch::Disabled, session, context).await?;
     if let Some(document) = &one.document {
-        match tasks::data::tables::consent_note(session, &one.contract, document).await {
+        match table_note::consent_note(session, &one.contract, document).await {
             Ok(Some(note)) => context.remark(&format!("note: {}", one_line(&note))),
             Ok(None) => {}
             Err(why) => context.note(format!("warning: could not read the table's state: {why}")),

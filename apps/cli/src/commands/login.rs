@@ -21,6 +21,7 @@ use tasks::{
 use crate::{
     commands::profile::note_default_profile_change,
     context::Context,
+    hints,
     support::expected_programs::{ExpectedPrograms, ProgramArgs},
 };
 use node_policy::{fetch_initial_node_policy, policy_before_replacement, replacement_node_policy, updated_node_policy};
@@ -384,9 +385,9 @@ async fn update_profile(args: &LoginArgs, url: &str, given: &TrustedPrograms, co
             service.keep_pin().await?;
             (service.network().await?.service_status.to_string(), "service info")
         }
-        Err(error @ ClientError::Recovering { .. }) => (error.to_string(), "member recover"),
+        Err(error @ ClientError::Recovering { .. }) => (hints::client_message(&error), "member recover"),
         // Keep the new URL even if its node is unreachable, because the node may be started later.
-        Err(error @ ClientError::Unreachable { .. }) => (error.to_string(), "service info"),
+        Err(error @ ClientError::Unreachable { .. }) => (hints::client_message(&error), "service info"),
         Err(error) => {
             profiles.save(name, &before)?;
             if let Some(selected) = selected.filter(|selected| selected != name) {

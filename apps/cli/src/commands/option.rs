@@ -8,7 +8,7 @@ use tasks::{
 
 use crate::{
     context::{Context, Session},
-    error_hints::with_advice,
+    hints::with_advice,
     output::short,
     support::{
         gate::AcceptArgs,

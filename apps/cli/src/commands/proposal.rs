@@ -8,13 +8,14 @@ use std::path::PathBuf;
 use client::{Action, Ballot, ChangeKind, Proposal, summarize_actions};
 use serde_json::{Value, json};
 use tasks::{
-    error::{Result, TaskError, usage},
+    error::{Result, usage},
     files,
     members::directory::MemberDirectory,
 };
 
 use crate::{
     context::{Context, Session},
+    hints,
     output::{Table, short},
     support::{
         dates::ChangeDates,
@@ -106,7 +107,7 @@ pub(crate) async fn run(verb: &ProposalCommand, context: &Context) -> Result {
 
 async fn withdraw(target: &ProposalSelector, session: &Session, context: &Context) -> Result {
     let proposal = target.find(DefaultSelection::Mine, session, context).await?;
-    let refused = TaskError::for_object("proposal show", short(&proposal.id));
+    let refused = hints::for_object("proposal show", short(&proposal.id));
     let after = session.withdraw(&proposal.id).await.map_err(refused)?;
     ProposalOutcome::fetch(session, after).await?.print(context)
 }

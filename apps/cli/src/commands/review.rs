@@ -298,7 +298,7 @@ impl<'a> Review<'a> {
                 Err(error) if waiting.len() == 1 => return Err(error),
                 Err(error) => {
                     let name = one_line(item.1.name(item.0.as_deref()));
-                    self.display.remark(&format!("error: {name}: {error}"));
+                    self.display.remark(&format!("error: {name}: {}", crate::hints::message(&error)));
                     failure = Some(TaskError::Verdict(error.exit()));
                 }
             }

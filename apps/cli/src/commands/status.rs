@@ -93,7 +93,7 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
             };
             context.show(&status.value(context), || status.text(context))?;
             context.remark_each(countersigning::describe_waiting(&status.chains, &status.people, session, context)?);
-            context.remark_each(status.nodes.faults());
+            context.advise_each(status.nodes.faults());
             let is_told = |kind| status.inbox.items.iter().any(|item| item.kind == kind);
             if !is_told(InboxKind::Certificate) && !is_told(InboxKind::ServiceCertificate) {
                 for warning in status.warnings() {

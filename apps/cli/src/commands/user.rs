@@ -9,6 +9,7 @@ use serde_json::Value;
 use tasks::{
     error::{Result, bail},
     files,
+    hint::Hint,
     members::{directory, key_files},
 };
 
@@ -132,7 +133,7 @@ async fn change(
     context
         .online(async |session| {
             let users = session.users().await?;
-            let id = directory::find_id("user", "cgs user list", users.iter().map(|user| user.id.as_str()), who)?;
+            let id = directory::find_id("user", Hint::ListUsers, users.iter().map(|user| user.id.as_str()), who)?;
             let now = users.iter().find(|user| user.id == id).map_or(&Value::Null, User::data);
             voting::propose(session, context, &[action(id, now)], proposing).await
         })

@@ -52,7 +52,7 @@ impl Rule {
 
     /// An outage, a failed proof and a command that has printed its outcome say nothing about the contract.
     fn applies_to(self, error: &TaskError) -> bool {
-        match (self, error) {
+        match (self, error.kind()) {
             (Self::Never | Self::Withdrawal, _)
             | (_, TaskError::Io(_) | TaskError::Done { .. } | TaskError::Verdict(_) | TaskError::Program { .. }) => {
                 false

@@ -11,6 +11,7 @@ use tasks::{error::Result, members::directory::MemberDirectory};
 
 use crate::{
     context::{Context, Session},
+    hints,
     output::one_line,
 };
 
@@ -53,7 +54,9 @@ pub(crate) async fn sign_waiting(session: &Session, context: &Context) -> Result
                     last_signed = Some(Instant::now());
                     after = None;
                 }
-                _ => context.remark(&format!("warning: {name} is {verdict}")),
+                _ => {
+                    context.remark(&hints::finding(format!("warning: {name} is {verdict}"), verdict.hint().as_slice()))
+                }
             }
             reported.push((contract, verdict));
         }

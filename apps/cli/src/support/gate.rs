@@ -16,6 +16,7 @@ use tasks::{
 
 use crate::{
     context::{Context, Session},
+    hints,
     output::{Printer, confirmation, one_line},
 };
 
@@ -119,7 +120,7 @@ impl RiskOwner for Caller {
         let mut answered = self.answered.lock();
         groups.into_iter().all(|(question, mut findings)| {
             findings.retain(|finding| !finding.causes.iter().all(|cause| answered.contains(cause)));
-            let causes: Vec<&str> = findings.iter().map(|finding| finding.text.as_str()).collect();
+            let causes: Vec<String> = findings.iter().map(|found| hints::finding(&found.text, &found.hints)).collect();
             let is_accepted = causes.is_empty() || ask(question, &causes, self.output).unwrap_or(false);
             if is_accepted {
                 answered.extend(findings.iter().flat_map(|finding| finding.causes.iter().cloned()));
@@ -137,7 +138,7 @@ impl RiskOwner for Caller {
 }
 
 /// Shows the causes of a risk, and asks whether the person accepts them. Without a terminal, the answer is no.
-pub(crate) fn ask(question: RiskQuestion, causes: &[&str], output: Printer) -> Result<bool> {
+pub(crate) fn ask(question: RiskQuestion, causes: &[String], output: Printer) -> Result<bool> {
     if !confirmation::has_terminal() {
         return Ok(false);
     }
@@ -149,12 +150,7 @@ pub(crate) fn ask(question: RiskQuestion, causes: &[&str], output: Printer) -> R
 
 /// Makes a refusal also name the digest of its causes, which accepts nothing else.
 fn offer_digest(error: TaskError) -> TaskError {
-    let source = match &error {
-        TaskError::Client(source) => source,
-        TaskError::About { source, .. } => &**source,
-        _ => return error,
-    };
-    let ClientError::Blocked { refusal } = source else {
+    let TaskError::Client(ClientError::Blocked { refusal }) = &error else {
         return error;
     };
     let Some(digest) = refusal.digest() else {
@@ -168,7 +164,7 @@ fn offer_digest(error: TaskError) -> TaskError {
         ""
     };
     TaskError::Named {
-        text: format!("{error}{standing}. To accept only these causes, pass --accept {digest}"),
+        text: format!("{}{standing}. To accept only these causes, pass --accept {digest}", hints::message(&error)),
         source: Box::new(error),
     }
 }
@@ -176,7 +172,8 @@ fn offer_digest(error: TaskError) -> TaskError {
 /// Prints findings to standard error. Those that the member has already accepted need `--verbose` or JSON output.
 pub(crate) fn print(findings: &[ProposalFinding], context: &Context) {
     let shows_all = context.verbose || context.output.is_json();
-    context.note_each(findings.iter().filter(|finding| shows_all || !finding.is_implied));
+    let shown = findings.iter().filter(|finding| shows_all || !finding.is_implied);
+    context.note_each(shown.map(|finding| context.word(&finding.note_for_signer())));
 }
 
 /// Records that a decision has stated these warnings, or that an accepted risk implies them, so that later deposits do
@@ -208,7 +205,7 @@ pub(crate) fn warn(findings: &[RiskFinding], context: &Context) {
         is_virtual && concern != Concern::VirtualPlatform && concern.is_covered_by(Risk::VirtualPlatform)
     };
     for finding in open().filter(|finding| !is_implied(finding.concern)) {
-        context.remark(&ProposalFinding::from(finding).to_string());
+        context.reporter().advise(&ProposalFinding::from(finding).note_for_signer());
     }
 }
 

@@ -8,6 +8,7 @@ use tasks::data::data_sets::other_contracts_note;
 
 use crate::{
     context::{Context, Session},
+    hints,
     output::one_line,
 };
 
@@ -29,7 +30,7 @@ pub(crate) async fn read(contract: &str, session: &Session, context: &Context) -
 }
 
 pub(crate) fn line(guarantee: &Guarantee, context: &Context) -> String {
-    context.complete(&one_line(&guarantee.to_string()))
+    context.complete(&one_line(&hints::finding(guarantee, guarantee.hints())))
 }
 
 /// Prints the line after a deposit, unless the owner has just been told that the service has no TEE.

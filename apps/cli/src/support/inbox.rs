@@ -23,6 +23,9 @@ pub(crate) async fn read(session: &Session, most: usize) -> client::Result<Inbox
         recent.items.sort_by_key(is_notice);
         recent
     };
+    for item in &mut inbox.items {
+        item.advice = item.advice.as_ref().map(|advice| crate::hints::finding(advice, &item.hints));
+    }
     let count = most.min(inbox.items.len());
     let (shown, _) = inbox.items.split_at_mut(count);
     describe_runs(session, shown).await;

@@ -7,7 +7,7 @@ use tasks::{agreement::terms::comparison::overview, members::directory::MemberDi
 
 use crate::{
     context::Context,
-    error_hints::with_advice,
+    hints::with_advice,
     output::{Table, one_line},
 };
 pub(crate) use tasks::format_moment;

@@ -9,13 +9,14 @@ use hosting::nodes::node_changes;
 use serde_json::json;
 use tasks::{
     Phrase,
-    error::{Result, TaskError},
+    error::Result,
     members::directory::MemberDirectory,
     voting::decisions::{Content, OwnFiles, ProposalDecision, Section, Viewer},
 };
 
 use crate::{
     context::{Context, Session},
+    hints,
     output::{one_line, short},
     support::{deployment_check::CheckedDeployment, gate, review, service_key},
 };
@@ -94,7 +95,7 @@ impl LoadedProposal {
         let details = &self.decision.details;
         let actions = &details.actions;
         let after =
-            ballot.sign(session).await.map_err(TaskError::for_object("proposal show", short(&details.proposal.id)))?;
+            ballot.sign(session).await.map_err(hints::for_object("proposal show", short(&details.proposal.id)))?;
         let outcome = ProposalOutcome::from_vote(actions, after, session).await?;
         outcome.show(json!({ "actions": actions }), context)?;
         service_key::report(&outcome.keys, context);

@@ -105,7 +105,7 @@ fn check_measurements(
         return findings.unknown(
             PLACE,
             "the launch measurement was not compared with an image, so the workload is unknown. For a cgs guest \
-             image, pass the manifest of your own copy to `cgs review --image` or `cgs deployment check --image`",
+             image, check it against the manifest of your own copy with --image",
         );
     }
     let is_admitted = |image: &&MeasuredGuest| accepts(policy, LAUNCH_MEASUREMENT, &image.measurement);

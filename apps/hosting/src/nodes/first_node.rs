@@ -11,6 +11,7 @@ use rustix::process::Pid;
 use tasks::{
     error::{Result, TaskError, argument, bail, usage},
     files,
+    hint::Hint,
     program::this_program,
 };
 
@@ -104,10 +105,7 @@ fn requires_tee(configuration: &Value) -> bool {
 pub(super) fn read_configuration(directory: &Path) -> Result<Value> {
     let file = directory.join(CONFIG_FILE);
     if !file.exists() {
-        return Err(argument!(
-            "{} is not a node's directory. Pass the directory that `cgs service create` has written",
-            directory.display()
-        ));
+        return Err(argument!("{} is not a node's directory", directory.display()).then(Hint::NameNodeDirectory));
     }
     files::json(&file)
 }
@@ -138,7 +136,7 @@ pub async fn stop(directory: &Path) -> Result<(String, bool)> {
     let [address, published_address] = addresses(&configuration);
     if !was_running && (requires_tee(&configuration) || is_in_use(address)?) {
         bail!(
-            "no node that `cgs service` has started is running. If something else has started the node at {address}, stop it there"
+            "no node that cgs has started is running. If something else has started the node at {address}, stop it there"
         );
     }
     Ok((format!("https://{published_address}"), was_running))

@@ -6,6 +6,7 @@ use client::{ClientError, PinPolicy, Service, Witnesses};
 use protocol::handover::{Offer, WaitingSuccessor};
 use tasks::{
     error::{Exit, Result, TaskError},
+    hint::Hint,
     members::directory::MemberDirectory,
     short,
 };
@@ -76,11 +77,10 @@ pub fn completion(node: &str, backup: &str) -> String {
 }
 
 /// Returns the ID of the node `new` if it took over in the latest handover, and the node `old` is gone.
-pub async fn completed(service: &Service, old: &str, new: &str, profile: &ActiveProfile<'_>) -> Result<Option<String>> {
-    let (nodes, follow_up) = (service.nodes().await?, profile.reporter.follow_up());
-    let (Err(TaskError::Usage(_)), Ok(new)) =
-        (lookup::find_leaving(&nodes, old, follow_up), lookup::find(&nodes, new, follow_up))
-    else {
+pub async fn completed(service: &Service, old: &str, new: &str) -> Result<Option<String>> {
+    let nodes = service.nodes().await?;
+    let is_gone = lookup::find_leaving(&nodes, old).is_err_and(|why| matches!(why.kind(), TaskError::Usage(_)));
+    let (true, Ok(new)) = (is_gone, lookup::find(&nodes, new)) else {
         return Ok(None);
     };
     let key = service.recoveries().await?.recoveries.pop().and_then(|recovery| recovery.key);
@@ -166,9 +166,9 @@ async fn follow(offer: &Offer, profile: &ActiveProfile<'_>) -> Result {
     }
     Err(not_yet(&format!(
         "the service has handed over, but the successor has not opened{last}. If its log shows that it is still \
-         reading the ledger, your next command will follow it. If it has failed, recover the service from an old \
-         node's directory (see `cgs service recover --help`)"
-    )))
+         reading the ledger, your next command will follow it"
+    ))
+    .then(Hint::RecoverFromOldNode))
 }
 
 fn not_yet(text: &str) -> TaskError {

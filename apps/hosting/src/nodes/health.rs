@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use client::{Acknowledgement, Consensus, NodeRecord, NodeRole, Service};
 use crypto::Certificate;
-use tasks::{error::Result, short};
+use tasks::{error::Result, hint::Hint, hint::Note, note, short};
 use text_diff::one_line;
 
 use super::{
@@ -86,20 +86,20 @@ impl ClusterStatus {
     }
 
     /// Describes the outage if there is one, or else each node that is not responding or cannot reach the primary.
-    pub fn faults(&self) -> Vec<String> {
+    pub fn faults(&self) -> Vec<Note> {
         match &self.outage {
             Some(outage) => vec![outage.text(&self.nodes, &self.consensus)],
             None => self.nodes.iter().filter_map(|node| self.fault(node)).collect(),
         }
     }
 
-    fn fault(&self, node: &NodeRecord) -> Option<String> {
+    fn fault(&self, node: &NodeRecord) -> Option<Note> {
         if self.is_unresponsive(&node.id) {
             return Some(self.describe_unresponsive(node));
         }
         let primary = self.consensus.address(self.consensus.primary_id.as_deref()?);
         (self.health(&node.id) == NodeHealth::CannotReachPrimary).then(|| {
-            format!(
+            note!(
                 "{} cannot connect to the primary at {} (network.node_to_node_interface), so it rejects writes. Allow \
                  connections between the nodes in both directions",
                 short(&node.id),
@@ -110,7 +110,7 @@ impl ClusterStatus {
 
     /// Warns about each node that replicates at a DNS name which another node also serves, as version 0.3 configured a
     /// first node (D192).
-    pub fn shared_names(&self) -> impl Iterator<Item = String> {
+    pub fn shared_names(&self) -> impl Iterator<Item = Note> {
         self.members().filter_map(|id| {
             let address = self.consensus.address(id).filter(|address| is_dns_name(host(address)))?;
             self.nodes
@@ -118,13 +118,9 @@ impl ClusterStatus {
                 .filter(|other| other.id != id && self.role(&other.id).is_some())
                 .filter_map(|other| Certificate::from_pem(other.certificate.as_ref()?).ok())
                 .find(|certificate| certificate.host_names().contains(&certificate_name(host(address))))?;
-            Some(format!(
-                "warning: {} replicates at {}, but other nodes also use that name. If the name leads to them, this node \
-                 cannot rejoin after a restart. On its machine, run `cgs node configure DIR --published-address \
-                 HOST:PORT` with its own address, and restart it",
-                short(id),
-                one_line(address)
-            ))
+            Some(note!(
+ "warning: {} replicates at {}, but other nodes also use that name. If the name leads to them, this node \
+                 cannot rejoin after a restart", short(id), one_line(address)).then(Hint::PublishOwnAddress))
         })
     }
 
@@ -143,13 +139,13 @@ impl ClusterStatus {
     }
 
     /// Describes an unresponsive node, including the address at which the primary tries to reach it.
-    fn describe_unresponsive(&self, node: &NodeRecord) -> String {
+    fn describe_unresponsive(&self, node: &NodeRecord) -> Note {
         let known = self.consensus.acks.get(&node.id).and_then(|answer| answer.last_received_ms);
         let asked = self.consensus.address(&node.id).or_else(|| addresses(node).first().copied()).unwrap_or("-");
         let id = short(&node.id);
         let place = format!("at {} (network.node_to_node_interface)", one_line(asked));
         if known.is_none() && self.consensus.role(&node.id) == Some(NodeRole::Learner) {
-            return format!(
+            return note!(
                 "{id} has not yet responded to the primary's requests {place}. A newly trusted node may still be \
                  joining. If it does not respond within a minute, check the node and its address"
             );
@@ -157,10 +153,7 @@ impl ClusterStatus {
         let since = known.map_or("has not responded to the current primary's requests".into(), |silence| {
             format!("has not responded for {} s to the primary's requests", silence / 1000)
         });
-        format!(
-            "{id} {since} {place}. Check the node and its address. If the node is permanently lost, run `cgs node \
-             replace`"
-        )
+        note!("{id} {since} {place}. Check the node and its address").then(Hint::ReplaceNode)
     }
 }
 
@@ -242,7 +235,7 @@ mod tests {
             }
             group.shared_names().collect::<Vec<_>>()
         };
-        assert!(warnings("cgs.example:8090")[0].contains("cgs node configure"));
+        assert_eq!(warnings("cgs.example:8090")[0].hints, [Hint::PublishOwnAddress]);
         // Node c is not in the cluster.
         for own in ["a.example:8090", "c.example:8090", "localhost:8090", "127.0.0.1:8090"] {
             assert!(warnings(own).is_empty(), "{own}");

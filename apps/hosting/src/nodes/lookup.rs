@@ -2,18 +2,15 @@
 
 use client::NodeRecord;
 use itertools::Itertools;
-use process::environment;
 use protocol::JsonFields as _;
 use protocol::nodes::NodeStatus;
 use tasks::{
     error::{Result, TaskError, usage},
+    hint::Hint,
     members::directory,
-    short,
-    suggested_commands::FollowUp,
+    note, short,
 };
 use text_diff::one_line;
-
-pub const LIST_COMMAND: &str = "cgs node list";
 
 pub fn addresses(node: &NodeRecord) -> Vec<&str> {
     let interfaces = node.rpc_interfaces.iter();
@@ -21,28 +18,26 @@ pub fn addresses(node: &NodeRecord) -> Vec<&str> {
 }
 
 /// Finds a node by its ID, an ID prefix, or the address or host name at which clients reach it.
-pub fn find<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp) -> Result<&'a str> {
+pub fn find<'a>(nodes: &'a [NodeRecord], who: &str) -> Result<&'a str> {
     let found: Vec<&NodeRecord> =
         nodes.iter().filter(|node| node.status != NodeStatus::Retired && matches_address(node, who)).collect();
     match found[..] {
         [node] => Ok(&node.id),
-        [] => directory::find_id("node", LIST_COMMAND, nodes.iter().map(|node| node.id.as_str()), who),
-        _ => Err(ambiguous_address_error(&found, who, |id| {
-            follow_up.repeat(&with_id(environment::arguments(), who, id))
-        })),
+        [] => directory::find_id("node", Hint::ListNodes, nodes.iter().map(|node| node.id.as_str()), who),
+        _ => Err(ambiguous_address_error(&found, who)),
     }
 }
 
 /// Like [`find`], but for a node that is being removed. Also matches the address of a retired node, since the removal
 /// may already have happened.
-pub fn find_leaving<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp) -> Result<&'a NodeRecord> {
+pub fn find_leaving<'a>(nodes: &'a [NodeRecord], who: &str) -> Result<&'a NodeRecord> {
     let is_there = |node: &&NodeRecord| node.status == NodeStatus::Retired && matches_address(node, who);
     let mut retired = nodes.iter().filter(is_there);
-    match (find(nodes, who, follow_up), retired.next(), retired.next()) {
-        (Err(TaskError::Usage(_)), Some(node), None) => Ok(node),
+    match (find(nodes, who), retired.next(), retired.next()) {
+        (Err(why), Some(node), None) if matches!(why.kind(), TaskError::Usage(_)) => Ok(node),
         (found, ..) => {
             let id = found?;
-            nodes.iter().find(|node| node.id == id).ok_or_else(|| usage!("node not found. See `{LIST_COMMAND}`"))
+            nodes.iter().find(|node| node.id == id).ok_or_else(|| usage!("node not found").then(Hint::ListNodes))
         }
     }
 }
@@ -51,30 +46,20 @@ pub fn find_leaving<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp
 pub fn only_pending(nodes: &[NodeRecord]) -> Result<&str> {
     match nodes.iter().filter(|node| node.status == NodeStatus::Pending).at_most_one() {
         Ok(Some(node)) => Ok(&node.id),
-        Ok(None) => Err(usage!("no node is waiting to join. See `{LIST_COMMAND}`")),
-        Err(_) => {
-            Err(usage!("more than one node is waiting to join. Specify one of the nodes shown by `{LIST_COMMAND}`"))
-        }
+        Ok(None) => Err(usage!("no node is waiting to join").then(Hint::ListNodes)),
+        Err(_) => Err(usage!("more than one node is waiting to join. Specify one of them").then(Hint::ListNodes)),
     }
 }
 
-/// Returns an error listing the nodes that share an address, each with the command that selects it.
-fn ambiguous_address_error(nodes: &[&NodeRecord], address: &str, command: impl Fn(&str) -> String) -> TaskError {
-    let mut text = format!("{} nodes have the address {address}. Choose one:", nodes.len());
-    for node in nodes {
-        let addresses = one_line(&addresses(node).join(", ")).into_owned();
-        text += &format!("\n  {}\n      {}, {addresses}", command(short(&node.id)), node.status);
-    }
-    TaskError::Ambiguous(text)
-}
-
-/// Replaces the first occurrence of `address` after the `node` subcommand with `id`.
-fn with_id(mut arguments: Vec<String>, address: &str, id: &str) -> Vec<String> {
-    let noun = arguments.iter().position(|word| word == "node").unwrap_or_default();
-    if let Some(name) = arguments.iter_mut().skip(noun + 1).find(|word| *word == address) {
-        id.clone_into(name);
-    }
-    arguments
+/// Returns an error listing the nodes that share an address.
+fn ambiguous_address_error(nodes: &[&NodeRecord], address: &str) -> TaskError {
+    let head = note!("{} nodes have the address {address}. Choose one:", nodes.len());
+    let note = nodes.iter().fold(head, |note, node| {
+        let choice = Hint::ChooseNode { address: address.to_owned(), id: short(&node.id).to_owned() };
+        let details = format!("\n      {}, {}", node.status, one_line(&addresses(node).join(", ")));
+        note.text("\n  ").hint(choice).text(details)
+    });
+    TaskError::noted(TaskError::Ambiguous, note)
 }
 
 /// Returns whether `who` is one of the node's published addresses or host names.
@@ -104,26 +89,23 @@ mod tests {
             node("bbbb1", "Retired", "10.0.0.6:8080"),
             node("cccc1", "Pending", "10.0.0.6:8080"),
         ];
-        let follow_up = FollowUp::new(None, None);
-        let find = |nodes: &[NodeRecord], who: &str| find(nodes, who, &follow_up).map(str::to_owned);
+
+        let find = |nodes: &[NodeRecord], who: &str| find(nodes, who).map(str::to_owned);
         for (who, id) in [("aaaa", "aaaa1"), ("10.0.0.5", "aaaa1"), ("10.0.0.6:8080", "cccc1"), ("bbbb1", "bbbb1")] {
             assert_eq!(find(&nodes, who).unwrap(), id);
         }
         assert!(find(&nodes, "10.0.0.7").is_err());
-        let leaving =
-            |nodes: &[NodeRecord]| find_leaving(nodes, "10.0.0.6", &follow_up).map(|node| node.id.clone()).ok();
+        let leaving = |nodes: &[NodeRecord]| find_leaving(nodes, "10.0.0.6").map(|node| node.id.clone()).ok();
         assert_eq!((leaving(&nodes), leaving(&nodes[..2])), (Some("cccc1".into()), Some("bbbb1".into())));
         assert!(find(&nodes[..2], "10.0.0.6").is_err());
         assert_eq!(only_pending(&nodes).unwrap(), "cccc1");
         assert!(only_pending(&nodes[..2]).unwrap_err().to_string().contains("no node is waiting"));
     }
     #[test]
-    fn ambiguous_address_lists_command_for_each_node() {
+    fn ambiguous_address_lists_each_node() {
         let nodes = [node("aaaa1", "Trusted", "h:1"), node("bbbb1", "Pending", "h:2")];
-        let command = |typed: &str, id: &str| with_id(typed.split(' ').map(str::to_owned).collect(), "h", id).join(" ");
-        assert_eq!(command("node replace h --with h", "aaaa1"), "node replace aaaa1 --with h");
-        let error = ambiguous_address_error(&nodes.iter().collect::<Vec<_>>(), "h", |id| command("node remove h", id));
-        let expected = "2 nodes have the address h. Choose one:\n  node remove aaaa1\n      Trusted, h:1\n  node remove bbbb1\n      \
+        let error = find(&nodes, "h").unwrap_err();
+        let expected = "2 nodes have the address h. Choose one:\n  node aaaa1\n      Trusted, h:1\n  node bbbb1\n      \
                         Pending, h:2";
         assert_eq!(error.to_string(), expected);
     }

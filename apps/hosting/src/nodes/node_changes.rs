@@ -9,6 +9,9 @@ use client::{Action, ClientError, Consensus, NodeRole, Proposal, ProposalState, 
 use protocol::JsonFields as _;
 use tasks::{
     error::{Exit, Result, TaskError},
+    hint::Hint,
+    hint::Note,
+    note,
     reporter::Reporter,
     short,
 };
@@ -124,8 +127,8 @@ impl<'a> NodeChange<'a> {
             last = Some(step);
             sleep(POLL_INTERVAL).await;
         }
-        let text = self.incomplete(last.unwrap_or(PendingStep::Primary), &reasons, begin.elapsed());
-        Err(TaskError::Done { text: reporter.complete(&text), exit: Exit::NotYet })
+        let note = self.incomplete(last.unwrap_or(PendingStep::Primary), &reasons, begin.elapsed());
+        Err(TaskError::noted(|text| TaskError::Done { text, exit: Exit::NotYet }, note))
     }
 
     fn node(self) -> &'a str {
@@ -158,7 +161,7 @@ impl<'a> NodeChange<'a> {
         }
     }
 
-    fn incomplete(self, step: PendingStep, reasons: &[String], waited: Duration) -> String {
+    fn incomplete(self, step: PendingStep, reasons: &[String], waited: Duration) -> Note {
         let (verb, advice) = match self {
             Self::Join(_) => ("joined", "Check the node's log, and that the nodes can connect to each other"),
             Self::Leave(_) => (
@@ -169,12 +172,14 @@ impl<'a> NodeChange<'a> {
         };
         let reasons: String =
             reasons.iter().map(|reason| format!("\n  the primary reports: {}", one_line(reason))).collect();
-        format!(
+        note!(
             "the proposal was accepted, but node {} has not {verb} the cluster after {} s of waiting for {step}. \
-             {advice}. The change continues without another vote. To follow it, run `cgs node list`{reasons}",
+             {advice}. The change continues without another vote",
             short(self.node()),
             waited.as_secs()
         )
+        .then(Hint::FollowChange)
+        .text(reasons)
     }
 }
 

@@ -13,13 +13,14 @@ use protocol::{JsonFields as _, api::SnpPolicy, handover::WaitingSuccessor, node
 use serde_json::Value;
 use tasks::{
     error::{Result, TaskError, bail, usage},
-    short,
+    hint::Hint,
+    note, short,
 };
 
 use super::{
     handover,
     health::{NodeHealth, health},
-    lookup::{self, LIST_COMMAND, addresses},
+    lookup::{self, addresses},
     node_changes::NodeChange,
     validity::ValidityArgs,
 };
@@ -67,7 +68,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
     /// an old node that does not respond.
     pub async fn add(&self, request: ReplacementRequest<'_>) -> Result<(NodeRecord, Newcomer)> {
         let before = self.service.nodes().await?;
-        let old = lookup::find_leaving(&before, request.old, self.profile.reporter.follow_up())?;
+        let old = lookup::find_leaving(&before, request.old)?;
         if let Some(who) = request.new
             && self.find_replacement(&before, &old.id, who).is_err()
             && let Some(successor) = self.find_successor(Some(who)).await?
@@ -104,7 +105,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         let mut waiting = self.service.successors().await?;
         waiting.retain(|successor| who.is_none_or(|who| handover::is_meant(&successor.offer, who)));
         if waiting.len() > 1 {
-            bail!("several successors are waiting. Choose one with --with ID (see `{LIST_COMMAND}`)");
+            return Err(usage!("several successors are waiting. Choose one with --with ID").then(Hint::ListNodes));
         }
         Ok(waiting.pop().map(|successor| Newcomer::Successor(Box::new(successor))))
     }
@@ -112,10 +113,10 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
     /// Finds the new node specified by `--with`, which may have the same address as the old node.
     fn find_replacement(&self, nodes: &[NodeRecord], old: &str, who: &str) -> Result<String> {
         let others: Vec<NodeRecord> = nodes.iter().filter(|node| node.id != old).cloned().collect();
-        let follow_up = self.profile.reporter.follow_up();
-        let found = lookup::find(&others, who, follow_up).or_else(|why| match why {
+
+        let found = lookup::find(&others, who).or_else(|why| match why.kind() {
             TaskError::Ambiguous(_) => Err(why),
-            _ => lookup::find(nodes, who, follow_up),
+            _ => lookup::find(nodes, who),
         });
         found.map(str::to_owned)
     }
@@ -202,13 +203,14 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         match (pending.next(), pending.next()) {
             (Some(node), None) => return Ok(Newcomer::Joined(Some(node.id.clone()))),
             (Some(_), Some(_)) => {
-                bail!("several nodes are waiting to join. Choose one with --with (see `{LIST_COMMAND}`)");
+                return Err(usage!("several nodes are waiting to join. Choose one with --with").then(Hint::ListNodes));
             }
             (None, _) => {}
         }
         let is_bound = Witnesses::of(self.service).await?.binding.is_some();
         if !is_bound && !self.service.successors().await.unwrap_or_default().is_empty() {
-            self.profile.reporter.note(format!("a successor is waiting. To hand over to it, press Ctrl-C and select it with --with (see `{LIST_COMMAND}`)"));
+            let note = note!("a successor is waiting. To hand over to it, press Ctrl-C and select it with --with");
+            self.profile.reporter.advise(&note.then(Hint::ListNodes));
         }
         self.poll_until(&waiting_message(before), async || {
             if is_bound && let Some(successor) = self.find_successor(None).await? {
@@ -236,7 +238,7 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
                 }
                 self.require_accepted(&actions).await.map(|()| old)
             }
-            _ => Err(usage!("node {} has been removed. See `{LIST_COMMAND}`", short(new))),
+            _ => Err(usage!("node {} has been removed", short(new)).then(Hint::ListNodes)),
         }
     }
 
@@ -246,8 +248,8 @@ impl<'a, D: AsyncFn(Proposal) -> Result<String>> Replacement<'a, D> {
         match closed.state {
             ProposalState::Accepted => Ok(()),
             state => {
-                let show = self.profile.reporter.command(&format!("proposal show {}", short(&closed.id)));
-                Err(usage!("{} is {state}, so the node was not replaced. For details, run: {show}", names(actions)))
+                let error = usage!("{} is {state}, so the node was not replaced", names(actions));
+                Err(error.then(Hint::ShowProposal { id: short(&closed.id).to_owned() }))
             }
         }
     }

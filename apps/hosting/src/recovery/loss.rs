@@ -37,10 +37,10 @@ impl DataLoss {
     pub fn excess(&self, most: Duration) -> Option<&'static str> {
         match self.seconds.map(Duration::from_secs) {
             Some(lost) if lost <= most => None,
-            Some(_) => Some("the data loss would exceed --max-loss. Run `cgs service backup` more often"),
+            Some(_) => Some("the data loss would exceed --max-loss. Take backups more often"),
             None => Some(
                 "--max-loss cannot be checked, because the copy has no usable date. Check the clocks of the nodes \
-                 and of this machine, and run `cgs service backup` again",
+                 and of this machine, and take a new backup",
             ),
         }
     }

@@ -6,12 +6,14 @@ use std::{
     time::Duration,
 };
 
-use crypto::{Certificate, shell_path};
+use crypto::Certificate;
 use ledger::files;
 use node::config::{Config, Ledger};
 use serde_json::{Value, json};
 use tasks::{
-    error::{Result, TaskError, bail, usage},
+    error::{Result, TaskError, bail},
+    hint::Hint,
+    note,
     reporter::Reporter,
 };
 
@@ -153,22 +155,22 @@ pub fn prepare(
         (None, address) => NodeSetup::new(directory, address.unwrap_or("127.0.0.1:8080")),
     };
     if prepared.returns {
-        let word = shell_path(directory);
-        bail!(
-            "nothing was changed, because this node still has its keys and will rejoin its service once a majority \
-             of the nodes are running. Start it with `cd {word} && cgs node --config {CONFIG_FILE}`. If most of \
-             the nodes have lost their disks, recover the service in a new directory with `cgs service recover \
-             NEW_DIRECTORY --from {word}`"
-        );
+        let note = note!(
+            "nothing was changed, because this node still has its keys and will rejoin its service once a majority of \
+             the nodes are running"
+        )
+        .then(Hint::StartNode { directory: directory.to_owned() })
+        .text(". If most of the nodes have lost their disks, ")
+        .hint(Hint::RecoverElsewhere { from: directory.to_owned() });
+        return Err(TaskError::noted(TaskError::Usage, note));
     }
     // This is not an error, because operators also prepare the directory of a guest from outside that guest.
     if node::lacks_sealing_device(&prepared.directories.state) {
-        reporter.note(format!(
-            "{}. The node in this directory starts only where it can use the device. To recover without the device, \
-             run `cgs service recover NEW_DIRECTORY --from {}`",
-            source::missing_device_warning(&prepared.directories.state),
-            shell_path(directory)
-        ));
+        let note = note!(
+            "{}. The node in this directory starts only where it can use the device. Without the device, ",
+            source::missing_device_warning(&prepared.directories.state)
+        );
+        reporter.advise(&note.hint(Hint::RecoverElsewhere { from: directory.to_owned() }));
     }
     let remains = check_and_copy(request, &prepared.directories, reporter)?;
     prepared.set_recover_command();
@@ -213,11 +215,10 @@ fn check_and_copy(request: SetupRequest<'_>, node: &NodeDirectories, reporter: &
 fn find_source(request: SetupRequest<'_>, ledger: &Path, reporter: &Reporter) -> Result<Option<LedgerSource>> {
     match (request.from, files::check_ledger(ledger).is_ok()) {
         (None, true) => Ok(None),
-        (None, false) => Err(usage!(
-            "no ledger found in {}. Use --from to pass a copy, such as one created by `cgs service backup`. Any \
-             member may have a backup",
-            ledger.display()
-        )),
+        (None, false) => {
+            let note = note!("no ledger found in {}", ledger.display()).then(Hint::NameBackup);
+            Err(TaskError::noted(TaskError::Usage, note.text(". Any member may have a backup")))
+        }
         (Some(from), true) => {
             reporter.note(format!(
                 "note: using the existing ledger in {} instead of {}. To recover from --from, move the existing \

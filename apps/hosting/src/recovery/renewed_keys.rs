@@ -4,9 +4,10 @@
 use std::{fs, path::Path};
 
 use client::{EarlierKey, Service, SignedWitnesses, Witness};
-use crypto::{Certificate, shell_path};
+use crypto::Certificate;
 use kv::State;
 use ledger::tables;
+use tasks::{hint::Hint, hint::Note, note};
 use text_diff::one_line;
 
 use crate::ActiveProfile;
@@ -31,8 +32,8 @@ pub fn drill_warning(names: &[String]) -> Option<String> {
     (!names.is_empty()).then(|| {
         format!(
             "warning: {} renewed a certificate or keys after this backup was taken. A service that is recovered from \
-             this backup accepts only the previous certificate, signing key and recovery key. Run `cgs ledger \
-             backup` again, and ask the members to keep their previous keys while older backups exist",
+             this backup accepts only the previous certificate, signing key and recovery key. Take a new \
+             backup, and ask the members to keep their previous keys while older backups exist",
             one_line(&names.join(", "))
         )
     })
@@ -40,7 +41,7 @@ pub fn drill_warning(names: &[String]) -> Option<String> {
 
 /// Explains how to take part in a recovery if the recovered service has a previous certificate of the caller. Returns
 /// `None` otherwise, or if the service does not list its members.
-pub async fn explain_to_member(service: &Service, caller: &ActiveProfile<'_>) -> Option<String> {
+pub async fn explain_to_member(service: &Service, caller: &ActiveProfile<'_>) -> Option<Note> {
     let identity = service.connection().identity().ok()?;
     let members = active_members(service).await?;
     let me = members.iter().find(|member| member.id == identity.id())?;
@@ -52,24 +53,20 @@ pub async fn explain_to_member(service: &Service, caller: &ActiveProfile<'_>) ->
     let earlier: Option<Vec<EarlierKey>> = caller.profiles.recall(profile, EarlierKey::FILE).ok()?;
     let read = |file: &Path| Certificate::from_pem(&fs::read_to_string(file).ok()?).ok();
     let mut earlier = earlier.into_iter().flatten();
-    let (certificate, key) = match earlier.find(|key| read(&key.certificate_file).as_ref() == Some(&recovered)) {
-        Some(key) => (shell_path(&key.certificate_file), shell_path(&key.key_file)),
-        None if recovered.not_before() < identity.certificate().not_before() => {
-            ("PREVIOUS_CERT".to_owned(), "PREVIOUS_KEY".to_owned())
-        }
+    let files = match earlier.find(|key| read(&key.certificate_file).as_ref() == Some(&recovered)) {
+        Some(key) => Some((key.certificate_file, key.key_file)),
+        None if recovered.not_before() < identity.certificate().not_before() => None,
         // The profile is outdated, not the service.
         None => return None,
     };
-    let url = service.connection().url();
-    Some(caller.reporter.complete(&format!(
+    let url = service.connection().url().to_owned();
+    let note = note!(
         "the service was recovered from a backup taken before you renewed your certificate, so it accepts only your \
          previous certificate and keys. Use a newer backup if there is one. Otherwise, get the recovered node's \
-         service_cert.pem from its operator over a trusted channel, and take part with the previous keys. Repeat \
-         any --image or --expect-host-data that you logged in with:\n  \
-         cgs login {profile} --url {url} --service-cert service_cert.pem --replace --member-cert {certificate} \
-         --member-key {key}\n  cgs member recover --accept-rollback\nonce the service is open, run `cgs member renew` \
-         again. If the previous key was lost or stolen, tell the other members before they open the service"
-    )))
+         service_cert.pem from its operator over a trusted channel, and take part with the previous keys"
+    )
+    .then(Hint::UsePreviousKeys { profile: profile.clone(), url, files });
+    Some(note.text(". If the previous key was lost or stolen, tell the other members before they open the service"))
 }
 
 /// Reads the signed member list, which unauthenticated callers can read even under members-only governance.

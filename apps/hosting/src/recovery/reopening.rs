@@ -12,8 +12,10 @@ use protocol::action_names::TRANSITION_SERVICE_TO_OPEN;
 use serde_json::{Value, json};
 use tasks::{
     error::{Exit, Result, TaskError, usage},
+    hint::Hint,
+    hint::Note,
     members::directory::MemberDirectory,
-    pluralise,
+    note, pluralise,
 };
 use text_diff::one_line;
 
@@ -60,13 +62,13 @@ impl<'a> Recovery<'a> {
             Some(url) => Recovering::connect_at(profile.profiles, &profile.name, url).await?,
             None => Recovering::connect(profile.profiles, &profile.name).await?,
         };
-        if let Some(text) = renewed_keys::explain_to_member(recovering.service(), &profile).await {
+        if let Some(note) = renewed_keys::explain_to_member(recovering.service(), &profile).await {
             if profile.pin == PinPolicy::Forget {
                 // The service would refuse every signed request, so stop before the profile records a rollback.
-                return Err(TaskError::Done { text, exit: Exit::Refused });
+                return Err(TaskError::noted(|text| TaskError::Done { text, exit: Exit::Refused }, note));
             }
             // Continue, so that the check of the pinned receipt reports the missing transactions.
-            profile.reporter.note(format!("warning: {text}"));
+            profile.reporter.advise(&note!("warning: ").join(note));
         }
         Ok(Self { recovering: recovering.accepting(accepted), profile })
     }
@@ -255,7 +257,7 @@ impl<'a> Recovery<'a> {
 
     /// Polls the recovery, reporting each change of state, until `is_done` returns true.
     pub async fn follow(&self, is_done: impl Fn(&RecoveryState) -> bool) -> Result<RecoveryState> {
-        let mut shown = String::new();
+        let mut shown = Note::default();
         let mut seen = Instant::now();
         loop {
             match self.state().await {
@@ -267,7 +269,7 @@ impl<'a> Recovery<'a> {
                     seen = Instant::now();
                     let text = state.text(&self.profile);
                     if text != shown {
-                        self.profile.reporter.note(&text);
+                        self.profile.reporter.advise(&text);
                         shown = text;
                     }
                 }
@@ -319,30 +321,29 @@ impl RecoveryState {
     }
 
     /// Describes the recovery's progress and the next step for the members that still need to act.
-    pub fn text(&self, profile: &ActiveProfile<'_>) -> String {
+    pub fn text(&self, profile: &ActiveProfile<'_>) -> Note {
         let names = |names: &[String]| one_line(&names.join(", ")).into_owned();
-        let recover = format!("member recover --url {}", self.url);
-        let mut typed = format!("they should run: cgs {recover}");
+        let mut typed = Note::default().hint(Hint::AwaitShares { url: self.url.clone() });
         if profile.pin == PinPolicy::Forget {
-            let own = profile.reporter.command(&format!("{recover} --accept-rollback"));
-            typed += &format!("\nif that includes you, pass the flag again: {own}");
+            typed = typed.text("\n").hint(Hint::AcceptRollbackAgain { url: self.url.clone() });
         }
         match (self.status, &self.shares, self.private) {
             (ServiceStatus::Open, ..) => match &self.last {
-                Some(last) => format!("the service is open. It was recovered up to transaction {last}"),
-                None => "the service is open and has never been recovered".into(),
+                Some(last) => note!("the service is open. It was recovered up to transaction {last}"),
+                None => note!("the service is open and has never been recovered"),
             },
             (_, _, Some(Progress { done, total, .. })) => {
-                format!("reading the private data: {}%", done.saturating_mul(100) / total.max(1))
+                note!("reading the private data: {}%", done.saturating_mul(100) / total.max(1))
             }
             (_, Some(shares), None) => {
                 let needed = shares.needed;
                 let given = shares.submitted.len();
                 let holders = names(&self.holders);
-                format!(
-                    "{given} of {needed} recovery shares submitted. Waiting for {holders} (running `service recover` \
-                     does not submit a share)\n{typed}"
+                note!(
+                    "{given} of {needed} recovery shares submitted. Waiting for {holders} (starting the recovery \
+                     does not submit a share)\n"
                 )
+                .join(typed)
             }
             (ServiceStatus::Recovering, None, None) if self.proposal.is_some() => {
                 let missing = self.missing_votes;
@@ -351,15 +352,12 @@ impl RecoveryState {
                 } else {
                     "a vote from".to_owned()
                 };
-                format!("opening the service requires {whose} {}\n{typed}", names(&self.votes))
+                note!("opening the service requires {whose} {}\n", names(&self.votes)).join(typed)
             }
             (ServiceStatus::Recovering, None, None) => {
-                format!(
-                    "no one has proposed opening the service yet\nnext: {}",
-                    profile.reporter.command("service recover")
-                )
+                note!("no one has proposed opening the service yet\n").hint(Hint::ProposeOpening)
             }
-            (other, ..) => format!("the service is {other}"),
+            (other, ..) => note!("the service is {other}"),
         }
     }
 

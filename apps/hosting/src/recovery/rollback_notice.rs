@@ -1,7 +1,7 @@
 //! Tells a member how the service has responded to the report of a rollback.
 
 use client::{PinPolicy, Service, recovery::RollbackReport};
-use tasks::reporter::Reporter;
+use tasks::{hint::Hint, hint::Note, note, reporter::Reporter};
 
 use crate::ActiveProfile;
 
@@ -9,7 +9,7 @@ use crate::ActiveProfile;
 pub const REVIEWED_FILE: &str = "reviewed.json";
 
 const DATA_WITHHELD_NOTICE: &str = "transactions may have been rolled back, so none of your data will be released until you \
-     confirm your consents. Once the service is open, run `cgs review`";
+     confirm your consents";
 
 /// Reports whether the service is withholding the member's data after a rollback.
 pub fn print_report(report: RollbackReport, profile: &ActiveProfile<'_>) {
@@ -18,11 +18,14 @@ pub fn print_report(report: RollbackReport, profile: &ActiveProfile<'_>) {
             // Discard the permissions that `cgs member review` saved for a previous rollback. A failure can be ignored,
             // because `cgs member confirm` is still limited to the permissions in that file.
             let _ = profile.profiles.forget(&profile.name, REVIEWED_FILE);
-            profile.reporter.remark(DATA_WITHHELD_NOTICE);
+            profile.reporter.advise(&Note::new(DATA_WITHHELD_NOTICE).then(Hint::ReviewOnceOpen));
         }
-        RollbackReport::NotHeld if profile.pin == PinPolicy::Forget => profile.reporter.remark(
-            "warning: the service is not waiting for your confirmation. If you withdrew consent in a lost \
-             transaction, that consent is back in force. Check your consents with `cgs member review`",
+        RollbackReport::NotHeld if profile.pin == PinPolicy::Forget => profile.reporter.advise(
+            &note!(
+                "warning: the service is not waiting for your confirmation. If you withdrew consent in a lost \
+             transaction, that consent is back in force"
+            )
+            .then(Hint::CheckConsents),
         ),
         _ => {}
     }
@@ -34,6 +37,6 @@ pub async fn remind(service: &Service, reporter: &Reporter) {
     // Ignore a failure to query the service here. The member's signature is already recorded, so the command must not
     // fail.
     if service.awaits_consent_review().await.unwrap_or_default() {
-        reporter.remark("your data is still being withheld after the rollback. Run `cgs review`");
+        reporter.advise(&note!("your data is still being withheld after the rollback").then(Hint::ReviewConsents));
     }
 }

@@ -8,7 +8,10 @@ use ::ledger::{
     verify::{Report, WrongService},
 };
 use crypto::Certificate;
-use tasks::error::{Result, TaskError};
+use tasks::{
+    error::{Result, TaskError},
+    hint::Hint,
+};
 
 /// Checks that the latest service identity in a verified ledger matches the certificate read from `file`.
 pub fn check_service(report: &Report, file: &Path, service: &Certificate, directory: &Path) -> Result {
@@ -18,11 +21,8 @@ pub fn check_service(report: &Report, file: &Path, service: &Certificate, direct
 
 /// Returns the error for a ledger that has passed every check, but was not compared with a trusted certificate.
 pub fn missing_certificate() -> TaskError {
-    TaskError::Argument(
-        "the ledger is internally consistent, but a forged ledger can be too. Select a profile, or pass --service-cert \
-         with the certificate that a member prints with `cgs service certificate`"
-            .into(),
-    )
+    TaskError::Argument("the ledger is internally consistent, but a forged ledger can be too".into())
+        .then(Hint::NameServiceCertificate)
 }
 
 /// Returns the error for a certificate that is not the ledger's current service certificate. Passing the wrong
@@ -31,10 +31,7 @@ pub fn missing_certificate() -> TaskError {
 pub fn wrong_service(wrong: &WrongService, file: &Path, given: &Certificate, directory: &Path) -> TaskError {
     let name = file.display();
     if matches!(wrong, WrongService::Earlier { .. }) {
-        return TaskError::Argument(format!(
-            "{name}: {wrong}. With this certificate, `cgs audit report` can check that the members voted for each new \
-             identity, and `cgs ledger verify` needs the current certificate's ID in --successor"
-        ));
+        return TaskError::Argument(format!("{name}: {wrong}")).then(Hint::CheckSuccessors);
     }
     match owner(directory, given) {
         Some(owner) => TaskError::Argument(format!(

@@ -86,7 +86,7 @@ impl LedgerSource {
             return Err(match &self.backup {
                 Some((backup, recorded)) => TaskError::DamagedCopy(format!(
                     "the backup in {} is damaged: it reached transaction {}, but has no ledger files now. Use \
-                     another copy, or run `cgs service backup` again if the service is running",
+                     another copy, or take a new backup if the service is running",
                     backup.display(),
                     recorded.last
                 )),
@@ -221,7 +221,7 @@ fn contradiction(backup: &Path, recorded: &RecordedEnd, remains: &RecoverableSta
     let (found, remedy) = if remains.last.seqno < recorded.last.seqno {
         (
             format!("the ledger files end at transaction {}", remains.last),
-            "Use another copy, or run `cgs service backup` again if the service is running",
+            "Use another copy, or take a new backup if the service is running",
         )
     } else {
         (

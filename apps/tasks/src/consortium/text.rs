@@ -47,9 +47,9 @@ const KEYS: [&str; 6] = ["cgs", "members", "jwt-issuers", "contracts", "document
 const EXTENSION_PREFIX: &str = "x-";
 /// Top-level keys that users may expect but that are unsupported, each with an explanation.
 const UNSUPPORTED_KEYS: [(&str, &str); 4] = [
-    ("users", "personal names and addresses do not belong in a repository. See `cgs user --help`"),
-    ("invitations", "personal names and addresses do not belong in a repository. See `cgs user invitation --help`"),
-    ("secrets", "secrets do not belong in a repository. See `cgs secret --help`"),
+    ("users", "personal names and addresses do not belong in a repository"),
+    ("invitations", "personal names and addresses do not belong in a repository"),
+    ("secrets", "secrets do not belong in a repository"),
     ("issuers", "use jwt-issuers instead"),
 ];
 
@@ -158,10 +158,7 @@ fn read_member(name: &str, entry: &Value, around: &EntryContext<'_>, reporter: &
         return Ok(WantedMember { name: name.to_owned(), id: id.to_owned(), admission: None });
     }
     if entry.is_string() {
-        return Err(argument!(
-            "expected a member ID, as shown by `cgs member list --output json`, or a new member: {{cert: FILE, \
-             encryption-key: FILE}}"
-        ));
+        return Err(argument!("expected a member's full ID, or a new member: {{cert: FILE, encryption-key: FILE}}"));
     }
     let entry: MemberEntry = around.read(entry)?;
     let certificate = key_files::read_member_certificate(&entry.cert, reporter)?;
@@ -198,7 +195,7 @@ pub fn with_names(people: &MemberDirectory, wanted: &[WantedMember]) -> Result<M
         if let Some(other) = conflicting_member(member, people) {
             return Err(argument!(
                 "members: {} has the ID {} in this file, but the service uses that name for the member {}. Correct \
-                 the ID or choose another name (see `cgs member list`)",
+                 the ID or choose another name",
                 one_line(&member.name),
                 short(&member.id),
                 short(&other.id)
@@ -260,8 +257,7 @@ fn read_contract(id: &str, entry: &Value, around: &EntryContext<'_>, reporter: &
     let mut terms = entry.terms.terms(around.people, None)?;
     if is_sealed(terms.as_ref()) {
         return Err(argument!(
-            "sealed: storing a sealed contract in a repository would disclose its text. Use `cgs contract create \
-             {id} --sealed` instead"
+            "sealed: storing a sealed contract in a repository would disclose its text. Create {id} separately"
         ));
     }
     let (data, in_file) = purpose::split(&entry.source.read()?);

@@ -10,10 +10,11 @@ use std::{
 use protocol::imported_tables::{FILE_FORMAT, SharedColumn};
 use tabular::typed::{self, ColumnChoice, ImportError, Options, Plan, Question, Schema, ValueType};
 
-use super::{Original, copy::Progress, option_hints::with_hints};
+use super::{Original, copy::Progress};
 use crate::{
     error::{Result, TaskError, usage},
     new_file::{InterruptibleWork, directory, make_directory},
+    note,
     reporter::Reporter,
 };
 
@@ -119,7 +120,7 @@ pub fn describe_question(question: &Question) -> String {
 
 /// Converts an error of the importer to one that names the file, and the options that settle it.
 pub fn to_cli_error(why: &ImportError, original: &Original) -> TaskError {
-    usage!("{}: {}", original.place(), with_hints(why, why.settings()))
+    TaskError::noted(TaskError::Usage, note!("{}: {why}", original.place()).with_settings(why.settings()))
 }
 
 /// Imports an author's sample file or folder into `to`, exactly as its owner's data would be, and returns the result's path.

@@ -24,6 +24,8 @@ use super::{
 use crate::{
     data::tables::data_name,
     error::{Result, usage},
+    hint::Hint,
+    hint::Note,
     jobs::{NextGrant, affected_by},
     new_file::InterruptibleWork,
     voting::check::unless_refused,
@@ -65,7 +67,7 @@ pub struct GrantedKey {
     pub files: GrantedFiles,
     pub services: ChosenServices,
     /// What must still happen before a clean room can read the data.
-    pub missing: Vec<String>,
+    pub missing: Vec<Note>,
 }
 
 /// Returns the digest that binds encrypted files and grants to a description.
@@ -153,7 +155,8 @@ fn check_table_file(table: &TableGrant, label: &DataLabel, place: &IoLocation) -
         Err(TableMismatch::Contract) => "for a different contract".to_owned(),
         _ => return Ok(()),
     };
-    Err(usage!("{place} was encrypted {found}. To refresh the table {name}, run `cgs data provide {contract} PATH`"))
+    Err(usage!("{place} was encrypted {found}")
+        .then(Hint::RefreshTable { contract: contract.clone(), name: name.clone() }))
 }
 
 /// Returns the files that `--only` or `--since` grants for `file`, and the file's version.

@@ -14,6 +14,8 @@ use owner_services::{EarlierVersions, OwnerError, Store, StoredFile};
 use protocol::owner_access::OwnerIdentity;
 use serde::{Deserialize, Serialize};
 
+use crate::{error::TaskError, hint::Hint, hint::Note};
+
 /// The store has its own file in the profile's directory, because older cgs versions reject unknown profile fields.
 const STORE_FILE: &str = "store.json";
 
@@ -207,27 +209,26 @@ async fn copy(file: &Path, target: &Path, progress: impl Fn(u64)) -> io::Result<
 }
 
 /// Something that the service needs before it issues tokens for an owner's key service or storage.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, derive_more::Display)]
-#[display("{problem}. To fix this: {fix}")]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingStep {
     /// What the service lacks.
     pub problem: &'static str,
-    /// The command or action that supplies it.
-    pub fix: &'static str,
+    /// The step that supplies it.
+    pub fix: Hint,
 }
 
 const UPGRADE: MissingStep = MissingStep {
     problem: "not all nodes run a cgs version that issues tokens for an owner's services",
-    fix: "the operator must upgrade all nodes",
+    fix: Hint::UpgradeNodes,
 };
 
-const ENABLE: MissingStep = MissingStep { problem: "ID tokens are not enabled", fix: "cgs oidc enable --vote" };
+const ENABLE: MissingStep = MissingStep { problem: "ID tokens are not enabled", fix: Hint::EnableTokens };
 
 const GENERATE_KEY: MissingStep =
-    MissingStep { problem: "the token signing key has not been generated", fix: "cgs oidc generate-key" };
+    MissingStep { problem: "the token signing key has not been generated", fix: Hint::GenerateTokenKey };
 
 const SET_ISSUER: MissingStep =
-    MissingStep { problem: "the members have not voted for an issuer URL", fix: "cgs oidc issuer set URL --vote" };
+    MissingStep { problem: "the members have not voted for an issuer URL", fix: Hint::SetIssuer };
 
 /// The reason why a contract's clean rooms cannot sign in to an owner's services.
 #[derive(Debug, thiserror::Error)]
@@ -236,12 +237,25 @@ pub enum OwnerTokenError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// The service is not set up to issue the tokens.
-    #[error("clean rooms cannot sign in to your key service or storage yet:{}", list_steps(.0))]
+    #[error("{}", list_steps(.0))]
     NotReady(Vec<MissingStep>),
 }
 
-fn list_steps(steps: &[MissingStep]) -> String {
-    steps.iter().map(|step| format!("\n  {step}")).collect()
+impl From<OwnerTokenError> for TaskError {
+    fn from(error: OwnerTokenError) -> Self {
+        match error {
+            OwnerTokenError::Client(why) => why.into(),
+            OwnerTokenError::NotReady(steps) => Self::noted(Self::Usage, list_steps(&steps)),
+        }
+    }
+}
+
+/// Says what keeps clean rooms from signing in to an owner's services, with one line for each step.
+pub fn list_steps(steps: &[MissingStep]) -> Note {
+    let head = Note::new("clean rooms cannot sign in to your key service or storage yet:");
+    steps
+        .iter()
+        .fold(head, |note, step| note.text("\n  ").text(step.problem).text(". To fix this: ").hint(step.fix.clone()))
 }
 
 /// Returns the issuer and subjects of the tokens for the caller's services, and what the service still lacks. The

@@ -39,6 +39,7 @@ use super::{
 use crate::{
     data::owner_store::ProfileStore,
     error::{Result, TaskError},
+    hint::Note,
 };
 use checks::ReplacedSecret;
 pub use checks::{HOST_NOT_ALLOWED, NAME_TAKEN};
@@ -90,7 +91,7 @@ pub struct Provided {
     pub parts: Option<PartCounts>,
     pub services: ChosenServices,
     /// What must still happen before a clean room can read the data.
-    pub missing: Vec<String>,
+    pub missing: Vec<Note>,
     /// The ID of the signed description, if the data is a table for queries.
     pub document: Option<String>,
 }

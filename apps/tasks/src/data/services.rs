@@ -26,12 +26,11 @@ use super::{
 };
 use crate::{
     TextKind,
-    data::{
-        owner_store::{OwnerTokenError, require_owner_tokens},
-        tables::replaced_contracts,
-    },
+    data::{owner_store::require_owner_tokens, tables::replaced_contracts},
     error::{Result, TaskError, argument, usage},
-    reporter::Reporter,
+    hint::Hint,
+    hint::Note,
+    note,
 };
 pub use granted_data::GrantedData;
 pub(super) use previous::forget_location;
@@ -83,7 +82,7 @@ impl ServiceChoices {
         let needs_tokens = store.as_ref().is_some_and(|store| store.audience().is_some());
         let kek = self.key.kek.as_ref().or(previous_kek);
         if needs_tokens || kek.is_some() {
-            require_owner_tokens(service, data.contract).await.map_err(|why| token_error(why, owner.reporter))?;
+            require_owner_tokens(service, data.contract).await?;
         }
         let wrapped = same_key.and_then(|previous| previous.key_service.as_ref());
         if let Some(current) =
@@ -105,7 +104,7 @@ impl ServiceChoices {
         if self.key.trusted_host == Some(false) {
             warn_if_replaced(data.contract, service, owner.reporter).await?;
         }
-        let stored = self.location.stored_file(store, data, previous, owner).await?;
+        let stored = self.location.stored_file(store, data, previous).await?;
         let replaces_own_grant = match same_key {
             Some(previous) if previous.transaction.is_some() && !previous.is_widened_by(data.files) => {
                 last_change(data.contract, &previous.secret_id, service).await? == previous.transaction
@@ -157,9 +156,9 @@ impl ServiceChoices {
         }
         if current.file.is_some() && !has_store && matches!(self.location.placement, Placement::AsBefore) {
             return Err(usage!(
-                "your current grant of {name} names your storage, but its address is not saved on this machine. Set \
-                 it with `cgs data store` or --url, or pass --no-store to remove it from the grant"
-            ));
+                "your current grant of {name} names your storage, but its address is not saved on this machine"
+            )
+            .then(Hint::RepeatStore));
         }
         Ok(())
     }
@@ -175,11 +174,11 @@ impl ServiceChoices {
                  data"
             )),
             Some(kek) if was_held => {
-                return Err(usage!(
+                let note = note!(
                     "the service has held {key}, and its ledger keeps an encrypted copy, so {kek} could not control \
-                     access to the data. Moving the key needs a new key and re-encryption: run `cgs data provide` with \
-                     --replace"
-                ));
+                     access to the data. Moving the key needs a new key and re-encryption: "
+                );
+                return Err(TaskError::noted(TaskError::Usage, note.hint(Hint::ProvideWithNewKey)));
             }
             None if !was_held && !self.key.in_service && custody.was_in_key_service => {
                 return Err(usage!(
@@ -200,13 +199,6 @@ impl ServiceChoices {
             }
             _ => Ok(self.key.trusted_host == Some(true)),
         }
-    }
-}
-
-pub fn token_error(why: OwnerTokenError, reporter: &Reporter) -> TaskError {
-    match why {
-        OwnerTokenError::Client(why) => why.into(),
-        why @ OwnerTokenError::NotReady(_) => TaskError::Usage(reporter.complete(&why.to_string())),
     }
 }
 
@@ -236,10 +228,12 @@ async fn current_grants(contract: &str, service: &Service) -> Result<Vec<OwnGran
 async fn refuse_existing_secret(data: &GrantedData<'_>, secret_id: Option<&String>, service: &Service) -> Result {
     let GrantedData { contract, name, .. } = data;
     match secret_id {
-        Some(id) if service.secrets(contract).await?.contains(id) => Err(TaskError::Conflict(format!(
-            "nothing was stored, because your secret {name} already exists in {contract}. To overwrite it, run `cgs \
-             data grant` with --replace. Clean rooms will then no longer be able to decrypt data that needs another key"
-        ))),
+        Some(id) if service.secrets(contract).await?.contains(id) => {
+            let note = note!("nothing was stored, because your secret {name} already exists in {contract}")
+                .then(Hint::GrantAgain)
+                .text(". Clean rooms will then no longer be able to decrypt data that needs another key");
+            Err(TaskError::noted(TaskError::Conflict, note))
+        }
         _ => Ok(()),
     }
 }
@@ -345,24 +339,22 @@ impl ChosenServices {
     }
 
     /// Lists what must still happen before a clean room of the contract can receive the key.
-    pub async fn missing_steps(&self, contract: &str, service: &Service) -> Result<Vec<String>> {
+    pub async fn missing_steps(&self, contract: &str, service: &Service) -> Result<Vec<Note>> {
+        let id = || contract.to_owned();
         let mut steps = Vec::from_iter(match service.contract(contract).await?.state {
             ContractState::Draft => {
-                Some(format!("the contract is still a draft. To propose it, run: cgs contract propose {contract}"))
+                Some(note!("the contract is still a draft").then(Hint::ProposeContract { contract: id() }))
             }
             ContractState::Proposed => {
-                Some(format!("the contract is still open for voting. To review it, run: cgs contract show {contract}"))
+                Some(note!("the contract is still open for voting").then(Hint::ShowContract { contract: id() }))
             }
             ContractState::Accepted => None,
         });
         if self.hosts.operators.is_empty() && service.policy(contract).await?.claims.is_empty() {
-            steps.push(format!(
-                "the contract has no attestation policy. To propose one, run: cgs policy propose {contract} \
-                 --host-data HEX"
-            ));
+            steps.push(note!("the contract has no attestation policy").then(Hint::ProposePolicy { contract: id() }));
         }
         let obstacle = self.hosts.obstacle().filter(|_| !self.allows_trusted_host);
-        steps.extend(obstacle.map(|why| format!("{why}. To accept this, pass --allow-trusted-host")));
+        steps.extend(obstacle.map(|why| Note::new(why).then(Hint::AllowTrustedHost)));
         Ok(steps)
     }
 
@@ -384,16 +376,16 @@ impl ChosenServices {
     }
 
     /// Says where the file and the key are and whom the owner must trust, with a line break before each line.
-    pub fn describe(&self) -> String {
+    pub fn describe(&self) -> Note {
         let mut lines = Vec::new();
+        let hint = Hint::AllowJobOutputs;
         if let Some(stored) = &self.grant.stored {
             lines.push(format!("clean rooms read {} from {}", stored.file, stored.store));
-            lines.extend(stored.job_outputs.iter().map(|location| {
-                format!(
-                    "jobs can store their outputs in {location}, once you have applied the permissions that `cgs data \
-                     setup CONTRACT --job-outputs` prints"
-                )
-            }));
+            lines.extend(
+                stored.job_outputs.iter().map(|location| {
+                    format!("jobs can store their outputs in {location}, once you have applied {hint}")
+                }),
+            );
         }
         match self.grant.key.as_ref().map(KeyService::kek) {
             Some(kek @ Kek::Vault(_)) => lines.push(format!(
@@ -420,7 +412,7 @@ impl ChosenServices {
                  with --no-trusted-host"
             ));
         }
-        lines.iter().flat_map(|line| ["\n", line]).collect()
+        Note { text: lines.iter().flat_map(|line| ["\n", line]).collect(), hints: vec![hint] }
     }
 
     /// Returns a few words that can replace [`Self::describe`] for an owner that has already chosen to trust the host.

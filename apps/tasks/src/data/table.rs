@@ -10,11 +10,12 @@ use tabular::{ConversionSummary, FileError, Source, Table, convert, convert_agai
 use super::{
     Original,
     copy::{IoLocation, Progress},
-    option_hints::with_hints,
 };
 use crate::{
-    error::{Result, TaskError, usage},
+    error::{Result, TaskError},
+    hint::Hint,
     new_file::InterruptibleWork,
+    note,
 };
 pub use publication::{Publication, check_description, latest_description, own_table};
 pub use suggestion::{
@@ -93,17 +94,14 @@ pub fn with_progress<T>(source: Source<'_>, work: &InterruptibleWork, read: impl
 
 /// Converts a `FileError` to a `TaskError` that identifies the affected file.
 pub fn to_cli_error(why: FileError, from: &IoLocation, to: &IoLocation) -> TaskError {
-    let text = with_hints(&why, why.setting());
-    match why {
-        FileError::Read(why) => from.error_mapper()(why),
-        FileError::Write(why) => to.error_mapper()(why),
-        FileError::Misfits(misfits) if !misfits.excessive.is_empty() => usage!(
-            "{from}: {text}\nCorrect the file or its description. To accept these changes and omit any invalid \
-             values, pass --leave-out"
-        ),
-        FileError::Misfits(_) => {
-            usage!("{from}: {text}\nCorrect the file or its description, or pass --leave-out to omit these values")
+    let note = note!("{from}: {why}").with_settings(why.setting());
+    let note = match why {
+        FileError::Read(why) => return from.error_mapper()(why),
+        FileError::Write(why) => return to.error_mapper()(why),
+        FileError::Misfits(misfits) => {
+            note.text("\n").hint(Hint::CorrectFile { has_changes: !misfits.excessive.is_empty() })
         }
-        _ => usage!("{from}: {text}"),
-    }
+        _ => note,
+    };
+    TaskError::noted(TaskError::Usage, note)
 }

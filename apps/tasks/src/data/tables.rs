@@ -17,7 +17,7 @@ pub use join_key::contract_key;
 pub use new_table::{NewTable, Progress, inherited_table, write_and_propose};
 pub use published::{PublishedTable, TableVersion, accepted_documents, digest, read_terms, replaced_contracts};
 pub(crate) use published::{contract_documents, find_document};
-pub use state::{REMOVAL_EFFECT, TableState, consent_note};
+pub use state::{REMOVAL_EFFECT, TableState};
 
 /// The name of the budget that the web UI adds to a contract for questions, and that proposed descriptions specify.
 pub const DEFAULT_BUDGET: &str = "privacy of people";

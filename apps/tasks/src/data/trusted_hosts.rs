@@ -5,7 +5,7 @@ use client::{ContractState, PolicyStatus, Service};
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
-use crate::{error::Result, reporter::Reporter};
+use crate::{error::Result, hint::Hint, note, reporter::Reporter};
 
 /// The trusted hosts in a contract's current and scheduled policies, and in the policy that is proposed with the contract.
 #[derive(Debug, Default)]
@@ -75,11 +75,12 @@ impl TrustedHosts {
 /// stored under the replacement has its own permission.
 pub async fn warn_if_replaced(contract: &str, service: &Service, reporter: &Reporter) -> Result {
     if let Some(replacement) = super::secret::successor(contract, service).await? {
-        let replacement = one_line(&replacement);
-        reporter.note(format!(
-            "warning: {contract} has been replaced by {replacement}. If you also stored this secret there, trusted \
-             hosts may still receive it. To check, run: cgs secret list {replacement}"
-        ));
+        let note = note!(
+            "warning: {contract} has been replaced by {}. If you also stored this secret there, trusted hosts may still \
+             receive it",
+            one_line(&replacement)
+        );
+        reporter.advise(&note.then(Hint::ListSecrets { contract: replacement }));
     }
     Ok(())
 }

@@ -114,8 +114,7 @@ async fn find_problems(
     if script.kind == ScriptKind::SparkSql {
         let extent = if prepared.columns.is_some() { "fully check" } else { "check" };
         prepared.notes.push(format!(
-            "Only Spark can {extent} Spark SQL. Before the owners approve the job, test it with \
-             `cgs job try --engine spark`."
+            "Only Spark can {extent} Spark SQL. Before the owners approve the job, try it with Spark on sample data."
         ));
     }
     let definition = &prepared.job.definition;
@@ -156,7 +155,7 @@ async fn check(
 /// Lists the modules of an author's own lock. The lock is installed for this purpose, unless it contains Spark.
 async fn list_modules(lock: &Lock, folder: &Path, reporter: &Reporter) -> Result<Option<Vec<String>>> {
     if runner::has_spark(lock) && !runner::is_installed(lock)? {
-        bail!("its environment is not installed. `cgs job try` installs the environment");
+        bail!("its environment is not installed. Trying the job installs the environment");
     }
     ask(&runner::set_up(lock, folder, reporter).await?, &[JOB_RUNNER.module, "modules"], &Value::Null).await
 }

@@ -160,7 +160,7 @@ impl<'a> Grants<'a> {
         let mut known: Vec<String> = self.granted.iter().map(|grant| self.name_of(grant).to_string()).collect();
         known.sort();
         match known.as_slice() {
-            [] => "No data is granted to the contract yet. An owner grants data with `cgs data provide`".to_owned(),
+            [] => "No data is granted to the contract yet. An owner must provide its data first".to_owned(),
             _ => format!("The granted inputs are: {}", known.join(", ")),
         }
     }

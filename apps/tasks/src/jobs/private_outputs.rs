@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, str::FromStr};
 
 use client::{Member, Service};
-use crypto::{age::Recipient, shell_word};
+use crypto::age::Recipient;
 use protocol::{
     Principal,
     jobs::{Job, MAX_SERVICE_OUTPUT_KIB, OutputStore, PrivateOutput},
@@ -104,9 +104,8 @@ pub(super) async fn resolve(
                 )));
             }
             return Err(invalid_job(&format!(
-                "the private output {name} needs the public key of {recipient}. To get the key, they should run: cgs \
-                 job key {}. Then append it, as in {name}={recipient}:{size_kib}KiB:KEY",
-                shell_word(contract)
+                "the private output {name} needs the public key of {recipient}. Ask them for their output key for \
+                 {contract}, and append it, as in {name}={recipient}:{size_kib}KiB:KEY"
             )));
         }
         id.clone_into(&mut output.recipient);

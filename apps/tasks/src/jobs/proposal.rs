@@ -304,8 +304,7 @@ fn pin_inputs(options: &JobOptions, grants: &Grants<'_>) -> client::Result<BTree
         let version = grant.version.clone().ok_or_else(|| {
             let why = format!(
                 "the grant of {name} does not identify a file, so a job cannot pin its version. Its owner must grant \
-                 the encrypted file again with `cgs data grant {} {} --only FILE --replace`",
-                grants.contract, grant.data
+                 the encrypted file again"
             );
             refusal(409, "InputNotVersioned", &why)
         })?;

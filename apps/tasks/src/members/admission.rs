@@ -3,10 +3,13 @@
 use std::path::Path;
 
 use client::{Action, Ballot, Member, Proposal, ProposalState, Service};
-use crypto::{Certificate, shell_path};
+use crypto::Certificate;
 
 use crate::{
-    error::{Result, TaskError, bail},
+    error::usage,
+    error::{Result, TaskError},
+    hint::Hint,
+    hint::Note,
     members::{
         directory::{MemberDirectory, file_name},
         join_request::RequestCode,
@@ -37,12 +40,8 @@ impl JoinRequest {
         let entry = MemberEntry::from_request(file);
         let action = entry.admission(&name, entry.given_share_file()?, &certificate, reporter)?;
         let Some(recovery_key) = argument(&action, "encryption_pub_key") else {
-            bail!(
-                "{} is not a request to join, because it has no recovery key. Ask for the file that `cgs join --name \
-                 NAME` writes. To add a member from separate files, run `cgs member add NAME --cert {}`",
-                file.display(),
-                shell_path(file)
-            );
+            let error = usage!("{} is not a request to join, because it has no recovery key", file.display());
+            return Err(error.then(Hint::AskForRequest { file: file.to_owned() }));
         };
         Ok(Self {
             name,
@@ -69,14 +68,14 @@ impl JoinRequest {
         let name = &self.name;
         match people.iter().find(|member| member.id == self.member_id) {
             Some(member) if registered_code(member).as_ref() == Some(&self.code) => Ok(true),
-            Some(_) => bail!(
-                "nothing was proposed, because {name} is already a member with other keys than those in its request. \
-                 To replace them, see `cgs member add --help`"
-            ),
-            None if people.iter().any(|member| member.name() == Some(name.as_str())) => bail!(
-                "nothing was proposed, because another member is called {name}. Rename the request file, or first run \
-                 `cgs member remove {name}`"
-            ),
+            Some(_) => Err(usage!(
+                "nothing was proposed, because {name} is already a member with other keys than those in its request"
+            )
+            .then(Hint::ReplaceMemberKeys)),
+            None if people.iter().any(|member| member.name() == Some(name.as_str())) => {
+                let error = usage!("nothing was proposed, because another member is called {name}");
+                Err(error.then(Hint::FreeName { name: name.clone() }))
+            }
             None => Ok(false),
         }
     }
@@ -109,7 +108,7 @@ pub async fn admit(requests: &[&JoinRequest], service: &Service, reporter: &Repo
             let needs_vote = actions.iter().all(is_requested) && service.ballot(&proposal.id, me).await?.is_none();
             if needs_vote {
                 for finding in check_actions(&actions, service).await? {
-                    reporter.note(finding);
+                    reporter.advise(&finding.note_for_signer());
                 }
             }
             proposals.push((proposal, needs_vote));
@@ -118,9 +117,9 @@ pub async fn admit(requests: &[&JoinRequest], service: &Service, reporter: &Repo
     if !unproposed.is_empty() {
         for finding in check_actions(&unproposed, service).await? {
             if finding.is_error() {
-                return Err(TaskError::usage(finding.text));
+                return Err(TaskError::noted(TaskError::Usage, Note { text: finding.text, hints: finding.hints }));
             }
-            reporter.note(finding);
+            reporter.advise(&finding.note_for_signer());
         }
         service.check_vote_for(&unproposed).await?;
         proposals.push((service.propose(&unproposed).await?, true));
@@ -137,7 +136,8 @@ pub async fn admit(requests: &[&JoinRequest], service: &Service, reporter: &Repo
                 .failure
                 .as_ref()
                 .map_or_else(|| proposal.state.to_string(), crate::voting::decisions::failure_reason);
-            bail!("the admission failed: {why}. See `cgs proposal show {}`", short(&proposal.id));
+            let id = short(&proposal.id).to_owned();
+            return Err(usage!("the admission failed: {why}").then(Hint::ShowProposal { id }));
         }
     }
     Ok(open)

@@ -6,8 +6,10 @@ use serde_json::{Map, Value, json};
 use text_diff::one_line;
 
 use crate::{
+    error::TaskError,
     error::{Result, argument, did_you_mean, usage},
-    short,
+    hint::Hint,
+    note, short,
 };
 
 const MIN_ID_PREFIX: usize = 4;
@@ -85,7 +87,8 @@ impl MemberDirectory {
             Ok(None) => {
                 let names = self.members.iter().map(|member| self.name(&member.id));
                 let question = did_you_mean(who, names);
-                Err(usage!("member {who:?} not found. Run `cgs member list` to see all members{question}"))
+                let note = note!("member {who:?} not found").then(Hint::ListMembers).text(question);
+                Err(TaskError::noted(TaskError::Usage, note))
             }
         }
     }
@@ -102,13 +105,13 @@ pub fn roles(member: &Member) -> String {
     roles.join(", ")
 }
 
-/// Finds an ID by a unique prefix. `list` is the command to suggest for listing all IDs.
-pub fn find_id<'a>(noun: &str, list: &str, ids: impl Iterator<Item = &'a str>, who: &str) -> Result<&'a str> {
+/// Finds an ID by a unique prefix. `list` says where to see all IDs.
+pub fn find_id<'a>(noun: &str, list: Hint, ids: impl Iterator<Item = &'a str>, who: &str) -> Result<&'a str> {
     let meant = |id: &&str| *id == who || (who.len() >= MIN_ID_PREFIX && id.starts_with(&who.to_ascii_lowercase()));
     match ids.filter(meant).at_most_one() {
         Ok(Some(id)) => Ok(id),
         Err(_) => Err(argument!("{who:?} matches more than one {noun}. Use the full ID")),
-        Ok(None) => Err(usage!("{noun} {who:?} not found. Run `{list}` to see what is available")),
+        Ok(None) => Err(usage!("{noun} {who:?} not found").then(list)),
     }
 }
 
@@ -179,9 +182,9 @@ mod tests {
 
     #[test]
     fn ids_are_found_by_a_unique_prefix() {
-        let of = |who| find_id("user", "cgs user list", ["aaaa11", "aaaa22", "bbbb"].into_iter(), who);
+        let of = |who| find_id("user", Hint::ListUsers, ["aaaa11", "aaaa22", "bbbb"].into_iter(), who);
         assert_eq!((of("aaaa1").unwrap(), of("BBBB").unwrap()), ("aaaa11", "bbbb"));
-        for (who, says) in [("aaaa", "more than one"), ("bbb", "cgs user list"), ("", "not found")] {
+        for (who, says) in [("aaaa", "more than one"), ("bbb", "list of users"), ("", "not found")] {
             assert!(of(who).unwrap_err().to_string().contains(says), "{who}");
         }
     }

@@ -1,8 +1,6 @@
 //! Reads certificates and keys from files in any common format, and from hardware tokens and vaults. Commands extract
 //! only the public part that they need; private keys stay where they are.
 
-mod renewed_certificates;
-
 use std::{
     cell::Cell,
     io::Write as _,
@@ -24,7 +22,6 @@ use crate::{
     new_file::{directory, sync_directory},
     reporter::Reporter,
 };
-pub use renewed_certificates::{explain_renewed_files, explain_vault_renewal, login_command, without_number};
 
 /// See [`key_files::take`].
 pub fn take<T>(file: &Path, expected: &str, of: impl FnOnce(&KeyFile) -> Result<T, KeyFileError>) -> Result<(T, bool)> {

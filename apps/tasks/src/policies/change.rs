@@ -109,7 +109,7 @@ impl PolicyChange {
         let feed = parsed.feed().ok_or("does not specify a product line (CWT claim sub)")?;
         let svn = parsed.svn().ok_or("does not specify a version (CWT claim svn)")?;
         if ledgers.is_empty() {
-            return Err("has no ledger receipt. Register it first, for example with `cgs software register`".into());
+            return Err("has no ledger receipt. Register it with a ledger first".into());
         }
         let kind: &EvidenceKind = Kind::Caci.into();
         if parsed.digest().is_none_or(|digest| digest.len() != 32) {
@@ -143,7 +143,8 @@ impl PolicyChange {
         };
         if file.contains_key("from") {
             return Err(
-                "contains a \"from\" date. Remove that field and pass the date to `cgs policy replace --from`".into()
+                "contains a \"from\" date. Remove that field, and give the date when you propose the replacement"
+                    .into(),
             );
         }
         let claims = match file.remove("claims") {
@@ -266,7 +267,7 @@ impl PolicyChange {
                 return None;
             }
             let condition = if is_azure_container(kind, &policy) {
-                "If the container runs `cgs sidecar` with access to /dev/sev-guest"
+                "If the container runs cgs's sidecar with access to /dev/sev-guest"
             } else {
                 "To prevent this"
             };

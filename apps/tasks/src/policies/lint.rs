@@ -219,7 +219,7 @@ fn describe_trusted_publisher(kind: &EvidenceKind, claims: &Map<String, Value>) 
     let values = |part: &str| claims.get(&kind.release_claim(part)?).map(list_values);
     Some(format!(
         "{0} can run version {2} or later of {1} without another vote, provided that {3} signed it. Any party can \
-         withdraw a version with `cgs software withdraw`",
+         withdraw a version",
         kind.holders,
         values("feed").unwrap_or_default(),
         values("svn").unwrap_or_default(),

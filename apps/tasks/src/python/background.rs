@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::{error::Result, reporter::Reporter, suggested_commands::FollowUp};
+use crate::{error::Result, reporter::Reporter};
 
 /// Runs at most one installation at a time.
 #[derive(Debug, Clone, Default)]
@@ -31,7 +31,7 @@ impl BackgroundInstallation {
             State::Running(step) => step,
             State::Idle => {
                 let [for_notes, for_outcome] = [self.clone(), self.clone()];
-                let reporter = Reporter::new(FollowUp::default(), move |note| {
+                let reporter = Reporter::new(move |note| {
                     *for_notes.0.lock() = State::Running(note.trim().to_owned());
                 });
                 // An installation also waits for Python synchronously.

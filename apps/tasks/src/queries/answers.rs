@@ -143,7 +143,7 @@ pub fn explain_start_failure(code: &str) -> String {
         "TableNotAccepted" => "The analysis uses a table whose owner has not published a table description.",
         "AnalysisNotUnderstood" => {
             "The clean room could not parse the analysis, or its language is no longer supported. Propose the query \
-             again with `cgs query propose`."
+             again."
         }
         "BudgetNotCharged" => {
             "The analysis does not charge the privacy budget of every table that it reads. Create and approve an \

@@ -21,7 +21,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
-use crate::{data::risks, policies::lint};
+use crate::{data::risks, hint::Hint, hint::Note, policies::lint};
 pub(crate) use members::proposed_threshold;
 pub use replacement::check_replacement;
 pub(crate) use replacement::check_replacements;
@@ -35,6 +35,9 @@ pub struct ProposalFinding {
     /// Whether the member has already accepted this risk, or a greater one. Only detailed output repeats it (D169).
     #[serde(skip)]
     pub is_implied: bool,
+    /// The hints that `text` states.
+    #[serde(skip)]
+    pub hints: Vec<Hint>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -110,7 +113,10 @@ impl From<&RiskFinding> for ProposalFinding {
             Concern::CustomWorkload => Severity::Note,
             _ => Severity::Warning,
         };
-        Self::new(severity, finding.to_string())
+        Self {
+            hints: finding.hints.iter().cloned().map(Hint::Client).collect(),
+            ..Self::new(severity, finding.to_string())
+        }
     }
 }
 
@@ -121,7 +127,19 @@ impl ProposalFinding {
     }
 
     pub(crate) fn new(severity: Severity, text: impl AsRef<str>) -> Self {
-        Self { severity, text: one_line(text.as_ref()).into_owned(), is_implied: false }
+        Self { severity, text: one_line(text.as_ref()).into_owned(), is_implied: false, hints: Vec::new() }
+    }
+
+    /// Appends a hint to the text, as a further sentence.
+    pub(crate) fn then(mut self, hint: Hint) -> Self {
+        self.text += &format!(". {hint}");
+        self.hints.push(hint);
+        self
+    }
+
+    /// Returns the finding as it is displayed, with its hints.
+    pub fn note_for_signer(&self) -> Note {
+        Note { text: self.to_string(), hints: self.hints.clone() }
     }
 
     pub(crate) fn note(text: impl AsRef<str>) -> Self {

@@ -16,8 +16,8 @@ use crate::{
 
 /// A warning about how renewing the service certificate affects pods.
 pub const PODS_AFTER_RENEWAL: &str = "pods whose init data contains the current service certificate will fail to \
-     start once it expires. Before then, update their init data with the certificate from `cgs service \
-     pod-authority`, which remains valid across renewals and recoveries. Their contracts will also need a policy \
+     start once it expires. Before then, update their init data with the certificate of the service's \
+     pod authority, which remains valid across renewals and recoveries. Their contracts will also need a policy \
      with the new digest";
 
 /// Returns one-line remarks on a changed record, covering facts and mistakes that its diff does not show.

@@ -46,7 +46,7 @@ fn submit_checks_sidecar_before_reading_file() {
     let address = format!("127.0.0.1:{}", free_port());
     let submit = "cgs result submit /dev/zero --name zeros --summary none --to zeros.encrypted";
     let error = person.paste(&format!("timeout 20 {submit} --sidecar {address}")).expect_exit(1);
-    assert!(error.contains("Is `cgs sidecar` running there?"), "{error}");
+    assert!(error.contains("Is a sidecar running there?"), "{error}");
 }
 
 #[test]

@@ -312,13 +312,7 @@ fn explain_lost_key(error: ClientError, contract: &str, id: &str) -> ClientError
     if !matches!(error, ClientError::Crypto(CryptoError::Decryption)) {
         return error;
     }
-    ClientError::Crypto(CryptoError::Key {
-        what: "key for this result",
-        why: format!(
-            "{id} was encrypted for a signing key that this profile does not have. If that key is lost, the result \
-             must be rejected and run again. To reject it, run `cgs review {contract} {id} --reject`"
-        ),
-    })
+    ClientError::ResultKeyLost { contract: contract.to_owned(), id: id.to_owned() }
 }
 
 fn result_path(contract: &str, id: &str, rest: &str) -> Result<String> {

@@ -2,7 +2,7 @@
 
 use protocol::stale_keys::{StaleKey, StaleKeyKind};
 
-use crate::{Result, Service};
+use crate::{Hint, Result, Service};
 
 impl Service {
     /// Lists the keys in use that a group which is no longer a recovery quorum could read. The list is empty if the
@@ -12,27 +12,21 @@ impl Service {
     }
 }
 
-/// Returns a sentence that tells members how to replace the keys.
-pub(crate) fn remedy(key: &StaleKey) -> String {
-    let contract = key.contract.as_deref().unwrap_or("CONTRACT");
-    match key.kind {
-        StaleKeyKind::TokenKey => "Propose `cgs oidc rotate --compromised`, run `cgs oidc generate-key` after \
-             the vote, and update every copy of the key set."
-            .to_owned(),
-        StaleKeyKind::SigningKey => {
-            "Propose `cgs signing rotate`, and run `cgs signing generate-key` after the vote.".to_owned()
+/// Says how to replace the keys, without a final full stop, and returns the hint if those are its words.
+pub(crate) fn remedy(key: &StaleKey) -> (String, Option<Hint>) {
+    let words = |text: &str| (text.to_owned(), None);
+    let hint = match key.kind {
+        StaleKeyKind::TokenKey => Hint::ReplaceTokenKey,
+        StaleKeyKind::SigningKey => Hint::ReplaceSigningKey,
+        StaleKeyKind::ContractCa => {
+            Hint::ReplaceContractCa { contract: key.contract.as_deref().unwrap_or("CONTRACT").to_owned() }
         }
-        StaleKeyKind::EventKey => "Continue under a replacement contract, which gets its own event key.".to_owned(),
-        StaleKeyKind::ContractCa => format!(
-            "Propose `cgs ca rotate {contract} --compromised`, and run `cgs ca generate-key {contract}` after \
-             the vote."
-        ),
-        StaleKeyKind::PodCa => "Propose `cgs service rotate-pod-authority`, run `cgs service pod-authority` after \
-             the vote, and put the new certificate in the pods' init data."
-            .to_owned(),
+        StaleKeyKind::PodCa => Hint::ReplacePodCa,
+        StaleKeyKind::EventKey => return words("Continue under a replacement contract, which gets its own event key"),
         StaleKeyKind::CleanRoomSecret => {
-            "Have a clean room store new values, or use a new contract that does not replace this one.".to_owned()
+            return words("Have a clean room store new values, or use a new contract that does not replace this one");
         }
-        _ => "Upgrade cgs to see how to replace it.".to_owned(),
-    }
+        _ => return words("Upgrade cgs to see how to replace it"),
+    };
+    (hint.to_string(), Some(hint))
 }

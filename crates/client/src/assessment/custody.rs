@@ -123,7 +123,7 @@ fn describe_risk(risk: &RiskFinding) -> Option<Finding> {
     };
     let accepted = if risk.is_accepted { ", which you have accepted" } else { "" };
     let name = risk.risk.map(risk_suffix).unwrap_or_default();
-    Some(Finding::new(level, what, format!("{}{accepted}{name}", risk.text)))
+    Some(Finding { level, what, text: format!("{}{accepted}{name}", risk.text), hints: risk.hints.clone() })
 }
 
 /// Returns one finding for each set of deposits that the same groups can decrypt.

@@ -3,6 +3,8 @@
 use protocol::custody::Risk;
 use serde::Serialize;
 
+use crate::Hint;
+
 /// Name of the finding which warns that a node's launch measurement may not cover cgs.
 pub const LAUNCH_MEASUREMENT: &str = "launch measurement";
 
@@ -106,11 +108,24 @@ pub struct Finding {
     pub what: &'static str,
     /// Human-readable description of what the check found.
     pub text: String,
+    /// The hints that `text` states.
+    #[serde(skip)]
+    pub hints: Vec<Hint>,
 }
 
 impl Finding {
-    pub(super) fn new(level: Level, what: &'static str, text: impl Into<String>) -> Self {
-        Self { level, what, text: text.into() }
+    /// Creates a finding without a hint.
+    pub fn new(level: Level, what: &'static str, text: impl Into<String>) -> Self {
+        Self { level, what, text: text.into(), hints: Vec::new() }
+    }
+
+    /// Appends hints to the text, as further sentences.
+    pub(super) fn then(mut self, hints: impl IntoIterator<Item = Hint>) -> Self {
+        for hint in hints {
+            self.text += &format!(". {hint}");
+            self.hints.push(hint);
+        }
+        self
     }
 
     /// Returns the factual part of the message without the advice: when a certificate expires, which issuers' tokens

@@ -17,7 +17,7 @@ use super::{
     },
 };
 use crate::{
-    API_VERSION, Body, ClientError, Connection, ExposedRecord, Invitation, NodePolicy, Result, Resume,
+    API_VERSION, Body, ClientError, Connection, ExposedRecord, Hint, Invitation, NodePolicy, Result, Resume,
     custody::is_released_constitution,
     protection::{TrustedPrograms, is_microsoft_uvm},
 };
@@ -125,10 +125,9 @@ fn check_evidence(
     Ok(if promised.is_some() || is_trusted_image {
         Finding::new(Level::Good, what, format!("{found}, as expected"))
     } else {
-        let text = "the evidence is valid and meets the join policy, but it was not compared with a value that you \
-                    trust. Pass the node image's manifest to `cgs login` with --image, or the expected value \
-                    with --expect-host-data or --expect-measurement";
-        Finding::new(Level::NotVerifiable, what, format!("{found}: {text}"))
+        let text =
+            "the evidence is valid and meets the join policy, but it was not compared with a value that you trust";
+        Finding::new(Level::NotVerifiable, what, format!("{found}: {text}")).then([Hint::NameImageOrValue])
     })
 }
 
@@ -140,8 +139,8 @@ fn check_bare_measurement(endorsement: Option<&uvm::Endorsement>) -> Option<Find
     let text = "a launch measurement does not prove that the node runs cgs, unless you computed it from a measured \
                 image that contains cgs. On AWS, on Google Cloud and with QEMU's default firmware, the measurement \
                 covers only the firmware. In that case, any program can present it, and the VM's administrator can \
-                read all secrets. If the node boots a cgs image, pass the image's manifest to `cgs login` with --image";
-    Some(Finding::new(Level::Warning, LAUNCH_MEASUREMENT, text))
+                read all secrets";
+    Some(Finding::new(Level::Warning, LAUNCH_MEASUREMENT, text).then([Hint::NameBootedImage]))
 }
 
 /// Checks that the evidence, the node ID and the TLS connection all refer to the same key.
@@ -333,11 +332,10 @@ pub(super) fn check_audiences(voted: &BTreeMap<String, Vec<String>>) -> Option<F
             .then(|| Finding::new(Level::Good, what, "user tokens must be issued for this service"));
     };
     let text = format!(
-        "tokens from {}{FOR_ANY_AUDIENCE}, so other services can replay their users' tokens here. To restrict the \
-         audience, run `cgs jwt-issuer set-audiences {first} AUDIENCE --vote`",
+        "tokens from {}{FOR_ANY_AUDIENCE}, so other services can replay their users' tokens here",
         open.join(", ")
     );
-    Some(Finding::new(Level::Warning, what, text))
+    Some(Finding::new(Level::Warning, what, text).then([Hint::RestrictAudience { issuer: (*first).to_owned() }]))
 }
 
 /// Reports what an unauthenticated caller who can reach the service is able to read.
@@ -353,9 +351,9 @@ pub(super) async fn check_anonymous_access(connection: &Connection) -> Finding {
         _ => Finding::new(
             Level::Note,
             what,
-            "anyone who can reach the service can read its members, proposals and unsealed contract text. To \
-             restrict this to members and users, run `cgs option enable members-only-governance --vote`",
-        ),
+            "anyone who can reach the service can read its members, proposals and unsealed contract text",
+        )
+        .then([Hint::RestrictReading]),
     }
 }
 
@@ -449,7 +447,7 @@ mod tests {
         assert_eq!(found.level, Level::Warning);
         assert!(found.text.starts_with("tokens from https://b, https://c are"), "{}", found.text);
         assert_eq!(found.subject(), "tokens from https://b, https://c");
-        assert!(found.text.contains("set-audiences https://b "), "{}", found.text);
+        assert_eq!(found.hints, [Hint::RestrictAudience { issuer: "https://b".into() }]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use super::{
     },
 };
 use crate::{
-    API_VERSION, Action, AppVersion, ProposalState, Result, Service,
+    API_VERSION, Action, AppVersion, Hint, ProposalState, Result, Service,
     custody::KeyCustody,
     protection::{AdmittedNodes, NodeProtection, Protection, ProtectionLimit, ServiceProtection, TrustedPrograms},
 };
@@ -149,10 +149,11 @@ pub(super) fn findings(
     }
     if protection.level == Protection::ProgramAttested && keys >= KeyCustody::Transferable {
         let text = "this check cannot detect a founder that created the service on an unprotected node, kept the keys \
-                    and removed that node's records. To check every node that this ledger records, run `cgs audit \
-                    report` with the same --image or --expect-host-data. An audit does not cover a node that the \
-                    founder admitted to a copy of the service from an old disk";
-        findings.push(Finding::new(Level::Warning, REMOVED_NODES, text));
+                    and removed that node's records";
+        let mut finding = Finding::new(Level::Warning, REMOVED_NODES, text).then([Hint::AuditNodes]);
+        finding.text +=
+            ". An audit does not cover a node that the founder admitted to a copy of the service from an old disk";
+        findings.push(finding);
     }
     let unproven: Vec<&str> = key_origin::BASELINE.unproven.iter().map(|fix| &*fix.id).collect();
     let text = format!(

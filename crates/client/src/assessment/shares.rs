@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Finding, Judged, Level};
 use crate::{
-    Member, Names, RecoveryRole,
+    Hint, Member, Names, RecoveryRole,
     recovery::{REHEARSAL_DAYS, votes_to_reopen},
 };
 
@@ -64,22 +64,14 @@ pub(super) fn share_holders(members: &[Member], threshold: u64, constitution: &s
         );
     }
     if ways.is_empty() {
-        let text = "no one, because no active member has a recovery key. To generate one, run \
-                    `cgs member keygen`";
-        return Finding::new(Level::Warning, "who can recover", text);
+        let text = "no one, because no active member has a recovery key";
+        return Finding::new(Level::Warning, "who can recover", text).then([Hint::CreateRecoveryKey]);
     }
     let majority = holders.len() / 2 + 1;
-    let advice = if threshold <= 1 && majority > 1 {
-        format!(". To require a majority of the shares, run `cgs service set recovery-threshold {majority} --vote`")
-    } else {
-        String::new()
-    };
-    let votes = describe_reopen_votes(members, threshold, constitution, shipped);
-    Finding::new(
-        Level::Note,
-        "who can recover",
-        format!("if all nodes are lost: {}{votes}{advice}", ways.join(", or ")),
-    )
+    let raise = (threshold <= 1 && majority > 1).then_some(Hint::RequireShares { count: majority });
+    let (votes, adopt) = describe_reopen_votes(members, threshold, constitution, shipped);
+    let text = format!("if all nodes are lost: {}{votes}", ways.join(", or "));
+    Finding::new(Level::Note, "who can recover", text).then(adopt).then(raise)
 }
 
 /// Formats a list of members, each of whom can recover the service alone.
@@ -92,23 +84,27 @@ fn format_sole_recoverers(names: &[&str]) -> String {
 
 /// Describes the votes needed to open a recovered service, if the members that hold enough recovery shares cannot open
 /// it alone.
-fn describe_reopen_votes(members: &[Member], threshold: u64, constitution: &str, shipped: &str) -> String {
+fn describe_reopen_votes(
+    members: &[Member],
+    threshold: u64,
+    constitution: &str,
+    shipped: &str,
+) -> (String, Option<Hint>) {
     let needed = votes_to_reopen(members, threshold, constitution);
     let is_enough = u64::try_from(needed).unwrap_or(u64::MAX) <= threshold.max(1);
     if is_enough || members.iter().any(|member| member.is_active() && member.flag("isOperator")) {
-        return String::new();
+        return (String::new(), None);
     }
     let voters = members.iter().filter(|member| member.decides());
     if needed < voters.count() {
-        return format!(". Opening the recovered service requires votes from {needed} members");
+        return (format!(". Opening the recovered service requires votes from {needed} members"), None);
     }
-    let advice = if votes_to_reopen(members, threshold, shipped) < needed {
-        ". The default constitution of this cgs version requires fewer votes. To adopt it, run \
-         `cgs constitution propose --vote`"
-    } else {
-        ""
-    };
-    format!(". Opening the recovered service requires a vote from every voting member{advice}")
+    let text = ". Opening the recovered service requires a vote from every voting member";
+    if votes_to_reopen(members, threshold, shipped) < needed {
+        let text = format!("{text}. The default constitution of this cgs version requires fewer votes");
+        return (text, Some(Hint::AdoptConstitution));
+    }
+    (text.to_owned(), None)
 }
 
 /// Reports how many members have proven in a recovery drill that they can decrypt their share. `rehearsals` maps member
@@ -124,10 +120,9 @@ pub(super) fn check_recovery_drills(
     let since = now - REHEARSAL_DAYS * 86_400;
     let is_proven = |member: &&&Member| rehearsals.get(&member.id).is_some_and(|at| *at >= since);
     let proven = holders.iter().filter(is_proven).count();
-    let advice = if proven < holders.len() { ". To test a share, run `cgs member rehearse`" } else { "" };
-    let text =
-        format!("recovery shares tested in the last {REHEARSAL_DAYS} days: {proven} of {}{advice}", holders.len());
-    (!holders.is_empty()).then(|| Finding::new(Level::Note, super::RECOVERY_DRILLS, text))
+    let test = (proven < holders.len()).then_some(Hint::TestShare);
+    let text = format!("recovery shares tested in the last {REHEARSAL_DAYS} days: {proven} of {}", holders.len());
+    (!holders.is_empty()).then(|| Finding::new(Level::Note, super::RECOVERY_DRILLS, text).then(test))
 }
 
 #[cfg(test)]
@@ -176,9 +171,9 @@ mod tests {
         let advice = |voters: &[&str], constitution: &str| {
             let voter = |name: &&str| crate::types::member(name, "Active", json!({"identifier": name}));
             let members: Vec<Member> = voters.iter().map(voter).collect();
-            let text = describe_reopen_votes(&members, 1, constitution, RULES);
+            let (text, hint) = describe_reopen_votes(&members, 1, constitution, RULES);
             assert!(text.contains("every voting member"), "{text}");
-            text.contains("constitution propose")
+            hint == Some(Hint::AdoptConstitution)
         };
         assert!(!advice(&["ada", "birch"], RULES));
         assert!(!advice(&["ada", "birch"], "older rules"));

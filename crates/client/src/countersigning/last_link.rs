@@ -46,9 +46,8 @@ impl Service {
         let versions = chain.into_iter().flat_map(ChainStatus::contracts).chain(&known);
         file.add_exposures(&first, self.exposures(versions)?)?;
         let next = chain.map(|chain| file.hand_over(chain, member, successor)).transpose()?.flatten();
-        let next = next.ok_or_else(|| {
-            refusal("This profile does not countersign for this service, or no longer does. Run `cgs review`.")
-        })?;
+        let next =
+            next.ok_or_else(|| refusal("This profile does not countersign for this service, or no longer does."))?;
         self.send_last_link(&file, &first, Some(next), None).await
     }
 

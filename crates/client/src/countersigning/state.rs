@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::{
-    AccessWithdrawal, ClientError, Result,
+    AccessWithdrawal, ClientError, Hint, Result,
     custody::Condition,
     file_identity::{self, FileIdentity, SelfIdentifying},
 };
@@ -52,8 +52,8 @@ pub enum Verdict {
     /// The service lacks disclosures that this profile has signed, so it is another copy or was rolled back.
     #[display(
         "not countersigned, because the service is a copy or was rolled back. It may have lost up to {lost} of the key \
-         releases, charges and results that you countersigned, and withdrawals from your other machines. If you accept \
-         that, run `cgs review --accept-rollback`"
+         releases, charges and results that you countersigned, and withdrawals from your other machines. {}",
+        Hint::AcceptLoss
     )]
     Diverged {
         /// The greatest number of key releases, charges and results that it can have lost.
@@ -64,9 +64,21 @@ pub enum Verdict {
     #[display(
         "not countersigned, because this profile appears to have been restored or copied. cgs cannot know how much was \
          disclosed since the backup, nor which withdrawals were lost, including those of single tables. Make sure that \
-         no other profile countersigns for you, and repeat those withdrawals here, before you run `cgs consent give`"
+         no other profile countersigns for you, and repeat those withdrawals here, before you {}",
+        Hint::GiveConsent
     )]
     Restored,
+}
+
+impl Verdict {
+    /// Returns the hint that the verdict's text states.
+    pub fn hint(self) -> Option<Hint> {
+        match self {
+            Self::Diverged { .. } => Some(Hint::AcceptLoss),
+            Self::Restored => Some(Hint::GiveConsent),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

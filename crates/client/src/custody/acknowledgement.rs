@@ -14,7 +14,7 @@ use super::{
     survey::{Refusals, Survey},
 };
 use crate::{
-    ClientError, Member, MemberKeys, MemberRequest, RecoveryRole, Result, Service, protection::TrustedPrograms,
+    ClientError, Hint, Member, MemberKeys, MemberRequest, RecoveryRole, Result, Service, protection::TrustedPrograms,
 };
 
 /// What a member adds to an acknowledgement. By default, it confirms only the recovery key next to its signing key.
@@ -198,9 +198,8 @@ fn block(findings: &[RiskFinding]) -> Result<()> {
 }
 
 fn not_verified() -> RiskFinding {
-    let text = "a member becomes active only after a passed verification. Run `cgs service verify`, and then \
-                `cgs member activate`";
-    RiskFinding::new(Concern::NotVerified, text)
+    let text = "a member becomes active only after a passed verification";
+    RiskFinding::new(Concern::NotVerified, text).then(Hint::VerifyAndActivate)
 }
 
 fn check_verification(verification: Verification, is_verified: bool, acceptance: &Acceptance) -> Option<RiskFinding> {
@@ -222,15 +221,17 @@ fn check_verification(verification: Verification, is_verified: bool, acceptance:
 fn check_all_shares(survey: &Survey, key: RecoveryKeyStatus) -> Option<RiskFinding> {
     let caller = survey.caller.as_ref()?;
     let confirmation = survey.custody.confirmations.get(&caller.id);
+    let finding = |why: &str| {
+        RiskFinding::new(Concern::CannotRequireAllShares, format!("you cannot require all recovery shares: {why}"))
+    };
     let why = if survey.custody.head().is_none() {
         "the service has not reached format level 3. Ask the operator to upgrade all nodes"
     } else if key == RecoveryKeyStatus::NoShare || caller.recovery_role == RecoveryRole::Owner {
         "you are not a recovery participant. Ask to be added again with your NAME_enc_pubk.pem"
     } else if caller.is_active() && !confirmation.is_some_and(|confirmation| confirmation.require_all_shares) {
-        "you are already active. Propose a higher threshold with `cgs service set recovery-threshold`"
+        return Some(finding("you are already active").then(Hint::RaiseThreshold));
     } else {
         return None;
     };
-    let text = format!("you cannot require all recovery shares: {why}");
-    Some(RiskFinding::new(Concern::CannotRequireAllShares, text))
+    Some(finding(why))
 }

@@ -19,7 +19,7 @@ use strict_input::json::as_list;
 
 use super::{state::GateState, votes::Supported};
 use crate::{
-    Action, Profiles, Result, Service,
+    Action, Hint, Profiles, Result, Service,
     protection::{ALLOW_ALL_HOST_DATA, RELEASED_IMAGES},
 };
 
@@ -106,12 +106,12 @@ impl GateState {
         let others = all.iter().filter(|claims| !self.identifies([id, replaced.unwrap_or(id)], claims));
         let causes: BTreeSet<String> =
             others.map(|claims| format!("clean-room:{id}:{}", claims_digest(claims))).collect();
+        let hint = Hint::IdentifyCleanRoom { contract: id.to_owned() };
         let text = format!(
-            "{subject} admits a clean room whose program you have not identified. Run `cgs deployment check {}` with \
-             your own --image or release, or have the policy replaced",
-            crypto::shell_word(id)
+            "{subject} admits a clean room whose program you have not identified. {hint}, or have the policy replaced"
         );
-        (!causes.is_empty()).then(|| RiskFinding::caused_by(Concern::UnidentifiedCleanRoom, text, causes))
+        (!causes.is_empty())
+            .then(|| RiskFinding::caused_by(Concern::UnidentifiedCleanRoom, text, causes).stating([hint]))
     }
 
     fn identifies(&self, contracts: [&str; 2], policy: &Claims) -> bool {
@@ -246,7 +246,7 @@ mod tests {
     fn d179_custom_workload_is_trusted_only_for_its_contract_and_the_replacement() {
         let check = |terms: Option<Value>| state().check_clean_rooms(&policy("new", terms, "custom"), &[]);
         assert!(check(Some(json!({"replaces": "study"}))).is_none());
-        assert!(check(None).unwrap().text.contains("`cgs deployment check new`"));
+        assert_eq!(check(None).unwrap().hints, [Hint::IdentifyCleanRoom { contract: "new".into() }]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use super::{copies, survey::Survey};
 use crate::{
-    Contract, Member, Names, PolicyStatus, Proposal, ProposalState, Result, Service, protection::token_warning,
+    Contract, Hint, Member, Names, PolicyStatus, Proposal, ProposalState, Result, Service, protection::token_warning,
 };
 
 /// A contract's state at the time of the check.
@@ -101,10 +101,9 @@ impl ContractFacts {
             let has_voted = votes.any(|vote| vote.vote && Some(vote.member_id.as_str()) == survey.caller_id());
             let cause = contract_cause(id, &contract.data, parties.as_deref());
             if !has_voted && is_unseen(&cause) {
-                let text = format!(
-                    "you have neither voted for nor been shown contract {id}. Review it with `cgs contract show {id}`"
-                );
-                findings.push(RiskFinding::caused_by(Concern::ExistingContract, text, [cause]));
+                let text = format!("you have neither voted for nor been shown contract {id}");
+                let hint = Hint::ReviewContract { contract: id.to_owned() };
+                findings.push(RiskFinding::caused_by(Concern::ExistingContract, text, [cause]).then(hint));
             }
         }
         let next = policy.scheduled.as_ref().map(|next| &next.claims);
@@ -112,11 +111,10 @@ impl ContractFacts {
         let cause = policy_cause(id, &policy.claims, next, &policy.delegates);
         if admits_software && is_unseen(&cause) && !has_voted_for_policy? {
             let delegates = if policy.delegates.is_empty() { "" } else { ", and check its delegates" };
-            let text = format!(
-                "you have neither voted for nor been shown the policy of contract {id}. Review it with `cgs policy \
-                 show {id}`{delegates}"
-            );
-            findings.push(RiskFinding::caused_by(Concern::ExistingContract, text, [cause]));
+            let hint = Hint::ReviewPolicy { contract: id.to_owned() };
+            let text =
+                format!("you have neither voted for nor been shown the policy of contract {id}. {hint}{delegates}");
+            findings.push(RiskFinding::caused_by(Concern::ExistingContract, text, [cause]).stating([hint]));
         }
         // Delegates inherit the hardware claims, and dstack receives no deposits.
         if let Some(warning) = std::iter::once(&policy.claims).chain(next).find_map(token_warning) {

@@ -12,7 +12,7 @@ use super::{
     state::Verification,
 };
 use crate::{
-    Names, Result, Service,
+    Hint, Names, Result, Service,
     countersigning::{Signer, Standing},
 };
 
@@ -69,15 +69,17 @@ struct Gap {
     condition: Condition,
     /// The words after "the guarantee".
     text: String,
+    /// The hints that `text` states.
+    hints: Vec<Hint>,
 }
 
 impl Gap {
     fn new(condition: Condition, why: &str) -> Self {
-        Self { is_final: false, condition, text: format!("does not hold, because {why}") }
+        Self { is_final: false, condition, text: format!("does not hold, because {why}"), hints: Vec::new() }
     }
 
     fn unknown(condition: Condition, why: &str) -> Self {
-        Self { is_final: false, condition, text: format!("cannot be confirmed, because {why}") }
+        Self { is_final: false, condition, text: format!("cannot be confirmed, because {why}"), hints: Vec::new() }
     }
 
     fn for_key(condition: Condition, key: &KeyStatus, why: &str, step: &str) -> Self {
@@ -86,11 +88,20 @@ impl Gap {
             true => format!("does not hold for {name}, because {why}. {step}"),
             false => format!("does not hold for an earlier key of {name}, because {why}"),
         };
-        Self { is_final: !key.is_current, condition, text }
+        Self { is_final: !key.is_current, condition, text, hints: Vec::new() }
+    }
+
+    fn then(self, hint: Hint) -> Self {
+        Self { text: format!("{}. {hint}", self.text), hints: vec![hint], ..self }
     }
 }
 
 impl Guarantee {
+    /// Returns the hints that the line states.
+    pub fn hints(&self) -> &[Hint] {
+        self.gaps.iter().min().map_or(&[], |gap| &gap.hints)
+    }
+
     /// Returns whether every condition is met.
     pub fn holds(&self) -> bool {
         self.gaps.is_empty()
@@ -149,7 +160,7 @@ impl Service {
                 |gap: &Gap| gap.condition == Condition::CleanRoom && standing.exposures.contains(&gap.condition);
             gaps.extend(findings.iter().filter_map(finding_gap).filter(|gap| !is_moot(gap)));
             if self.gate_state()?.verification != Verification::Passed && !has(&gaps, Condition::Service) {
-                gaps.push(Gap::unknown(Condition::Service, "the service is not verified. Run `cgs service verify`"));
+                gaps.push(Gap::unknown(Condition::Service, "the service is not verified").then(Hint::Verify));
             }
             let names = Names::new(&members);
             let me = self.calling_member().unwrap_or_default();
@@ -217,7 +228,7 @@ fn finding_gap(finding: &RiskFinding) -> Option<Gap> {
         Concern::SoleDecryptor | Concern::StaleKey => Gap::new(Condition::Quorum, &finding.text),
         _ => Gap::new(Condition::Service, &finding.text),
     };
-    Some(gap)
+    Some(Gap { hints: finding.hints.clone(), ..gap })
 }
 
 fn reader_gap(key: &KeyStatus, custody: &Custody, me: &str, names: &Names) -> Option<Gap> {
@@ -226,7 +237,9 @@ fn reader_gap(key: &KeyStatus, custody: &Custody, me: &str, names: &Names) -> Op
     alone.remove(me);
     let who = alone.first().map(|id| names.of(id)).or(readers.is_unrecorded.then_some("the founder"))?;
     let why = format!("{who} may be able to recover it alone");
-    Some(Gap::for_key(Condition::Quorum, key, &why, "`cgs service verify` says what to do"))
+    let hint = Hint::VerifyForAdvice;
+    let gap = Gap::for_key(Condition::Quorum, key, &why, &hint.to_string());
+    Some(Gap { hints: vec![hint], ..gap })
 }
 
 fn countersigning_gaps(standing: &Standing) -> Vec<Gap> {
@@ -235,36 +248,27 @@ fn countersigning_gaps(standing: &Standing) -> Vec<Gap> {
     let Some(keys) = keys else {
         return vec![Gap::unknown(Condition::Countersigning, "a node keeps no record of your keys. Upgrade all nodes")];
     };
-    let contract = crypto::shell_word(latest);
+    let contract = latest.clone();
     let fails = Gap::new;
     let unknown = Gap::unknown;
     let own = match signer {
         Signer::ThisProfile => None,
-        Signer::Nobody => Some(fails(
-            Condition::Countersigning,
-            &format!(
-                "a copy of the service would ignore your limits and withdrawals. To protect newer data, run `cgs data \
-                 provide {contract} PATH --countersign`"
-            ),
-        )),
-        Signer::OtherProfile => Some(unknown(
-            Condition::Countersigning,
-            &format!(
-                "another profile countersigns for you. Run `cgs status` there. If it is lost, run `cgs consent leave \
-                 {contract} --spare-key FILE`"
-            ),
-        )),
-        Signer::Restored => Some(fails(
-            Condition::Countersigning,
-            &format!(
-                "this profile appears to have been restored, and signs nothing. Repeat your withdrawals since the \
-                 backup, and then run `cgs consent give {contract}`"
-            ),
-        )),
-        Signer::OtherCopy => Some(unknown(
-            Condition::Countersigning,
-            "the service lacks something that you have countersigned. Run `cgs review`",
-        )),
+        Signer::Nobody => Some(
+            fails(Condition::Countersigning, "a copy of the service would ignore your limits and withdrawals")
+                .then(Hint::Countersign { contract }),
+        ),
+        Signer::OtherProfile => Some(
+            unknown(Condition::Countersigning, "another profile countersigns for you")
+                .then(Hint::UseOtherProfile { contract }),
+        ),
+        Signer::Restored => Some(
+            fails(Condition::Countersigning, "this profile appears to have been restored, and signs nothing")
+                .then(Hint::ResumeAfterRestore { contract }),
+        ),
+        Signer::OtherCopy => Some(
+            unknown(Condition::Countersigning, "the service lacks something that you have countersigned")
+                .then(Hint::ReviewLoss),
+        ),
         Signer::Left => {
             Some(unknown(Condition::Countersigning, "you have left the contract, and no longer countersign"))
         }

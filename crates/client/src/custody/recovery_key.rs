@@ -15,7 +15,7 @@ use serde::Serialize;
 use signer::KeyReference;
 
 use super::consortium::registered_key;
-use crate::{ClientError, Member, Profile, Profiles, Result, Service, key_files::read_key_file, passphrase_for};
+use crate::{ClientError, Hint, Member, Profile, Profiles, Result, Service, key_files::read_key_file, passphrase_for};
 
 const WHAT: &str = "a private key for decrypting recovery shares";
 
@@ -112,10 +112,10 @@ impl Profiles {
             {
                 let text = format!(
                     "the profile {other} uses the same recovery key for another service, whose recovery share this \
-                     service could then obtain. Use new keys for each service. If that service has ended, run `cgs \
-                     profile remove {other}`"
+                     service could then obtain. Use new keys for each service"
                 );
-                let findings = vec![RiskFinding::new(Concern::SharedRecoveryKey, text)];
+                let findings =
+                    vec![RiskFinding::new(Concern::SharedRecoveryKey, text).then(Hint::RemoveProfile { name: other })];
                 return Err(ClientError::Blocked { refusal: Refusal { findings } });
             }
         }

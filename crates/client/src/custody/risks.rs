@@ -15,7 +15,7 @@ use super::{
     state::{GateState, Verification},
     survey::Survey,
 };
-use crate::{Names, REMOVAL_DAYS, application::stale_keys};
+use crate::{Hint, Names, REMOVAL_DAYS, application::stale_keys};
 
 /// The cause of the keys that become stale when the caller receives its first share. An invited member can accept it
 /// before the service reports these keys.
@@ -37,9 +37,8 @@ pub(super) fn preconditions(state: &GateState, has_level: bool) -> Vec<RiskFindi
 }
 
 pub(super) fn failed_verification() -> RiskFinding {
-    let text = "the last verification found that the service does not match what you expected. Resolve the mismatch \
-                and run `cgs service verify` again";
-    RiskFinding::new(Concern::FailedVerification, text)
+    let text = "the last verification found that the service does not match what you expected";
+    RiskFinding::new(Concern::FailedVerification, text).then(Hint::VerifyAgain)
 }
 
 pub(super) fn check_recovery_key(status: RecoveryKeyStatus) -> Option<RiskFinding> {
@@ -49,11 +48,13 @@ pub(super) fn check_recovery_key(status: RecoveryKeyStatus) -> Option<RiskFindin
             "the recovery key that is registered for you is not the key that you hold, so somebody else may receive \
              your recovery share. Ask to be added again with your own NAME_enc_pubk.pem",
         )),
-        RecoveryKeyStatus::Unconfirmed => Some(RiskFinding::new(
-            Concern::UnconfirmedRecoveryKey,
-            "your recovery key is unconfirmed, so it counts as a key that any other member may hold. To confirm it, \
-             run `cgs service acknowledge` with the private key available",
-        )),
+        RecoveryKeyStatus::Unconfirmed => Some(
+            RiskFinding::new(
+                Concern::UnconfirmedRecoveryKey,
+                "your recovery key is unconfirmed, so it counts as a key that any other member may hold",
+            )
+            .then(Hint::ConfirmRecoveryKey),
+        ),
         RecoveryKeyStatus::Confirmed | RecoveryKeyStatus::NoShare => None,
     }
 }
@@ -101,10 +102,9 @@ impl Survey {
                                     raise the recovery threshold"
                     .to_owned(),
                 Means::OnlyVoter => "by lowering the recovery threshold, which needs nobody else's vote".to_owned(),
-                Means::UnconfirmedKeys => format!(
-                    "by holding the unconfirmed or duplicate recovery keys of: {doubtful}. Members confirm their keys \
-                     with `cgs service acknowledge`"
-                ),
+                Means::UnconfirmedKeys => {
+                    format!("by holding the unconfirmed or duplicate recovery keys of: {doubtful}")
+                }
                 Means::MembershipChange => {
                     let change = self.consortium.pending_change();
                     format!("once {}. {}", change.event(), change.remedy())
@@ -118,7 +118,8 @@ impl Survey {
             let each = if ids.len() > 1 { "each of " } else { "" };
             let text = format!("{each}{} could decrypt your deposits alone, {how}", list(ids));
             let causes = ids.iter().map(|id| format!("sole-decryptor:{id}"));
-            RiskFinding::caused_by(Concern::SoleDecryptor, text, causes)
+            let finding = RiskFinding::caused_by(Concern::SoleDecryptor, text, causes);
+            if *means == Means::UnconfirmedKeys { finding.then(Hint::MembersConfirmKeys) } else { finding }
         };
         by_means.iter().map(describe).collect()
     }
@@ -131,11 +132,9 @@ impl Survey {
     }
 
     fn describe_stale_key(key: &StaleKey) -> RiskFinding {
-        let text = format!(
-            "{key} is stale: a group that is no longer a recovery quorum could read it. {}",
-            stale_keys::remedy(key).trim_end_matches('.')
-        );
-        RiskFinding::caused_by(Concern::StaleKey, text, [stale_key_cause(key)])
+        let (remedy, hint) = stale_keys::remedy(key);
+        let text = format!("{key} is stale: a group that is no longer a recovery quorum could read it. {remedy}");
+        RiskFinding::caused_by(Concern::StaleKey, text, [stale_key_cause(key)]).stating(hint)
     }
 
     fn check_constitutions(&self) -> Option<RiskFinding> {
@@ -145,11 +144,12 @@ impl Survey {
         let digests: Vec<_> = custom.iter().map(|digest| abbreviate_id(digest)).collect();
         let text = format!(
             "the service has had a constitution that this cgs version does not know as a released one ({}), and its \
-             effects can outlast it. Review it with `cgs proposal list` and `cgs constitution show`",
+             effects can outlast it",
             digests.join(", ")
         );
         let causes = custom.iter().map(|digest| format!("constitution:{digest}"));
-        (!custom.is_empty()).then(|| RiskFinding::caused_by(Concern::CustomConstitution, text, causes))
+        (!custom.is_empty())
+            .then(|| RiskFinding::caused_by(Concern::CustomConstitution, text, causes).then(Hint::ReviewConstitution))
     }
 
     fn check_downgrades(&self) -> Vec<RiskFinding> {
@@ -157,10 +157,11 @@ impl Survey {
         let describe = |digest: &str| {
             let text = format!(
                 "the service was returned to an older release's constitution ({}), which lacks later protections, and \
-                 its effects can outlast it. Review it with `cgs proposal list`",
+                 its effects can outlast it",
                 abbreviate_id(digest)
             );
             RiskFinding::caused_by(Concern::CustomConstitution, text, [format!("constitution:{digest}")])
+                .then(Hint::ReviewProposals)
         };
         BTreeSet::from_iter(downgrades(history)).into_iter().map(describe).collect()
     }

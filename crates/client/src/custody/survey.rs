@@ -17,7 +17,7 @@ use super::{
     votes::{AUTOMATIC_CONSTITUTION, Outlook, Supported},
 };
 use crate::{
-    ClientError, CopyWatch, Member, NodeState, Proposal, ProposalState, Result, Service, ServiceStatus, Switch,
+    ClientError, CopyWatch, Hint, Member, NodeState, Proposal, ProposalState, Result, Service, ServiceStatus, Switch,
     protection::{Protection, ServiceProtection, TrustedPrograms},
 };
 
@@ -251,13 +251,13 @@ impl Service {
                 Concern::VirtualPlatform,
                 format!("the service's host can read every secret ({})", protection.explanation()),
             )),
-            Protection::MemoryEncrypted => findings.push(RiskFinding::new(
-                Concern::UnattestedProgram,
-                format!(
-                    "the service's program is not attested ({}). Pass --image or --expect-host-data to `cgs login`",
-                    protection.explanation()
-                ),
-            )),
+            Protection::MemoryEncrypted => findings.push(
+                RiskFinding::new(
+                    Concern::UnattestedProgram,
+                    format!("the service's program is not attested ({})", protection.explanation()),
+                )
+                .then(Hint::NameProgram),
+            ),
             Protection::ProgramAttested => {}
         }
         if !(node?.resume).is_some_and(|resume| matches!(resume.mode.as_str(), "witnessed" | "recovery")) {
@@ -266,10 +266,9 @@ impl Service {
         }
         let is_complete = approvals.is_ok() && is_open && version.head.length > 0 && self.connection().is_on_one_copy();
         for option in refusals.apply(approvals, "the service's options", &mut findings)? {
-            let text = format!(
-                "an operator can decide without a vote while {option} is enabled. Propose `cgs option disable {option}`"
-            );
-            findings.push(RiskFinding::caused_by(Concern::AutomaticApproval, text, [option.to_owned()]));
+            let text = format!("an operator can decide without a vote while {option} is enabled");
+            let hint = Hint::DisableOption { option: option.to_owned() };
+            findings.push(RiskFinding::caused_by(Concern::AutomaticApproval, text, [option.to_owned()]).then(hint));
         }
         if is_complete {
             self.gate_cache().setup = Some((version, findings.clone()));

@@ -17,7 +17,7 @@ use super::{
     constitutions::{downgrades, is_released_constitution},
 };
 use crate::{
-    Action, Ballot, Member, Names, Proposal, REMOVAL_DAYS, Result, Service, protection::may_unrestrict_tokens,
+    Action, Ballot, Hint, Member, Names, Proposal, REMOVAL_DAYS, Result, Service, protection::may_unrestrict_tokens,
 };
 
 /// The option under which an operator replaces the constitution without a vote.
@@ -289,10 +289,7 @@ fn finding(exposure: &Exposure, lets: &str, names: &Names) -> RiskFinding {
                 [one] => format!("{} alone", names.of(one)),
                 _ => "the remaining members".to_owned(),
             };
-            let text = format!(
-                "once you give up your vote or your recovery share, {who} can decrypt {EVERY_SECRET}. To stop releases \
-                 and keep your share, withdraw your consent instead: cgs consent withdraw CONTRACT"
-            );
+            let text = format!("once you give up your vote or your recovery share, {who} can decrypt {EVERY_SECRET}");
             (text, vec![format!("departure:{}", others.join(","))])
         }
         Exposure::ForeignKey(key) => {
@@ -323,7 +320,8 @@ fn finding(exposure: &Exposure, lets: &str, names: &Names) -> RiskFinding {
             (text, vec!["quorum-without-owner".to_owned()])
         }
     };
-    RiskFinding::caused_by(Concern::SoleDecryptor, text, causes)
+    let finding = RiskFinding::caused_by(Concern::SoleDecryptor, text, causes);
+    if matches!(exposure, Exposure::Departure(_)) { finding.then(Hint::WithdrawInstead) } else { finding }
 }
 
 #[cfg(test)]

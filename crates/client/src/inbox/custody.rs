@@ -11,18 +11,14 @@ use serde_json::json;
 
 use super::{InboxItem, InboxKind};
 use crate::{
-    ClientError, Member, Names, OutdatedTokenKeys, Result, Service, application::stale_keys, custody::Custody,
+    ClientError, Hint, Member, Names, OutdatedTokenKeys, Result, Service, application::stale_keys, custody::Custody,
     recovery::Upgrade,
 };
 
-const REPLACE_DEPOSIT: &str = "A rekey cannot protect it, because old copies of the ledger stay readable. If the \
-     contract no longer needs it, delete it with `cgs secret delete`. If it is a password or similar secret, store a \
-     new one with `cgs secret put --replace`, and revoke the old one. If it is a data key, provide the data again \
-     with `cgs data provide --replace`, and delete every copy of the old encrypted file.";
+const STAYS_READABLE: &str = "A rekey cannot protect it, because old copies of the ledger stay readable";
 
-const CONFIRM_RECOVERY_KEY: &str = "Until you confirm it, the other members must assume that any member may hold it, \
-     and their profiles can refuse deposits. Verify the service, and then run `cgs service acknowledge`. Add \
-     `--encryption-key FILE` if the private key has a passphrase or is not next to your signing key.";
+const UNCONFIRMED_KEY: &str = "Until you confirm it, the other members must assume that any member may hold it, \
+     and their profiles can refuse deposits";
 
 const RAISE_QUORUM_FIRST: &str = "One other member can still decrypt new deposits, so first agree on a recovery \
      threshold that needs at least two members.";
@@ -31,12 +27,8 @@ const REPEAT_DEPOSIT: &str = "The service releases it only under a policy that y
      voted for can together drop a requirement, so review the whole policy. If you accept it, store the secret or grant \
      the data again.";
 
-const UPDATE_TOKEN_KEYS: &str = "The service has rotated its token keys. Until you update your services, they can \
-     reject clean rooms and still trust a retired key. Repeat `cgs data setup` with the same options, run its script, and \
-     publish the new key set if you host one.";
-
-const APPROVE_UPGRADE: &str = "New nodes wait to take over the service. Obtain or build their image yourself, and run \
-     `cgs review --image MANIFEST`. For nodes on Azure, pass `--expect-host-data` instead.";
+const OUTDATED_TOKEN_KEYS: &str = "The service has rotated its token keys. Until you update your services, they can \
+     reject clean rooms and still trust a retired key";
 
 /// The responses from which the items about custody follow.
 pub(super) struct CustodyFacts {
@@ -97,14 +89,9 @@ impl Service {
             // Only the primary knows the waiting nodes, and an election must not hide the other items.
             for upgrade in upgrades.unwrap_or_default() {
                 if owner.is_some_and(|me| upgrade.awaits(me)) && upgrade.is_credible(members, &self.gate_programs()?) {
-                    items.push(InboxItem {
-                        advice: Some(APPROVE_UPGRADE.into()),
-                        ..InboxItem::new(
-                            InboxKind::Upgrade,
-                            upgrade.id().to_owned(),
-                            "an upgrade of the service".into(),
-                        )
-                    });
+                    let summary = "an upgrade of the service".into();
+                    let item = InboxItem::new(InboxKind::Upgrade, upgrade.id().to_owned(), summary);
+                    items.push(item.advising("New nodes wait to take over the service", Hint::ReviewUpgrade));
                 }
             }
         }
@@ -113,10 +100,8 @@ impl Service {
         let is_asked = chain.is_strict() || !chain.is_complete();
         if let Some(me) = me.filter(|me| is_asked && custody.lacks_key_confirmation(me)) {
             let summary = "your recovery key, which is unconfirmed";
-            items.push(InboxItem {
-                advice: Some(CONFIRM_RECOVERY_KEY.into()),
-                ..InboxItem::new(InboxKind::RecoveryKey, me.id.clone(), summary.into())
-            });
+            let item = InboxItem::new(InboxKind::RecoveryKey, me.id.clone(), summary.into());
+            items.push(item.advising(UNCONFIRMED_KEY, Hint::VerifyAndConfirmKey));
         }
         Ok(items)
     }
@@ -157,43 +142,43 @@ fn exposed_item(deposit: &Deposit, custody: &Custody, owner: Option<&str>, names
         several => format!("each of {} can decrypt alone", several.join(", ")),
     };
     let summary = format!("your secret {}, which {who}", deposit.name);
-    let advice =
-        if can_be_protected { REPLACE_DEPOSIT.to_owned() } else { format!("{REPLACE_DEPOSIT} {RAISE_QUORUM_FIRST}") };
-    Some(deposit_item(InboxKind::ExposedDeposit, deposit, summary, advice))
+    let mut item =
+        deposit_item(InboxKind::ExposedDeposit, deposit, summary).advising(STAYS_READABLE, Hint::ReplaceDeposit);
+    if !can_be_protected {
+        item.advice = item.advice.map(|advice| format!("{advice} {RAISE_QUORUM_FIRST}"));
+    }
+    Some(item)
 }
 
 fn withheld_item(deposit: &Deposit) -> Option<InboxItem> {
     deposit.withheld.as_ref()?;
     let summary = format!("your secret {}, which clean rooms do not receive", deposit.name);
-    let advice = REPEAT_DEPOSIT.to_owned();
-    Some(deposit_item(InboxKind::WithheldDeposit, deposit, summary, advice))
+    Some(InboxItem {
+        advice: Some(REPEAT_DEPOSIT.into()),
+        ..deposit_item(InboxKind::WithheldDeposit, deposit, summary)
+    })
 }
 
-fn deposit_item(kind: InboxKind, deposit: &Deposit, summary: String, advice: String) -> InboxItem {
-    InboxItem {
-        contract: Some(deposit.contract.clone()),
-        advice: Some(advice),
-        ..InboxItem::new(kind, deposit.name.clone(), summary)
-    }
+fn deposit_item(kind: InboxKind, deposit: &Deposit, summary: String) -> InboxItem {
+    InboxItem { contract: Some(deposit.contract.clone()), ..InboxItem::new(kind, deposit.name.clone(), summary) }
 }
 
 fn stale_item(key: &StaleKey) -> InboxItem {
     let id = json!(key.kind).as_str().unwrap_or_default().to_owned();
     let summary = format!("{key}, which a group that is no longer a recovery quorum could read");
+    let (remedy, hint) = stale_keys::remedy(key);
     InboxItem {
         contract: key.contract.clone(),
-        advice: Some(stale_keys::remedy(key)),
+        advice: Some(remedy + "."),
+        hints: Vec::from_iter(hint),
         ..InboxItem::new(InboxKind::StaleKey, id, summary)
     }
 }
 
 fn token_keys_item(keys: OutdatedTokenKeys) -> InboxItem {
     let summary = format!("the token keys that your services trust for contract {}", keys.contract);
-    InboxItem {
-        contract: Some(keys.contract),
-        advice: Some(UPDATE_TOKEN_KEYS.into()),
-        ..InboxItem::new(InboxKind::TokenKeys, keys.current.join(","), summary)
-    }
+    let item = InboxItem::new(InboxKind::TokenKeys, keys.current.join(","), summary);
+    InboxItem { contract: Some(keys.contract), ..item.advising(OUTDATED_TOKEN_KEYS, Hint::UpdateTokenKeys) }
 }
 
 #[cfg(test)]
@@ -238,7 +223,7 @@ mod tests {
         for seqno in [5, 10] {
             let item = item(&chain, "birch", seqno).unwrap();
             assert_eq!(item.summary, "your secret key, which one member may be able to decrypt alone");
-            assert_eq!(item.advice.as_deref(), Some(REPLACE_DEPOSIT));
+            assert_eq!(item.advice, Some(format!("{STAYS_READABLE}. {}.", Hint::ReplaceDeposit)));
         }
         assert_eq!(item(&chain, "birch", 11), None);
     }

@@ -144,6 +144,6 @@ fn find_service_receipt(
             Err(why) => failure = failure.or(Some(ReceiptError::Cose(why))),
         }
     }
-    let missing = "this signed statement has no receipt. A member can obtain one with `cgs software register`";
+    let missing = "this signed statement has no receipt. A member obtains one by registering it with the service";
     Err(failure.unwrap_or_else(|| ReceiptError::Content(missing.into())))
 }

@@ -348,7 +348,7 @@ impl Service {
             }
         };
         if let Err(why) = Box::pin(approving).await {
-            tracing::warn!(%why, "the recovered service's key was not approved; run `cgs member recover`");
+            tracing::warn!(%why, "the recovered service's key was not approved; take part in the recovery again");
         }
     }
 }

@@ -235,7 +235,7 @@ async fn opening_recovering_service_returns_recovering_error() {
     pinned.recover_with(&next, &[], answers.clone());
     let error = pinned.expect_open_error().await;
     assert!(matches!(error, ClientError::Recovering { .. }), "{error}");
-    assert!(error.to_string().contains("`cgs member recover`"), "{error}");
+    assert_eq!(error.hints(), [client::Hint::JoinRecovery]);
 
     // A ledger that does not extend the pinned receipt is reported before the members open the service.
     let unknown = json!({ "error": { "code": "TransactionPendingOrUnknown", "message": "Unknown" } }).to_string();

@@ -5,20 +5,29 @@ fn unreachable(url: &str) -> ClientError {
 }
 
 #[test]
-fn unknown_outcome_suggests_status_command() {
-    for (path, command) in [
-        ("/app/contracts/c/secrets/s", Some("cgs secret list")),
-        ("/app/contracts/c?x=/secrets/", Some("cgs contract show")),
-        ("/app/other", None),
-        ("/gov/members/keys/ab:renew", Some("cgs member list")),
+fn unknown_outcome_names_the_request_without_its_query() {
+    let error = unknown_outcome(unreachable("https://a"), &Method::PUT, "/app/contracts/c?x=/secrets/");
+    assert_eq!(error.hints(), [Hint::CheckOutcome { request: "PUT /app/contracts/c".into() }]);
+}
+
+#[test]
+fn message_states_its_hint() {
+    let text = || "text".to_owned();
+    for error in [
+        unreachable("https://a"),
+        ClientError::OutcomeUnknown { url: text(), request: text(), why: text() },
+        ClientError::Recovering { url: text(), status: protocol::api::ServiceStatus::Recovering },
+        ClientError::ServiceChanged { url: text(), why: text() },
+        ClientError::ServiceLives { url: text() },
+        ClientError::NotProven { url: text(), why: text() },
+        ClientError::Forked { fork: Fork::Alternates },
+        ClientError::NothingSeen { transaction: text() },
+        ClientError::NoIdentity,
+        ClientError::NoProfile { name: text(), directory: text().into() },
+        ClientError::MemberKey { owner: text() },
+        ClientError::ResultKeyLost { contract: text(), id: text() },
     ] {
-        match unknown_outcome(unreachable("https://a"), &Method::PUT, path) {
-            ClientError::OutcomeUnknown { request, look, .. } => {
-                assert_eq!(look, command);
-                assert!(request.starts_with("PUT /") && !request.contains('?'), "{request}");
-            }
-            other => panic!("{other}"),
-        }
+        assert!(error.to_string().contains(&error.hints()[0].to_string()), "{error}");
     }
 }
 

@@ -136,7 +136,7 @@ fn check_line(anchor: &Anchor, line: &[Recovery], signers: &SignerCertificates) 
         {
             let can_sign =
                 !key.origin.is_handover() && line.last() == Some(recovery) && !recovery.approvals.contains_key(member);
-            let remedy = if can_sign { "That member must run `cgs member recover`" } else { REPLACE_ANCHOR };
+            let remedy = if can_sign { "That member must take part in the recovery" } else { REPLACE_ANCHOR };
             return Err(format!("the anchor's signer m[{member}] has not approved the service's new key. {remedy}"));
         }
         let is_retired =

@@ -54,8 +54,8 @@ impl Recovery {
         }
         let names: Vec<&str> = others.iter().map(|voter| voter.label()).collect();
         Err(format!(
-            "only {} of the {} voting members have approved its new key, and a majority must do so with `cgs member \
-             recover`. Missing: {}",
+            "only {} of the {} voting members have approved its new key, and a majority must do so by taking part in \
+             the recovery. Missing: {}",
             signers.len(),
             signers.len() + others.len(),
             one_line(&names.join(", "))

@@ -86,7 +86,7 @@ impl ReleasableKey {
                 true => "Managed HSM Crypto User",
                 false => "Key Vault Crypto User",
             },
-            if_missing: "Check the key's URL, or create the key as `cgs data setup` describes.",
+            if_missing: "Check the key's URL, or create the key with the contract's setup script.",
         };
         let bundle = read.send(network, Method::GET, None).await?.json();
         let public_key = self.releasable_public_key(&bundle)?;
@@ -138,7 +138,7 @@ impl ReleasableKey {
             token: &token,
             caller: &format!("the application {}", self.application.client_id),
             role: "Key Vault Secrets User",
-            if_missing: "Recover the secret, or repeat `cgs data provide` or `cgs data grant`.",
+            if_missing: "Recover the secret, or provide the data again.",
         };
         let wrapped = read.send(network, Method::GET, None).await?.text("/value");
         let wrapped = wrapped.and_then(|text| BASE64_STANDARD.decode(&*text).ok());
@@ -213,7 +213,7 @@ impl ReleasableKey {
 
     fn unsuitable(&self, why: &str) -> OwnerError {
         let detail = format!("a clean room could not use {}: {why}", self.key);
-        let fix = "Use an exportable RSA-HSM key with the release policy that `cgs data setup` prints.";
+        let fix = "Use an exportable RSA-HSM key with the release policy from the contract's setup script.";
         OwnerError::new(Step::Wrap, Cause::Refused, detail, fix)
     }
 }

@@ -91,8 +91,7 @@ impl TransitKey {
             StatusCode::OK if excludes_subject(&reply.json(), subject) => "does not accept this contract's clean rooms",
             _ => return Ok(()),
         };
-        let fix = "Run the script that `cgs data setup` prints for this contract. For a trusted host, that command needs \
-                   --allow-trusted-host.";
+        let fix = "Run this contract's setup script, which must allow any trusted host.";
         Err(call.error(Cause::Refused, format!("{path} in {} {problem}", self.vault), fix))
     }
 
@@ -207,8 +206,8 @@ impl<'a> Api<'a> {
             }
             StatusCode::BAD_REQUEST => {
                 format!(
-                    "Compare the role {role} and auth/{auth_mount}/config with the output of `cgs data setup`, which \
-                     needs --allow-trusted-host for a trusted host."
+                    "Compare the role {role} and auth/{auth_mount}/config with the contract's setup script, which must \
+                     allow any trusted host."
                 )
             }
             // Vault responds with 403 rather than 404 if the auth method is not mounted.
@@ -232,8 +231,8 @@ impl<'a> Api<'a> {
             }
             StatusCode::FORBIDDEN => format!("Give the role {role} a policy with the capability update on {path}."),
             _ => format!(
-                "The transit key {key} was deleted or replaced, or its version is disabled. Restore the key, or repeat \
-                 `cgs data provide`, or `cgs data grant` with the key service options."
+                "The transit key {key} was deleted or replaced, or its version is disabled. Restore the key, or provide \
+                 the data again with your key service."
             ),
         };
         Err(rejected(call, &reply, fix))

@@ -87,7 +87,7 @@ impl Refusal {
         } else if self.rejects_credentials() {
             (Cause::Refused, credentials_fix(caller, store))
         } else if *status == StatusCode::FORBIDDEN && caller == Caller::CleanRoom && step == Step::Upload {
-            let fix = "Apply the permissions that `cgs data setup CONTRACT --job-outputs` prints.";
+            let fix = "Run the contract's setup script with the permissions for job outputs.";
             (Cause::Refused, fix)
         } else if *status == StatusCode::FORBIDDEN {
             (Cause::Refused, permissions_fix(caller, store))
@@ -127,14 +127,14 @@ fn permissions_fix(caller: Caller, store: &Store) -> &'static str {
     match (store, caller) {
         (Store::S3(_), Caller::CleanRoom) => {
             "Check that the file has been uploaded, since S3 also denies access to a missing file. Then check that the \
-             role has the policy that `cgs data setup` prints for this contract, which allows s3:GetObject. For a \
-             trusted host, that command needs --allow-trusted-host. If the bucket uses your own KMS key, first add \
-             ?sse=KEY_ARN to the address in `cgs data store`."
+             role has the policy from this contract's setup script, which allows s3:GetObject and must allow any \
+             trusted host. If the bucket uses your own KMS key, first add \
+             ?sse=KEY_ARN to the store's address."
         }
         (Store::S3(_), _) => {
             "Check that your credentials allow s3:PutObject, s3:GetObject, s3:AbortMultipartUpload and \
              s3:DeleteObject. Without s3:ListBucket, S3 also denies access to a missing file. If a policy requires \
-             server-side encryption, add ?sse=AES256 or ?sse=KEY_ARN to the address in `cgs data store`."
+             server-side encryption, add ?sse=AES256 or ?sse=KEY_ARN to the store's address."
         }
         (Store::AzureBlob(_), Caller::CleanRoom) => {
             "Assign the role Storage Blob Data Reader to the application, and check the account's firewall."

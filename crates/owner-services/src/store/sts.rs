@@ -71,13 +71,12 @@ fn role_fix(store: &S3Store) -> String {
     let role = &store.role;
     let advice = if store.is_minio() {
         "If MinIO started while the issuer URL was unreachable, restart MinIO. If the token is expired or not valid \
-         yet, synchronise the clocks of MinIO and the service. If MinIO has a region, pass it to `cgs data store` as \
-         --region."
+         yet, synchronise the clocks of MinIO and the service. If MinIO has a region, give the store that region."
     } else {
-        "For a trusted host, that command needs --allow-trusted-host."
+        "That script must allow any trusted host."
     };
     format!(
-        "Check that the role {role} exists, and that it trusts the issuer and subject that `cgs data setup` prints. \
+        "Check that the role {role} exists, and that it trusts the issuer and subject in the contract's setup script. \
          {advice}"
     )
 }

@@ -34,7 +34,7 @@ fn check_table(grant: &TableGrant, label: Option<DataLabel>, file: &EncryptedFil
     };
     let message = format!(
         "{file} {found}, so it cannot be read as table {name:?} of contract {contract}. Provide the granted file. To \
-         use a new file, the owner must run `cgs data provide {contract} PATH --name {name}`."
+         use a new file, the owner must provide the table again."
     );
     Err(SidecarError::input("DataExchanged", message))
 }
@@ -45,7 +45,7 @@ fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file
     if label.as_ref().is_some_and(|label| label.contract.is_some()) {
         let message = format!(
             "{file} was encrypted for a specific contract, but the grant is not bound to a contract. The owner must \
-             provide the table again with `cgs data provide`."
+             provide the table again."
         );
         return Err(SidecarError::input("DataExchanged", message));
     }
@@ -67,7 +67,7 @@ fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file
     };
     let message = format!(
         "{file} {found}. The owner granted {:?} dated {} or later. Provide a matching file, or ask the owner to \
-         grant this file with `cgs data grant CONTRACT NAME --only FILE --replace`.",
+         grant this file.",
         first.name,
         date(first.number)
     );

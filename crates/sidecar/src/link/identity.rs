@@ -248,7 +248,7 @@ impl PinnedSource {
         check_bindings(known.binding.as_ref(), later).and(flaws).map_err(|why| {
             format!(
                 "this clean room cannot follow the service to its successor, because {why}. Start a clean room with \
-                 the output of `cgs service certificate --anchor`, and have it approved with `cgs policy replace`"
+                 a new anchor, and have the members replace the policy to approve it"
             )
         })
     }

@@ -17,6 +17,7 @@ use tasks::{
 use super::plan::{ConsortiumPlan, TextArgs};
 use crate::{
     context::{Context, Session},
+    hints,
     output::{indent_continuation_lines, one_line},
     support::{
         draft::TextTarget,
@@ -154,14 +155,14 @@ fn attempt_value(attempt: &Attempt<'_>) -> Value {
     let name = &attempt.entry.name;
     match &attempt.result {
         Ok(outcome) => json!({ "entry": name, "outcome": outcome.value() }),
-        Err(why) => json!({ "entry": name, "error": why.to_string() }),
+        Err(why) => json!({ "entry": name, "error": hints::message(why) }),
     }
 }
 
 fn attempt_text(attempt: &Attempt<'_>, context: &Context) -> String {
     let text = match &attempt.result {
         Ok(outcome) => outcome.text(context),
-        Err(why) => format!("failed: {}", context.complete(&why.to_string())),
+        Err(why) => format!("failed: {}", context.follow_up().message(why)),
     };
     format!("{}: {}\n", one_line(&attempt.entry.name), indent_continuation_lines(&text, 2))
 }

@@ -14,12 +14,13 @@ use tasks::{
     },
     error::{Exit, Result, TaskError},
     files, format_minute,
-    suggested_commands::FollowUp,
+    hint::Note,
     voting::decisions::{ProposedText, describe_changes},
 };
 
 use crate::{
     context::{Context, Session},
+    hints::FollowUp,
     output::{date, indent_continuation_lines, one_line, short, visible},
     support::voting::{format_sections, format_terms},
 };
@@ -259,9 +260,10 @@ impl ConsortiumPlan {
         }
         for finding in &entry.findings {
             if finding.is_error() {
-                line(&format!("error: {}", self.people.replace_ids_with_names(&finding.text)));
+                let text = FollowUp::default().word(&Note { text: finding.text.clone(), hints: finding.hints.clone() });
+                line(&format!("error: {}", self.people.replace_ids_with_names(&text)));
             } else {
-                line(&finding.to_string());
+                line(&FollowUp::default().word(&finding.note_for_signer()));
             }
         }
         if let Some(mismatch) = &entry.mismatch {

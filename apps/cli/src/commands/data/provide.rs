@@ -34,6 +34,7 @@ use super::{
 };
 use crate::{
     context::{Context, Session},
+    hints::FollowUp,
     output::{confirmation, one_line},
     support::gate::{self, AcceptArgs},
 };
@@ -301,7 +302,7 @@ async fn ask_about_trusted_hosts(
     let secret = format!("{}_{}", session.me().unwrap_or_default(), current.name);
     if hosts.is_permission_needed() && !session.trusted_host_secrets(contract).await?.contains(&secret) {
         let cause = format!("without a TEE, your data can be read by {}", hosts.describe());
-        key.trusted_host = gate::ask(RiskQuestion::CleanRoomHost, &[&cause], context.output)?.then_some(true);
+        key.trusted_host = gate::ask(RiskQuestion::CleanRoomHost, &[cause], context.output)?.then_some(true);
     }
     Ok(())
 }
@@ -414,7 +415,7 @@ async fn send(
         () = interrupted() => Err(TaskError::Interrupted),
     };
     // A command that has provided nothing asks again.
-    if let (Some(agrees), Ok(_) | Err(TaskError::Done { .. })) = (answer, &provided) {
+    if let (Some(agrees), Ok(_) | Err(TaskError::Done { .. })) = (answer, provided.as_ref().map_err(TaskError::kind)) {
         Delivery::choose(contract, agrees, &owner)?;
     }
     let provided = provided.map_err(|why| match why {
@@ -449,7 +450,7 @@ async fn send(
         "delivered": is_delivered,
         "version": provided.input.as_ref().map(|input| input.root()),
         "parts": provided.parts,
-        "missing": provided.missing,
+        "missing": missing_steps(&provided),
         "table": table,
         "document": provided.document,
         "stoppedJobs": stopped,
@@ -501,7 +502,7 @@ fn describe(provided: &Provided, store: &ProfileStore, is_brief: bool, is_delive
     }
     text += &match provided.services.label().filter(|_| is_brief) {
         Some(label) => format!("; {label}"),
-        None => provided.services.describe(),
+        None => FollowUp::default().word(&provided.services.describe()),
     };
     if is_delivered {
         text += "\ndelivered through the service's machine";
@@ -513,7 +514,11 @@ fn describe(provided: &Provided, store: &ProfileStore, is_brief: bool, is_delive
         }
     }
     if !provided.missing.is_empty() {
-        text += &format!("\nclean rooms cannot use it yet:\n  {}", provided.missing.join("\n  "));
+        text += &format!("\nclean rooms cannot use it yet:\n  {}", missing_steps(provided).join("\n  "));
     }
     text
+}
+
+fn missing_steps(provided: &Provided) -> Vec<String> {
+    provided.missing.iter().map(|step| FollowUp::default().word(step)).collect()
 }

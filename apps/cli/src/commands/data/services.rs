@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use owner_services::{Endpoint, Store};
 use tasks::{
     data::{
-        owner_store::{OwnerTokenError, require_owner_tokens},
-        services::{self, KeyChoices, LocationChoices, Placement, ServiceChoices},
+        owner_store::require_owner_tokens,
+        services::{KeyChoices, LocationChoices, Placement, ServiceChoices},
     },
-    error::{Result, TaskError, argument},
+    error::{Result, argument},
 };
 
 use super::kek_options::{KekOptions, invalid, read_ca};
@@ -88,7 +88,7 @@ impl KeyOptions {
         if self.kek.is_given() {
             let identity = require_owner_tokens(session, contract).await;
             let setup = tasks::data::key_services::remembered(context.profiles()?, &session.profile, contract)?;
-            kek = self.kek.read_after(setup, identity.map_err(|why| token_error(why, context))?.as_ref())?;
+            kek = self.kek.read_after(setup, identity?.as_ref())?;
         }
         Ok(KeyChoices {
             trusted_host: switch(self.allow_trusted_host, self.no_trusted_host),
@@ -123,10 +123,6 @@ impl OutputOptions {
 
 fn switch(on: bool, off: bool) -> Option<bool> {
     (on || off).then_some(on)
-}
-
-pub(super) fn token_error(why: OwnerTokenError, context: &Context) -> TaskError {
-    services::token_error(why, context.reporter())
 }
 
 /// Splits a file's URL into its folder's URL, which keeps the query string, and the file's name.

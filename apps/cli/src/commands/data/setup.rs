@@ -20,15 +20,17 @@ use client::custody::Risk;
 use owner_services::{Kek, Store};
 use serde_json::json;
 use tasks::{
+    data::owner_store::list_steps,
     data::{
         key_services,
         owner_store::{OwnerTokenError, ProfileStore, owner_tokens},
         setups::SetupRecord,
     },
     error::{Result, argument},
+    hint::Note,
 };
 
-use super::{kek_options::KekOptions, services::token_error};
+use super::kek_options::KekOptions;
 use crate::{
     context::{Context, Session},
     support::gate::AcceptArgs,
@@ -79,8 +81,7 @@ pub(super) async fn run(args: &SetupArgs, context: &Context) -> Result {
 async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
     session.require_accepted(contract).await?;
-    let found = owner_tokens(session, contract).await;
-    let (identity, missing) = found.map_err(|why| token_error(why, context))?;
+    let (identity, missing) = owner_tokens(session, contract).await?;
     let kek = args.kek.read_for_setup(identity.as_ref())?;
     let store = match ProfileStore::load(context.profiles()?, &session.profile)? {
         Some(ProfileStore::Remote(store)) if !args.no_store => Some(store),
@@ -97,7 +98,7 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
     }
     let Some((identity, issuer)) = identity.as_ref().and_then(|identity| Some((identity, identity.issuer.as_ref()?)))
     else {
-        return Err(token_error(OwnerTokenError::NotReady(missing), context));
+        return Err(OwnerTokenError::NotReady(missing).into());
     };
     let policy = session.policy(contract).await?.claims;
     let tokens = AcceptedTokens::new(issuer, identity, args.pins.read(&policy)?, args.allow_trusted_host)?;
@@ -106,7 +107,7 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
         has_cloud: matches!(kek, Some(Kek::Azure(_))) || matches!(store, Some(Store::S3(_) | Store::AzureBlob(_))),
     };
     if !identity.has_signing_key {
-        return Err(token_error(OwnerTokenError::NotReady(missing), context));
+        return Err(OwnerTokenError::NotReady(missing).into());
     }
     let prepare = async |session: &Session| args.keys.prepare(contract, issuer, verifiers, session, context).await;
     let pinned = args.accept.deposit(session, context, prepare).await?;
@@ -148,7 +149,7 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
         }
     }
     if !missing.is_empty() {
-        context.remark(&format!("warning: {}", OwnerTokenError::NotReady(missing.clone())));
+        context.note(format!("warning: {}", context.word(&list_steps(&missing))));
     }
     for warning in warnings::about_issuer(issuer, contract, kek.as_ref(), store.as_ref()) {
         context.remark(&format!("warning: {warning}"));
@@ -159,7 +160,10 @@ async fn print_setup(args: &SetupArgs, session: &Session, context: &Context) -> 
     let record = SetupRecord { identity: identity.clone(), kek, store, minio_alias: args.minio_alias.clone() };
     record.save(context.profiles()?, &session.profile, contract)?;
     let mut value = script::to_json(&sections, &tokens);
-    value.insert("missing".to_owned(), json!(missing));
+    let missing = missing
+        .into_iter()
+        .map(|step| json!({ "problem": step.problem, "fix": context.word(&Note::default().hint(step.fix)) }));
+    value.insert("missing".to_owned(), missing.collect());
     context.show(&value, || script::join(&sections))
 }
 

@@ -16,17 +16,17 @@ use tabular::{
 use tasks::{
     data::{
         copy::IoLocation,
-        option_hints::with_hints,
         table::{to_cli_error, unknown_person_error, with_progress},
         tables::DEFAULT_BUDGET,
     },
     error::{Result, usage},
     files,
+    hint::Note,
     new_file::InterruptibleWork,
 };
 
 use super::join_key;
-use crate::context::Context;
+use crate::{context::Context, hints::FollowUp};
 
 /// Maximum number of bytes from a pipe that are kept in memory, so that the import report can read them a second time.
 const MAX_RECORDED_BYTES: usize = 64 << 20;
@@ -235,7 +235,7 @@ pub(super) fn print_report(report: &ConversionSummary, context: &Context) {
 }
 
 fn describe_warning(warning: &tabular::TableWarning) -> String {
-    with_hints(warning, warning.setting())
+    FollowUp::default().word(&Note::new(warning).with_settings(warning.setting()))
 }
 
 fn open_folder(path: &Path, from: &IoLocation) -> Result<PartFolder> {

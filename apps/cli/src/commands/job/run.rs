@@ -14,7 +14,7 @@ use super::{options::JobName, text};
 use crate::{
     commands::review,
     context::{Context, Session},
-    error_hints::with_advice,
+    hints::with_advice,
     output::{one_line, visible},
     support::{
         countersigning::OwnerWatch,

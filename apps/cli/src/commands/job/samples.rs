@@ -187,13 +187,13 @@ impl Samples {
     }
 }
 
-/// The importer's advice refers to options that only `cgs data provide` has.
+/// The importer's hints refer to choices that only `cgs data provide` has.
 fn without_options(error: TaskError) -> TaskError {
-    match error {
+    match error.kind() {
         TaskError::Usage(why) => {
             usage!("{why}\nA try imports a sample without any options, so correct the sample itself, or pass --raw.")
         }
-        other => other,
+        _ => error,
     }
 }
 

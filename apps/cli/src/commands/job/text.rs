@@ -18,6 +18,7 @@ use tasks::{
 
 use crate::{
     context::Context,
+    hints,
     output::{Table, one_line},
     support::next_steps::review_command,
 };
@@ -42,7 +43,7 @@ pub(super) fn refusal(why: JobRefusal) -> TaskError {
         Some(JobRemedy::ImportTable) => "Its owner uses `cgs data provide --table`. Choose an input with --input.",
         Some(JobRemedy::ChooseStore) => "Pass --store host or --store OWNER/NAME.",
     };
-    TaskError::Named { text: format!("{error} {hint}"), source: Box::new(error) }
+    TaskError::Named { text: format!("{} {hint}", hints::message(&error)), source: Box::new(error) }
 }
 
 /// Formats a script with line numbers.

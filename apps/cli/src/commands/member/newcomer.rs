@@ -145,7 +145,7 @@ pub(crate) fn require_trusted_host(accepted: &StandingRisks, context: &Context) 
     const CAUSE: &str = "without a TEE, whoever controls the node's machine can read all data and change everything";
     let mut accepted = accepted.clone();
     if !accepted.accept.contains(&Risk::VirtualPlatform) {
-        if !gate::ask(RiskQuestion::ServiceHosts, &[CAUSE], context.output)? {
+        if !gate::ask(RiskQuestion::ServiceHosts, &[CAUSE.into()], context.output)? {
             return Err(argument!(
                 "{CAUSE}. To trust them, add --accept virtual-platform. To require a TEE, pass --image or --expect-host-data"
             ));

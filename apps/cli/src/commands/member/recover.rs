@@ -73,7 +73,7 @@ fn show(contribution: &Contribution, context: &Context) -> Result {
     let mut value = state.value();
     let pinned = pin.map(|pin| pin.to_string());
     extend(&mut value, "", json!({ "pinned": pinned, "shareIsGiven": is_share_submitted }));
-    let progress = state.text(&context.active_profile()?);
+    let progress = context.word(&state.text(&context.active_profile()?));
     context.show(&value, || {
         let given = if *is_share_submitted { "submitted your recovery share\n" } else { "" };
         format!("{given}{progress}")

@@ -11,7 +11,7 @@ use tasks::{
     error::{Result, TaskError, bail, usage},
     members::{
         directory::file_name,
-        key_files::{self, PlacedKey, has_passphrase, login_command, without_number},
+        key_files::{self, PlacedKey, has_passphrase},
     },
     new_file::make_directory,
 };
@@ -24,6 +24,7 @@ use crate::{
     context::{Context, Session},
     output::{Table, date},
     passphrase,
+    support::renewed_certificates::{login_command, without_number},
 };
 
 /// Suffixes of a member's file names, as `cgs member keygen` writes them.

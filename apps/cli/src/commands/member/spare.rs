@@ -294,8 +294,7 @@ mod tests {
     #[test]
     fn new_key_is_discarded_only_after_definite_failure() {
         let refused = |status, code: &str| ClientError::Refused { status, code: code.into(), message: String::new() };
-        let lost =
-            ClientError::OutcomeUnknown { url: String::new(), request: String::new(), why: String::new(), look: None };
+        let lost = ClientError::OutcomeUnknown { url: String::new(), request: String::new(), why: String::new() };
         for (why, is_certain, is_open) in [
             (refused(409, "KeyChangeMismatch"), true, false),
             (refused(503, "ServiceResuming"), false, false),

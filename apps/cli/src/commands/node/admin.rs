@@ -92,7 +92,7 @@ async fn change(
         .online(async |session| {
             let nodes = session.nodes().await?;
             let id = match who {
-                Some(who) => find(&nodes, who, context.follow_up())?,
+                Some(who) => find(&nodes, who)?,
                 None => only_pending(&nodes)?,
             };
             voting::propose(session, context, &[action(id)?], proposing).await

@@ -22,8 +22,8 @@ pub(super) async fn run(context: &Context) -> Result {
             let group = ClusterStatus::read(session, ELECTION_TIMEOUT).await?;
             let value: Vec<Value> = group.nodes.iter().map(|node| describe(node, &group)).collect();
             context.show(&value, || table(&group).to_string())?;
-            context.remark_each(group.faults());
-            context.remark_each(group.shared_names());
+            context.advise_each(group.faults());
+            context.advise_each(group.shared_names());
             if !context.output.is_json() {
                 if !group.consensus.is_from_primary() && group.responding_nodes().is_none() {
                     context.note("note: only the primary knows the other nodes' health, and it could not be reached");

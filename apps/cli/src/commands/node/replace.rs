@@ -55,15 +55,12 @@ pub(super) struct NodeReplaceArgs {
 pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
     let request =
         ReplacementRequest { old: &args.id, new: args.with.as_deref(), measurement: args.measurement.as_deref() };
-    if let Some(new) = request.new {
-        let profile = context.active_profile()?;
-        if let Some(node) =
-            context.online(async |session| handover::completed(session, request.old, new, &profile).await).await?
-        {
-            return context.show(&json!({ "replaced": null, "by": node, "handover": true }), || {
-                format!("node {} has already taken over the service", short(&node))
-            });
-        }
+    if let Some(new) = request.new
+        && let Some(node) = context.online(async |session| handover::completed(session, request.old, new).await).await?
+    {
+        return context.show(&json!({ "replaced": null, "by": node, "handover": true }), || {
+            format!("node {} has already taken over the service", short(&node))
+        });
     }
     let (old, new) = context.online(async |session| replacement(session, context)?.add(request).await).await?;
     let new = match new {

@@ -11,6 +11,7 @@ use tasks::{
 
 use crate::{
     context::{Context, Session},
+    hints,
     output::one_line,
     support::{countersigning::sign_own, dates::ChangeDates},
 };
@@ -124,7 +125,7 @@ fn explain_hidden_names(error: TaskError, contract: &str, results: &[CleanRoomRe
         text: format!(
             "{}. A result that is awaiting approval can be found only by its ID (see `cgs result list {contract}`), \
              and a query has no result until it has been answered",
-            error.to_string().trim_end_matches('.')
+            hints::message(&error).trim_end_matches('.')
         ),
         source: Box::new(error),
     }

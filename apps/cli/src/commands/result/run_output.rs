@@ -29,6 +29,7 @@ use tasks::{
 use crate::{
     commands::query_run::arguments::format_values,
     context::{Context, Session},
+    hints,
     output::{Table, one_line, pluralise, quoted},
     support::results::note_origin,
 };
@@ -109,7 +110,10 @@ impl OutputRequest<'_> {
                         stored.file
                     )),
                     downloaded => downloaded.map_err(|why| TaskError::Named {
-                        text: format!("{why}\nIf you have a copy of the encrypted file, run: {repeat}"),
+                        text: format!(
+                            "{}\nIf you have a copy of the encrypted file, run: {repeat}",
+                            hints::message(&why)
+                        ),
                         source: Box::new(why),
                     }),
                 }

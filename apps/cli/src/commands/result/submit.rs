@@ -135,7 +135,7 @@ pub(crate) async fn post_to_sidecar(sidecar: &str, path: &str, body: Option<&Val
 
 async fn send(sidecar: &str, method: Method, path: &str, body: Option<&Value>) -> Result<SidecarResponse> {
     let answer = local_api::send_request(sidecar, method, path, body).await;
-    answer.map_err(|why| unexpected(sidecar, &format!("{why}. Is `cgs sidecar` running there?")))
+    answer.map_err(|why| unexpected(sidecar, &format!("{why}. Is a sidecar running there?")))
 }
 
 fn unexpected(sidecar: &str, why: &str) -> TaskError {

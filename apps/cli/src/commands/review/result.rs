@@ -15,6 +15,7 @@ use crate::{
         readers,
     },
     context::{Context, Session},
+    hints,
     output::one_line,
 };
 
@@ -65,7 +66,9 @@ impl PendingResult {
         let shown = Box::pin(decrypt::run_open(&self.open, self.result.clone(), true, session, context)).await;
         match shown {
             Err(why @ TaskError::Argument(_)) if self.open.to.is_none() => context.remark(&why.to_string()),
-            Err(why) if why.status() == Some(403) => context.remark(&format!("the result cannot be opened: {why}")),
+            Err(why) if why.status() == Some(403) => {
+                context.remark(&format!("the result cannot be opened: {}", hints::message(&why)))
+            }
             shown => {
                 shown?;
                 if self.is_reviewed(session)? {

@@ -14,7 +14,7 @@ use tasks::{
 use crate::{
     commands::member::rehearse,
     context::{Context, Session},
-    error_hints::with_advice,
+    hints::with_advice,
     output::{one_line, pluralise, short},
     support::expected_programs::ProgramArgs,
 };

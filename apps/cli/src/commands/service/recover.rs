@@ -99,7 +99,7 @@ async fn open(args: &ServiceRecoverArgs, url: Option<&str>, context: &Context) -
     let state = Recovery::connect(profile.clone(), url, &args.risks.accept).await?.reopen(!args.no_wait).await?;
     context.show(&state.value(), || {
         let next = if state.is_open() { format!("\nnext: {}", context.command("service info")) } else { String::new() };
-        state.text(&profile) + &next
+        context.word(&state.text(&profile)) + &next
     })?;
     if state.is_open() { Ok(()) } else { Err(TaskError::Verdict(Exit::NotYet)) }
 }

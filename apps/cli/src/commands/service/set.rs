@@ -3,6 +3,7 @@ use hosting::nodes::validity::ValidityArgs;
 use serde_json::json;
 use tasks::{
     error::{Result, usage},
+    hint::Hint,
     members::directory,
 };
 
@@ -105,11 +106,14 @@ pub(crate) async fn run(setting: &ServiceSettingCommand, context: &Context) -> R
             }
             let find = |who: &str| {
                 let ids = nodes.iter().map(|node| node.id.as_str());
-                directory::find_id("node", "cgs node list", ids, who).map(str::to_owned)
+                directory::find_id("node", Hint::ListNodes, ids, who).map(str::to_owned)
             };
             let (action, proposing) = setting.action(find)?;
             if matches!(setting, ServiceSettingCommand::CertificateValidity { .. }) {
-                context.remark(&format!("note: {}", tasks::PODS_AFTER_RENEWAL));
+                context.remark(&format!(
+                    "note: {}. To print that certificate, run `cgs service pod-authority`",
+                    tasks::PODS_AFTER_RENEWAL
+                ));
             }
             let actions = [action];
             match setting {

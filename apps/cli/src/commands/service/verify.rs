@@ -18,6 +18,7 @@ use tasks::{
 
 use crate::{
     context::{Context, Session},
+    hints,
     output::{Table, name_in_column, one_line, pluralise, short},
     support::{
         expected_programs::{ExpectedPrograms, ProgramArgs},
@@ -147,12 +148,15 @@ async fn verify(
     if judged.platform != VIRTUAL_PLATFORM
         && let Some(text) = expected.explain_mismatch(&judged.measurement, &judged.application)
     {
-        let finding = Finding { level: Level::Failure, what: IMAGE, text };
+        let finding = Finding::new(Level::Failure, IMAGE, text);
         assessment.findings.insert(0, finding);
     }
     // Record the result before printing it, so that a closed pipe cannot hide a mismatch from the profile.
     let outcome = session.record_verification(&assessment, &report, invitation.as_ref(), &args.accept).await?;
     let has_passed = outcome == Verdict::Verified;
+    for finding in &mut assessment.findings {
+        finding.text = hints::finding(&finding.text, &finding.hints);
+    }
     let mut is_quorum_warned =
         assessment.findings.iter().any(|finding| finding.what == QUORUMS && finding.level == Level::Warning);
     if may_be_brief && has_passed && is_ordinary_without_tee(&assessment) {
@@ -394,7 +398,7 @@ mod tests {
 
     #[test]
     fn only_passed_checks_are_hidden_without_verbose() {
-        let finding = |level, what| Finding { level, what, text: "text".into() };
+        let finding = |level, what| Finding::new(level, what, "text");
         let mut findings = vec![
             finding(Level::Warning, "resume"),
             finding(Level::Note, "who can read"),
@@ -420,7 +424,7 @@ mod tests {
                 "application": {"name": "cgs", "version": "1", "build": ""}, "platform": platform, "resume": "auto",
                 "recovery_threshold": 1, "members": {}, "accepted_proposals": [],
             });
-            let finding = |what, level| Finding { level, what, text: String::new() };
+            let finding = |what, level| Finding::new(level, what, "");
             Assessment {
                 judged: serde_json::from_value(judged).unwrap(),
                 constitution: String::new(),

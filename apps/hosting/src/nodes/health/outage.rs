@@ -8,7 +8,7 @@ use std::{
 use client::{Connection, Consensus, NodeRecord, NodeRole, Service};
 use itertools::Itertools;
 use protocol::nodes::NodeStatus;
-use tasks::{error::Result, manual, short};
+use tasks::{error::Result, hint::Hint, hint::Note, manual, note, short};
 use tokio::{task::JoinSet, time::timeout};
 
 use crate::nodes::lookup::addresses;
@@ -75,13 +75,13 @@ impl Outage {
     }
 
     /// Describes the outage and what the operator should do.
-    pub(super) fn text(&self, nodes: &[NodeRecord], group: &Consensus) -> String {
+    pub(super) fn text(&self, nodes: &[NodeRecord], group: &Consensus) -> Note {
         if let Some(address) = &self.others_at {
-            return format!(
+            return note!(
                 "this node cannot reach the primary, but the node at {address} can. This node is either disconnected \
-                 or has been removed from the service, so its information may be out of date. To use the other node, \
-                 run `cgs login NAME --url https://{address}`"
-            );
+                 or has been removed from the service, so its information may be out of date"
+            )
+            .then(Hint::UseOtherNode { address: address.clone() });
         }
         let count = voters(nodes, group).count();
         let silent: Vec<_> = voters(nodes, group).filter(|node| !self.answering.contains(&node.id)).collect();
@@ -93,7 +93,7 @@ impl Outage {
         let suspects = if silent.is_empty() && count <= 1 { nodes.iter().collect() } else { silent.clone() };
         let removed: Vec<_> = suspects.into_iter().filter(|node| node.status == NodeStatus::Retired).collect();
         if !removed.is_empty() {
-            return format!(
+            return note!(
                 "a removed node stopped before it had handed over: {}. Start it again, together with any other node \
                  that has stopped. The removed node stops automatically once it is no longer needed. {nothing} If the \
                  node is permanently lost, see \"Back up and recover\" in the manual. {manual}",
@@ -101,7 +101,7 @@ impl Outage {
             );
         }
         if count == 1 && !silent.is_empty() {
-            return format!(
+            return note!(
                 "the only voting node is not responding: {named}. The other nodes only hold a copy of the ledger, so \
                  you must start or reconnect it. {nothing} If the node is permanently lost, recover the service from \
                  one of those copies. See \"Back up and recover\" in the manual. {manual}"
@@ -109,13 +109,13 @@ impl Outage {
         }
         if silent.len() <= count.saturating_sub(1) / 2 {
             let others = if silent.is_empty() { String::new() } else { format!(" Not responding: {named}.") };
-            return format!(
+            return note!(
                 "there has been no primary{since}, although a majority of the {count} voting nodes are \
                  responding.{others} The nodes elect a primary within seconds once they can reach each other, so \
                  check their connections (network.node_to_node_interface). {nothing}"
             );
         }
-        format!(
+        note!(
             "there has been no quorum{since}, with {} of the {count} voting nodes not responding ({named}). The \
              service resumes once you reconnect or restart them, and its members have confirmed any restart. \
              {nothing} If they are permanently lost, recover the service from the longest copy of the ledger. See \

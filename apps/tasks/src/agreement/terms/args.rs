@@ -15,6 +15,7 @@ use crate::{
     agreement::terms::{amendment, budget_option, limit_option},
     error::{Result, argument, bail},
     files,
+    hint::Hint,
     members::directory::MemberDirectory,
 };
 
@@ -195,11 +196,8 @@ impl TermsArgs {
         if self.allow_unreviewed || amendment::has_reviewers(terms) {
             return Ok(());
         }
-        Err(argument!(
-            "the terms list no reviewers, so the workload alone would decide what leaves the clean room. Add --party, \
-             --reviewer and --recipient, or use `cgs contract propose --owner`. To do without a review, pass \
-             --allow-unreviewed"
-        ))
+        Err(argument!("the terms list no reviewers, so the workload alone would decide what leaves the clean room")
+            .then(Hint::NameReviewers))
     }
 
     fn is_empty(&self) -> bool {

@@ -10,10 +10,11 @@ use crate::{
         key_services,
         owner::Owner,
         owner_store::{ProfileStore, owner_tokens},
-        services::{ChosenServices, KeyChoices, token_error, uses_key_service},
+        services::{ChosenServices, KeyChoices, uses_key_service},
         table::{Publication, own_table},
     },
     error::{Result, usage},
+    hint::Hint,
     new_file::make_directory,
 };
 
@@ -97,14 +98,12 @@ pub(super) async fn check_choices(
     }
     if services.grant.key.is_none() && !is_custody_chosen && uses_key_service(contract, owner).await? {
         return Err(usage!(
-            "nothing was provided, because you have used a key service before, but have none set up for {contract}. \
-             Run `cgs data setup {contract}` with its options. To store this key in the service instead, run `cgs data \
-             provide` with --key-in-service"
-        ));
+            "nothing was provided, because you have used a key service before, but have none set up for {contract}"
+        )
+        .then(Hint::SetUpKeyService { contract: contract.to_owned() }));
     }
     if let Some(key) = &services.grant.key
-        && let (Some(identity), _) =
-            owner_tokens(owner.service, contract).await.map_err(|why| token_error(why, owner.reporter))?
+        && let (Some(identity), _) = owner_tokens(owner.service, contract).await?
     {
         let subject =
             if services.hosts.is_permission_needed() { identity.trusted_host_subject } else { identity.subject };

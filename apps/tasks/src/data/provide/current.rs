@@ -21,6 +21,7 @@ use crate::{
         tables::PublishedTable,
     },
     error::{Result, argument},
+    hint::Hint,
     jobs::{AffectedJob, NextGrant, affected_by},
 };
 
@@ -196,12 +197,12 @@ impl CurrentData {
             (Wish::TableFor(wanted), Some(settled)) if wanted != settled => {
                 let subject = if previous.is_some() { &self.name } else { &self.contract };
                 let is_stale = previous == Some(Purpose::Jobs) && self.purpose == Some(wanted);
-                let advice = if is_stale { ". To change that, first remove it with `cgs data remove`" } else { "" };
-                return Err(argument!(
-                    "these options apply to tables for {}, but {subject} is for {}{advice}",
+                let error = argument!(
+                    "these options apply to tables for {}, but {subject} is for {}",
                     wanted.name(),
                     settled.name()
-                ));
+                );
+                return Err(if is_stale { error.then(Hint::RemoveFirst) } else { error });
             }
             (Wish::TableFor(wanted), _) => Some(wanted),
             (Wish::Table, None) if self.has_budget => Some(Purpose::Queries),
@@ -258,8 +259,14 @@ impl CurrentData {
         shown.or(self.import().map(|import| import.shares_columns))
     }
 
+    /// Returns whether `table` shares its columns unless the owner says otherwise, or `None` if the owner must decide. An
+    /// earlier agreement covers only the names that the owner saw then.
+    pub fn default_sharing(&self, table: &ImportedTable) -> Option<bool> {
+        self.shares_columns().filter(|shares| !shares || !self.lacks_names_of(table))
+    }
+
     /// Returns whether `table` has a column whose name the current version lacks, or may lack.
-    pub fn lacks_names_of(&self, table: &ImportedTable) -> bool {
+    fn lacks_names_of(&self, table: &ImportedTable) -> bool {
         let agreed = self.agreed_schema().unwrap_or_default();
         let mut columns = table.plan.schema().columns();
         columns.any(|(name, _)| agreed.columns().all(|(known, _)| known != name))

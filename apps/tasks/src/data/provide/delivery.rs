@@ -9,7 +9,6 @@ use std::{
 };
 
 use client::Profiles;
-use crypto::shell_word;
 use protocol::{codes, delivery::DeliveredFile, owner_access::FILE_LINE};
 
 use super::{ProvidedData, lineage::Lineage, provided};
@@ -17,6 +16,8 @@ use crate::{
     data::{deliveries::unstored_files, owner::Owner, owner_store::ProfileStore, trusted_hosts::TrustedHosts},
     error::{Result, TaskError, usage},
     format_size,
+    hint::Hint,
+    hint::Note,
     new_file::InterruptibleWork,
     progress::ProgressLine,
     voting::check::unless_refused,
@@ -194,9 +195,9 @@ impl Route {
     pub(super) async fn follow(&self, contract: &str, owner: &Owner<'_>) -> Result {
         let Self::Service(file, path) = self else { return Ok(()) };
         upload(contract, file, path, owner).await.map_err(|why| {
-            let deliver = owner.reporter.command(&format!("data deliver {}", shell_word(contract)));
-            let text = format!("the data is granted, but its file has not arrived: {why}\nTo continue, run: {deliver}");
-            TaskError::done(text, &why)
+            let note = Note::new("the data is granted, but its file has not arrived: ").join(why.note()).text("\n");
+            let note = note.hint(Hint::Deliver { contract: contract.to_owned() });
+            TaskError::noted(|text| TaskError::Done { text, exit: why.exit() }, note)
         })
     }
 }

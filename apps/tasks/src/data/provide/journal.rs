@@ -30,6 +30,7 @@ use crate::{
         record::{fingerprints, version_now},
     },
     error::{Result, TaskError, usage},
+    hint::Hint,
     new_file::{make_directory, replace},
 };
 
@@ -147,8 +148,7 @@ pub(super) struct Journal {
 impl Journal {
     pub(super) fn open(contract: &str, name: &str, owner: &Owner<'_>) -> Result<Self> {
         let directory = owner.records();
-        let directory =
-            directory.ok_or_else(|| usage!("providing data needs a profile. Create one with `cgs join`"))?;
+        let directory = directory.ok_or_else(|| usage!("providing data needs a profile").then(Hint::Join))?;
         make_directory(&directory)?;
         let stem = file_stem(contract, name);
         let path = directory.join(format!("{stem}.lock"));

@@ -15,6 +15,7 @@ use crate::{
         tables::{self, data_name, inherited_table},
     },
     error::{Result, TaskError, usage},
+    hint::Hint,
 };
 
 /// The objects that a removal has deleted.
@@ -76,8 +77,9 @@ impl<'a> Removal<'a> {
                 let names: Vec<String> = provided(contract, owner).await?.into_iter().map(|data| data.name).collect();
                 return Err(usage!(
                     "you have not provided {name:?} to {contract} from this profile, whose data sets there are \
-                     {names:?}. To delete any other grant, use `cgs secret delete`"
-                ));
+                     {names:?}"
+                )
+                .then(Hint::DeleteSecret));
             }
             Ok(Self { contract: contract.to_owned(), is_table, withdrawals, name, key, lineage, owner })
         })

@@ -16,6 +16,8 @@ use super::{
 use crate::{
     data::{owner::Owner, owner_store::ProfileStore, record::file_time},
     error::{Result, TaskError, argument, usage},
+    hint::Hint,
+    note,
 };
 
 /// Number of bytes to read from an object. They cover the largest age header and the first chunk.
@@ -60,7 +62,7 @@ impl LocationChoices {
             _ => None,
         };
         if matches!(self.placement, Placement::Object(_)) {
-            let missing = || argument!("--object needs an S3 or Azure Blob store. Set one with `cgs data store`");
+            let missing = || argument!("--object needs an S3 or Azure Blob store").then(Hint::SetStore);
             return in_profile.map(Some).ok_or_else(missing);
         }
         match previous.map(|previous| &previous.location) {
@@ -83,17 +85,15 @@ impl LocationChoices {
         store: Option<Store>,
         data: &GrantedData<'_>,
         previous: Option<&PreviousGrant>,
-        owner: &Owner<'_>,
     ) -> Result<Option<StoredFile>> {
         let is_writable = store.as_ref().is_some_and(Store::can_upload);
         if self.job_outputs == Some(true) && !is_writable {
-            return Err(argument!(
-                "--job-outputs needs a grant that names an S3 or Azure Blob store. Set one with `cgs data store`, and \
-                 select the granted file in it with --object NAME"
-            ));
+            let note = note!("--job-outputs needs a grant that names an S3 or Azure Blob store").then(Hint::SetStore);
+            let note = note.text(", and select the granted file in it with --object NAME");
+            return Err(TaskError::noted(TaskError::Argument, note));
         }
         let Some(store) = store else { return Ok(None) };
-        let file = self.find(&store, data, previous, owner).await?;
+        let file = self.find(&store, data, previous).await?;
         let was_allowed = previous.is_some_and(
             |previous| matches!(&previous.location, Location::Stored(stored) if stored.job_outputs.is_some()),
         );
@@ -108,13 +108,7 @@ impl LocationChoices {
     }
 
     /// Returns the name of the object in `store` that is the granted file.
-    async fn find(
-        &self,
-        store: &Store,
-        data: &GrantedData<'_>,
-        previous: Option<&PreviousGrant>,
-        owner: &Owner<'_>,
-    ) -> Result<String> {
+    async fn find(&self, store: &Store, data: &GrantedData<'_>, previous: Option<&PreviousGrant>) -> Result<String> {
         if let Placement::Upload(Some(upload)) = &self.placement {
             return Ok(upload.file.clone());
         }
@@ -136,8 +130,7 @@ impl LocationChoices {
             "Publish the granted file there, or correct --url"
         };
         Err(usage!(
-            "nothing was granted, because {problem}. {}. If the clean room's host supplies the file, pass --no-store",
-            owner.reporter.complete(fix)
+            "nothing was granted, because {problem}. {fix}. If the clean room's host supplies the file, pass --no-store"
         ))
     }
 

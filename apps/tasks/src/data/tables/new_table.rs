@@ -79,7 +79,7 @@ impl NewTable {
             if is_new && !self.replaces_data && self.is_key_for_other_data(service).await? {
                 return taken(
                     "You have already stored a key with this name for other data. The name becomes free if you \
-                     remove that data (`cgs data remove`), which also closes the results that were computed from it.",
+                     remove that data, which also closes the results that were computed from it.",
                 );
             }
             return progress.map_or_else(|| taken("Another document already uses this name."), Ok);

@@ -199,8 +199,8 @@ impl Obstacles {
                 environment_label(environment)
             ),
             None if job.kind.is_spark() => format!(
-                "No runner supports Spark. The clean room's operator must start {} runners with \
-                 `cgs room run --jobs --group-address IP:PORT`.",
+                "No runner supports Spark. The clean room's operator must start {} runners that each have a \
+                 group address.",
                 job.group_size().unwrap_or_default()
             ),
             None if self.runners.iter().all(is_spark_only) => {

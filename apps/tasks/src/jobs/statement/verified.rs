@@ -14,8 +14,8 @@ use crate::jobs::{environment_name, output::Outcome};
 
 /// The sentences that state what every statement depends on.
 const RELIANCE: &str = "The service verified the runner's evidence and the approvals, so this statement is only as \
-    trustworthy as the service.\nThe statement does not show whether a TEE protects the service. To check that, run \
-    `cgs service verify`.";
+    trustworthy as the service.\nThe statement does not show whether a TEE protects the service. To check that, verify \
+    the service.";
 
 const PACKAGES_PER_LINE: usize = 4;
 

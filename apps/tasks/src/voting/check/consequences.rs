@@ -6,7 +6,7 @@ use itertools::Itertools;
 use protocol::consent::PolicyEdit;
 
 use super::{ProposalFinding, has_action, unless_refused};
-use crate::status::caller;
+use crate::{hint::Hint, status::caller};
 
 /// `id` is given if the proposal has already been made.
 pub(super) async fn check(
@@ -35,11 +35,13 @@ pub(super) async fn check(
     };
     let withheld = unless_refused(service.withheld_after(step).await)?.unwrap_or_default();
     if !withheld.is_empty() {
-        findings.push(ProposalFinding::warning(format!(
-            "even with your vote, this would withhold your deposits ({}) from every clean room. To avoid that, state \
-             the whole policy with `cgs policy replace`",
-            withheld.iter().map(|deposit| &deposit.name).join(", ")
-        )));
+        findings.push(
+            ProposalFinding::warning(format!(
+                "even with your vote, this would withhold your deposits ({}) from every clean room",
+                withheld.iter().map(|deposit| &deposit.name).join(", ")
+            ))
+            .then(Hint::StateWholePolicy),
+        );
     }
     Ok(findings)
 }

@@ -6,6 +6,7 @@ use protocol::JsonFields as _;
 use serde_json::Value;
 
 use super::{ProposalFinding, ServiceState, arguments_of};
+use crate::hint::Hint;
 
 pub(super) const SET_THRESHOLD: [&str; 2] = ["set_recovery_threshold", "set_service_configuration"];
 
@@ -46,12 +47,11 @@ fn check_admission(args: &Value, members: &[Member]) -> Vec<ProposalFinding> {
     if members.iter().all(|member| member.id != id)
         && let Some(same) = members.iter().find(|member| has_name(member) || has_key(member))
     {
-        findings.push(ProposalFinding::warning(format!(
-            "{} is already a member with a different certificate, so both entries would have a vote. If the new \
-             certificate is a replacement, remove the old entry once {name} is active: cgs member remove {}",
-            names.of(&same.id),
-            Names::default().of(&same.id)
-        )));
+        let finding = ProposalFinding::warning(format!(
+            "{} is already a member with a different certificate, so both entries would have a vote",
+            names.of(&same.id)
+        ));
+        findings.push(finding.then(Hint::RemoveOldEntry { member: Names::default().of(&same.id).to_owned() }));
     }
     // When looking for a shared encryption key, skip members with the new member's name, since a party that replaces
     // its certificate can keep its encryption key.

@@ -14,6 +14,7 @@ use serde_json::{Map, Value};
 use super::{ProposalFinding, ServiceState, Severity, arguments_of};
 use crate::{
     format_moment,
+    hint::Hint,
     policies::{
         change::{SOFTWARE_PUBLISHER, container_policy_warning},
         lint::{self, HOST_DATA},
@@ -106,8 +107,9 @@ fn lost_requirement(edit: &PolicyEdit) -> ProposalFinding {
     } else {
         ProposalFinding::warning(
             "this drops or changes a requirement, which can withhold deposits even if their owners \
-             vote for it. State the whole policy with `cgs policy replace` instead",
+             vote for it",
         )
+        .then(Hint::StateWholePolicy)
     }
 }
 
@@ -125,12 +127,14 @@ fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -
         // Only warn if the proposal removes claims, because a removal must never be blocked. Removing host data adds a
         // placeholder value, which would otherwise count as an addition here.
         let removes = changes.iter().any(|change| change.operation == "remove");
-        findings.push(ProposalFinding::new(
-            if is_addition && !removes { Severity::Error } else { Severity::Warning },
-            "the policy would specify both a software digest and a publisher, and clean rooms would have to match \
-             both. Replace the whole policy with one that specifies only the digest or only the publisher: cgs \
-             policy replace CONTRACT --statement FILE",
-        ));
+        findings.push(
+            ProposalFinding::new(
+                if is_addition && !removes { Severity::Error } else { Severity::Warning },
+                "the policy would specify both a software digest and a publisher, and clean rooms would have to match \
+             both",
+            )
+            .then(Hint::ChooseDigestOrPublisher),
+        );
     }
     let notes =
         container_policy_warning(&policy).map(str::to_owned).into_iter().chain(lint::describe_trusted_parties(&policy));

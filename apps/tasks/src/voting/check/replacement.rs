@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::{ProposalFinding, arguments_of, unless_refused};
 use crate::{
     data::tables::{read_terms, replaced_contracts},
+    hint::Hint,
     jobs::is_run,
 };
 
@@ -127,11 +128,13 @@ fn warnings(
     if lost.len() > MAX_LISTED {
         let has_runs = questions.iter().any(|question| is_run(contract, question));
         let outputs = if has_runs { " and job outputs" } else { "" };
-        findings.push(ProposalFinding::warning(format!(
-            "{} paid answers{outputs} of {contract} will be lost in total. To list them all, run `cgs result list \
-             {contract}`",
-            lost.len()
-        )));
+        findings.push(
+            ProposalFinding::warning(format!(
+                "{} paid answers{outputs} of {contract} will be lost in total",
+                lost.len()
+            ))
+            .then(Hint::ListResults { contract: contract.to_owned() }),
+        );
     }
     findings
 }

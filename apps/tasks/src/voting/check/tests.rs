@@ -167,8 +167,8 @@ fn new_member_with_duplicate_name_or_key_gets_warning() {
             json!({"cert": certificate.to_pem(), "member_data": {"identifier": name}, "encryption_pub_key": share_key});
         warnings(&state, &[Action::new("set_member", args)])
     };
-    assert!(of("university", &renewed, None).contains("cgs member remove"));
-    assert!(of("uni", &other, None).contains("cgs member remove"));
+    assert!(of("university", &renewed, None).contains("remove the old entry"));
+    assert!(of("uni", &other, None).contains("remove the old entry"));
     assert!(of("bank", &other, Some(&share_key)).contains("the same recovery key as uni"));
     assert!(!of("uni", &other, Some(&share_key)).contains("recovery key"));
     assert_eq!(of("bank", &other, None) + &of("uni", &known, Some(&share_key)), "");

@@ -59,7 +59,7 @@ pub async fn why_removal_needs_own_vote(leaving: &[&str], viewer: Viewer<'_>) ->
     Ok(Some(format!(
         "This removal needs the vote of {names}. The other voting members do not hold a quorum of the recovery shares, \
          so the service starts no {REMOVAL_DAYS}-day wait for their votes. A member that has lost its key must \
-         use its spare key (`cgs member renew --spare-key FILE`). Otherwise, start a new service",
+         renew it with its spare key. Otherwise, start a new service",
         names = names.join(", ")
     )))
 }
@@ -73,4 +73,11 @@ pub(super) async fn describe(details: &ProposalDetails, viewer: Viewer<'_>) -> c
     let leaving = departing_voters(&details.actions, viewer.members.iter());
     lines.extend(why_removal_needs_own_vote(&leaving, viewer).await?);
     Ok(lines)
+}
+
+/// Returns the other active members that could still recover the service, or `None` if `leaving` has no part in that.
+pub fn remaining_holders<'a>(leaving: &Member, members: impl Iterator<Item = &'a Member>) -> Option<Vec<&'a Member>> {
+    let holds = |member: &Member| member.holds_share() || member.holds_recovery_secret();
+    let others = members.filter(|other| other.id != leaving.id && other.is_active() && holds(other));
+    holds(leaving).then(|| others.collect())
 }

@@ -25,8 +25,8 @@ fn d183_only_the_countersigning_profile_says_that_the_guarantee_holds() {
         (Signer::Nobody, "does not hold, because a copy of the service would ignore"),
         (Signer::OtherProfile, "cannot be confirmed, because another profile"),
         (Signer::Restored, "does not hold, because this profile appears to have been restored"),
-        (Signer::OtherProfile, "`cgs consent leave study --spare-key FILE`"),
-        (Signer::Restored, "withdrawals since the backup, and then run `cgs consent give study`"),
+        (Signer::OtherProfile, "leave the contract with your spare key"),
+        (Signer::Restored, "withdrawals since the backup, and then give your consent again"),
         (Signer::OtherCopy, "cannot be confirmed, because the service lacks"),
         (Signer::Left, "cannot be confirmed, because you have left"),
     ] {

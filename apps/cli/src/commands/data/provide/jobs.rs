@@ -5,14 +5,13 @@ use tasks::{
     data::{
         Original,
         import::{ImportedTable, describe_question, merge_choices, parse_choice, to_cli_error},
-        option_hints::hint,
         provide::CurrentData,
     },
     error::{Result, bail, usage},
 };
 
 use super::{ProvideArgs, ask_about_hidden};
-use crate::{context::Context, output::confirmation};
+use crate::{context::Context, hints, output::confirmation};
 
 /// The options that apply only to a table for jobs.
 #[derive(Debug, clap::Args)]
@@ -88,7 +87,7 @@ pub(super) async fn import(
     };
     context.note(table.plan.report());
     for setting in table.plan.report().settings() {
-        context.note(format!("{}.", hint(setting)));
+        context.note(format!("{}.", hints::import(setting)));
     }
     context.warn_each(table.plan.changes());
     table.shares_columns = decide_sharing(&args.jobs, &table, current)?;
@@ -113,11 +112,10 @@ pub(super) async fn import(
     Ok(table)
 }
 
-/// An earlier agreement covers only the names that the owner saw then.
 fn decide_sharing(args: &JobTableArgs, table: &ImportedTable, current: &CurrentData) -> Result<bool> {
     let given = (args.share_columns || args.no_share_columns).then_some(args.share_columns);
     let before = current.shares_columns();
-    if let Some(shares) = given.or(before.filter(|shares| !shares || !current.lacks_names_of(table))) {
+    if let Some(shares) = given.or(current.default_sharing(table)) {
         return Ok(shares);
     }
     match confirmation::ask("show these names and types to the parties?")? {

@@ -28,35 +28,35 @@ const COMMAND_PREFIXES: [&str; 5] = ["`", ": ", ", ", " or ", "\n"];
 
 /// The global options that select a profile, as the caller gave them on the command line or in the environment.
 #[derive(Debug, Clone, Default)]
-pub struct FollowUp {
+pub(crate) struct FollowUp {
     profile_dir: Option<String>,
     profile: Option<String>,
 }
 
 impl FollowUp {
-    pub fn new(profile_dir: Option<&Path>, profile: Option<&str>) -> Self {
+    pub(crate) fn new(profile_dir: Option<&Path>, profile: Option<&str>) -> Self {
         Self { profile_dir: profile_dir.map(|dir| dir.display().to_string()), profile: profile.map(str::to_owned) }
     }
 
     /// Formats a follow-up command with the caller's global options.
-    pub fn command(&self, words: &str) -> String {
+    pub(crate) fn command(&self, words: &str) -> String {
         format!("cgs {}{words}", self.options(|_| true))
     }
 
     /// Formats a follow-up command for a newly saved profile. That profile is now the default, so `--profile` is
     /// included only if the caller selected a profile explicitly.
-    pub fn command_as(&self, profile: &str, words: &str) -> String {
+    pub(crate) fn command_as(&self, profile: &str, words: &str) -> String {
         let selected = self.profile.as_ref().map(|_| profile.to_owned());
         Self { profile_dir: self.profile_dir.clone(), profile: selected }.command(words)
     }
 
     /// Returns this process's command line with a different `--version` value, or `None` if it has no such option.
-    pub fn repeat_with_version(&self, version: &str) -> Option<String> {
+    pub(crate) fn repeat_with_version(&self, version: &str) -> Option<String> {
         with_version(&arguments(), version).map(|arguments| self.repeat(&arguments))
     }
 
     /// Formats `arguments` as a command line, adding any global options that came from the environment.
-    pub fn repeat(&self, arguments: &[String]) -> String {
+    pub(crate) fn repeat(&self, arguments: &[String]) -> String {
         let is_given = |flag: &str| arguments.iter().any(|argument| argument.split('=').next() == Some(flag));
         let words = arguments.iter().map(|argument| shell_word(argument)).join(" ");
         format!("cgs {}{words}", self.options(|flag| !is_given(flag)))
@@ -64,7 +64,7 @@ impl FollowUp {
 
     /// Adds the caller's global options to each command in `text`, unless `text` already selects a profile. Do not use
     /// this on messages that quote documents, which could contain something that looks like a command.
-    pub fn complete(&self, text: &str) -> String {
+    pub(crate) fn complete(&self, text: &str) -> String {
         if text.contains("--profile") {
             return text.to_owned();
         }

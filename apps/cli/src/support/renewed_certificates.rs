@@ -7,7 +7,7 @@ use crypto::{Certificate, shell_path, shell_word};
 use signer::KeyReference;
 
 /// Returns the `cgs login` command that switches a profile to a different certificate and key.
-pub fn login_command(profile: &str, url: &str, certificate: &Path, key: &Path) -> String {
+pub(crate) fn login_command(profile: &str, url: &str, certificate: &Path, key: &Path) -> String {
     format!(
         "cgs login {profile} --url {url} --member-cert {} --member-key {}",
         shell_path(certificate),
@@ -16,7 +16,7 @@ pub fn login_command(profile: &str, url: &str, certificate: &Path, key: &Path) -
 }
 
 /// Strips the numeric suffix that a renewal adds to a name, for example `ada-2` becomes `ada`.
-pub fn without_number(name: &str) -> &str {
+pub(crate) fn without_number(name: &str) -> &str {
     let numbered = name.rsplit_once('-').filter(|(_, number)| number.parse::<u32>().is_ok());
     numbered.map_or(name, |(base, _)| base)
 }
@@ -26,7 +26,7 @@ pub fn without_number(name: &str) -> &str {
 ///
 /// A renewal does not update profiles in other profile directories, and updates none if the machine stopped part-way
 /// through.
-pub fn explain_renewed_files(name: &str, profile: &Profile, members: &[Member]) -> Option<String> {
+pub(crate) fn explain_renewed_files(name: &str, profile: &Profile, members: &[Member]) -> Option<String> {
     const MAX_RENEWALS: u32 = 100;
     let earlier = profile.member_certificate_file.as_deref()?;
     let base = without_number(earlier.file_name()?.to_str()?.strip_suffix("_cert.pem")?);
@@ -49,7 +49,7 @@ pub fn explain_renewed_files(name: &str, profile: &Profile, members: &[Member]) 
 
 /// For a member that the service does not recognise, explains that its vault has renewed the certificate. This happens
 /// if the profile refers to the certificate without a version, as profiles from older cgs versions do.
-pub async fn explain_vault_renewal(name: &str, profile: Profile, members: Vec<Member>) -> Option<String> {
+pub(crate) async fn explain_vault_renewal(name: &str, profile: Profile, members: Vec<Member>) -> Option<String> {
     let find = move || {
         let file = profile.member_certificate_file?;
         let reference = KeyReference::parse(&file)?.ok()?;

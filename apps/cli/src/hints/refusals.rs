@@ -1,35 +1,6 @@
-//! Suggests the next step after a client error, based on the error's kind and the service's error code.
+//! Suggests the next step after a refusal, based on the service's error code.
 
-use client::{ClientError, RefusalCause};
-
-/// Returns the advice to append to an error's message. Registered with [`client::advise_with`].
-pub(crate) fn advice_for_error(error: &ClientError) -> Option<String> {
-    let step = match error {
-        ClientError::ServiceChanged { .. } => ", then pass it to `cgs login`.",
-        ClientError::NotProven { .. } => {
-            " If the members have agreed to different node software, for example in an upgrade or a recovery, run `cgs \
-             login NAME --url URL` with the new --image, --expect-measurement or --expect-host-data. Your profile \
-             keeps its pinned receipt. To recover a service whose program was never attested, add --accept \
-             unattested-program."
-        }
-        ClientError::Unreachable { .. } => {
-            " If its host used `cgs service create`, `cgs service start` starts it again."
-        }
-        ClientError::NoIdentity => ": run `cgs login` with --member-key and --member-cert",
-        ClientError::ServiceLives { url } => {
-            return Some(format!(
-                " Keep using the original service. If your profile points to a different address, run `cgs login \
-                 NAME --url {url}`."
-            ));
-        }
-        ClientError::NoProfile { name, .. } => {
-            return Some(format!(". To create it, run `cgs login {name} --url … --service-cert …`"));
-        }
-        ClientError::Refused { code, message, .. } => advice_for_refusal(code, message),
-        _ => return None,
-    };
-    Some(step.to_owned())
-}
+use client::RefusalCause;
 
 /// Appends advice to a reason that the service reports in a status, where a refusal with this code would get it too.
 pub(crate) fn with_advice(code: &str, message: &str) -> String {
@@ -39,7 +10,7 @@ pub(crate) fn with_advice(code: &str, message: &str) -> String {
     }
 }
 
-fn advice_for_refusal(code: &str, message: &str) -> &'static str {
+pub(super) fn advice_for_refusal(code: &str, message: &str) -> &'static str {
     RefusalCause::of(code, message).map_or_else(|| advice_for_code(code), advice_for_cause)
 }
 
@@ -80,10 +51,14 @@ fn advice_for_code(code: &str) -> &'static str {
         }
         "PolicyChanged" => "Run `cgs contract show` and `cgs policy show`.",
         "CustodyChanged" => "Run `cgs service verify`.",
-        "AwaitingOwner" => "`cgs review` also countersigns.",
+        "AwaitingOwner" => {
+            "`cgs review` also countersigns. An owner that has lost its countersigning profile runs `cgs consent leave` \
+             with its spare key."
+        }
         "SparkNotAllowed" => "The option for that term is --allow-spark.",
         "PrivateOutputsNotAllowed" => "The option for that term is --allow-private-outputs.",
         "InputNotGranted" => "The owner provides data with `cgs data provide`.",
+        "InputNotVersioned" => "The owner runs `cgs data grant CONTRACT NAME --only FILE --replace`.",
         "InputReplaced" => "To propose a new version, run `cgs job propose`.",
         "OutputsNotAllowed" => "The owner repeats `cgs data provide` or `cgs data grant` with --job-outputs.",
         "TrustedHostNotAllowed" => {
@@ -151,46 +126,5 @@ fn advice_for_cause(cause: RefusalCause) -> &'static str {
              with --token-file."
         }
         _ => "",
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// `--replace` would discard the pinned receipt, and the member could then recover only with `--accept-rollback`.
-    #[test]
-    fn advice_for_changed_measurement_keeps_the_pinned_receipt() {
-        let error = ClientError::NotProven { url: "https://cgs.example".to_owned(), why: String::new() };
-        let advice = advice_for_error(&error).unwrap();
-        assert!(advice.contains("--expect-measurement"), "{advice}");
-        assert!(!advice.contains("--replace"), "{advice}");
-    }
-
-    #[test]
-    fn refusal_message_ends_with_suggested_command() {
-        client::advise_with(advice_for_error);
-        let refused = |code: &str, message: &str| {
-            let code = code.to_owned();
-            let message = message.to_owned();
-            ClientError::Refused { status: 403, code, message }.to_string()
-        };
-        assert_eq!(
-            refused("FrontendNotOpen", "Frontend is not open."),
-            "403 FrontendNotOpen: Frontend is not open. Members must vote to open the service with `cgs service open`."
-        );
-        assert_eq!(
-            refused("ProposalNotOpen", "only open proposals can receive votes"),
-            "403 ProposalNotOpen: only open proposals can receive votes. Run `cgs proposal show` to see the outcome."
-        );
-        assert_eq!(refused("Other", "no (reason)"), "403 Other: no (reason)");
-        let token = "Missing authorization header.";
-        assert!(refused("InvalidAuthenticationInfo", token).ends_with("`cgs login --token-file`."));
-        let both = "Missing authorization header. No caller member certificate.";
-        assert!(refused("InvalidAuthenticationInfo", both).contains("requires a key or a valid token"));
-        let nowhere = client::Profiles::in_directory("nowhere".into());
-        let unknown = nowhere.load("a").unwrap_err().to_string();
-        assert!(unknown.contains("cgs login a"), "{unknown}");
-        assert!(ClientError::NoIdentity.to_string().ends_with("--member-key and --member-cert"));
     }
 }
