@@ -1,9 +1,10 @@
-//! The tasks of whoever hosts a node or a local service. They link the node, and need Linux.
+//! The tasks of whoever hosts a node, a clean room or a local service. They link the node, and need Linux.
 //!
 //! | Module | Subject |
 //! |---|---|
 //! | [`nodes`] | Cluster health, node configuration and node replacement |
 //! | [`recovery`] | Disaster recovery and recovery drills |
+//! | [`rooms`] | A clean room's files, work directory, signals and execution records |
 //! | [`file_store`] | The encrypted files that a node keeps for owners and trusted hosts |
 //! | [`local_service`], [`local_api`] | A service and a clean room on this machine |
 //! | [`child_process`], [`background`], [`address`] | Local processes and their addresses |
@@ -20,5 +21,6 @@ pub mod local_service;
 pub mod nodes;
 pub mod proposals;
 pub mod recovery;
+pub mod rooms;
 
 pub use active_profile::ActiveProfile;

@@ -1,17 +1,10 @@
 //! `cgs room`, which runs the clean rooms of existing contracts.
 
 mod checks;
-mod exchange;
-mod execution;
-mod files;
 mod keygen;
 mod lifecycle;
-mod missing_files;
-mod on_demand;
 mod run;
-mod signals;
 mod supervisor;
-mod work_directory;
 mod workload;
 
 use tasks::error::Result;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use crypto::shell_path;
-use hosting::{background::POLL_INTERVAL, local_service::log_tail};
+use hosting::{background::POLL_INTERVAL, local_service::log_tail, rooms::work_directory};
 use rustix::process::Signal;
 use serde_json::json;
 use tasks::{
@@ -17,10 +17,7 @@ use tasks::{
     program::this_program,
 };
 
-use super::{
-    supervisor::{ROOM_STOP_TIMEOUT, Supervisor},
-    work_directory,
-};
+use super::supervisor::{ROOM_STOP_TIMEOUT, Supervisor};
 use crate::{
     context::Context,
     passphrase,

@@ -13,6 +13,7 @@ use std::{
 use cgs_sidecar::{EvidenceArgs, LocalApi, LocalApiArgs};
 use client::{ClientError, PinPolicy, ProfileWatch, Profiles, Service, pin::Pin};
 use crypto::shell_word;
+use hosting::rooms::{exchange::Exchange, execution::Execution, signals::Signals, work_directory};
 use process::{
     environment::unless_empty,
     logging::{self, LogFormat},
@@ -23,10 +24,6 @@ use tokio::sync::oneshot;
 
 use super::{
     checks::Checks,
-    exchange::Exchange,
-    execution::Execution,
-    signals::Signals,
-    work_directory,
     workload::{Workload, WorkloadArgs},
 };
 use crate::{
@@ -115,6 +112,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
     if args.workload.is_implied() {
         api_args.data_dir.get_or_insert_with(|| ".".into());
     }
+    let profile = &context.active_profile()?;
     let mut room = None;
     let checked = context.online(async |session| {
         let mut operator_key = args.evidence.trusted_host_key.clone();
@@ -127,7 +125,8 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             (None, _) => args.evidence.credentials().map_err(sidecar_error)?,
         };
         let selected = args.workload.for_contract(&args.contract, session).await?;
-        let mut exchange = Exchange::open(&args.contract, operator_key, session, context).await;
+
+        let mut exchange = Exchange::open(&args.contract, operator_key, session, profile).await;
         let selected = selected.with_default_output_dir(exchange.files.as_ref().map(|files| files.output_directory()));
         // Handle signals only from here on, so that Ctrl-C still ends the prompt for the member's passphrase. An
         // installation replaces the default handlers, so a signal just after it would otherwise be lost.
@@ -154,7 +153,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
             };
             checks.run(context).await?;
             api.write_first_tokens().await;
-            Execution::record_start(room, &workload.public_name(), context).await
+            Execution::record_start(room, &workload.public_name(), context.reporter()).await
         };
         let execution = signals.unless_interrupted(Box::pin(ready)).await?;
         Ok((workload, api, signals, execution, exchange, session.service.clone()))
@@ -168,7 +167,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
     let outcome = match checked {
         Ok((workload, api, signals, execution, exchange, service)) => {
             let stop = signals.stop.clone();
-            let exchanging = exchange.run((args.contract.as_str(), api_args.data_dir), service.clone(), &room, context);
+            let exchanging = exchange.run((args.contract.as_str(), api_args.data_dir), service.clone(), &room, profile);
             let replaced = async {
                 if args.workload.is_implied() {
                     wait_for_replacement(&args.contract, service, context).await;
@@ -183,7 +182,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
                 outcome = serve(api, &workload, signals, (&room, &mut pin), context) => outcome,
                 never = watching => never,
             };
-            execution.record_end(&room, &outcome, context).await;
+            execution.record_end(&room, &outcome, context.reporter()).await;
             outcome
         }
         Err(why) => Err(why),

@@ -9,7 +9,7 @@ use std::{
 
 use client::{ContractState, LiveService, PinPolicy, ProfileSource, Service};
 use futures_util::future::join_all;
-use hosting::{background::Background, child_process::Process, local_service::log_tail};
+use hosting::{background::Background, child_process::Process, local_service::log_tail, rooms::work_directory::sweep};
 use itertools::Itertools as _;
 use process::{logging, signals::stop_requested};
 use tasks::{
@@ -21,7 +21,7 @@ use tasks::{
 };
 use tokio::signal::unix::{self, SignalKind};
 
-use super::{lifecycle::StartArgs, work_directory::sweep};
+use super::lifecycle::StartArgs;
 use crate::{
     context::Context,
     output::{one_line, short},

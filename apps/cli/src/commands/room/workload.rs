@@ -12,6 +12,11 @@ use std::{
     time::Duration,
 };
 
+use hosting::rooms::{
+    on_demand::Installer,
+    signals::Signals,
+    work_directory::{self, WorkDirectory},
+};
 use protocol::jobs::ScriptKind;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tasks::{
@@ -24,12 +29,7 @@ use tasks::{
     queries::engine::QUERY_ENGINE,
 };
 
-use super::{
-    WORK_DIR_VARIABLE,
-    on_demand::Installer,
-    signals::Signals,
-    work_directory::{self, WorkDirectory},
-};
+use super::WORK_DIR_VARIABLE;
 use crate::context::{Context, Session};
 
 /// Time allowed for the workload to exit after a signal, which is also the default in Kubernetes.
@@ -219,7 +219,7 @@ impl Workload {
         };
         let install = async {
             if let Some(installer) = installer {
-                installer.serve(context).await;
+                installer.serve(context.reporter()).await;
             }
             std::future::pending().await
         };

@@ -10,17 +10,17 @@ use tokio::{
 };
 
 /// Handlers that stay installed for the whole run, so that no signal is lost between two waits.
-pub(super) struct Signals {
+pub struct Signals {
     interrupt: unix::Signal,
     terminate: unix::Signal,
     /// `None` under `nohup`.
     hangup: Option<unix::Signal>,
     /// Stops the clean room from within this process, as SIGTERM does.
-    pub(super) stop: Arc<Notify>,
+    pub stop: Arc<Notify>,
 }
 
 impl Signals {
-    pub(super) fn install() -> io::Result<Self> {
+    pub fn install() -> io::Result<Self> {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -31,7 +31,7 @@ impl Signals {
     }
 
     /// Runs `work`, and abandons it if a signal arrives.
-    pub(super) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub async fn unless_interrupted<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             outcome = work => outcome,
             _ = self.next() => Err(TaskError::Interrupted),
@@ -39,7 +39,7 @@ impl Signals {
     }
 
     /// Waits for SIGINT, SIGTERM or SIGHUP.
-    pub(super) async fn next(&mut self) -> Signal {
+    pub async fn next(&mut self) -> Signal {
         let hangup = async {
             match &mut self.hangup {
                 Some(hangup) => hangup.recv().await,

@@ -6,36 +6,34 @@ use cgs_sidecar::LocalApi;
 use client::{ClientError, PinPolicy, Service};
 use sidecar::{CleanRoom, DataPlace};
 use tasks::error::{Result, TaskError};
+use text_diff::one_line;
 
 use super::{files::ServiceFiles, missing_files::MissingFileReports};
-use crate::{
-    context::{Context, Session},
-    output::one_line,
-};
+use crate::ActiveProfile;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Does nothing by default, which suits a clean room in a TEE.
 #[derive(Default)]
-pub(super) struct Exchange {
-    pub(super) files: Option<Arc<ServiceFiles>>,
+pub struct Exchange {
+    pub files: Option<Arc<ServiceFiles>>,
     reports: Option<MissingFileReports>,
 }
 
 impl Exchange {
     /// `key` is the operator key of a trusted host.
-    pub(super) async fn open(contract: &str, key: Option<PathBuf>, session: &Session, context: &Context) -> Self {
+    pub async fn open(contract: &str, key: Option<PathBuf>, service: &Service, profile: &ActiveProfile<'_>) -> Self {
         let Some(key) = key else { return Self::default() };
         // A host without a writable data directory can still read the files that owners send themselves.
-        let files = Box::pin(ServiceFiles::open(contract, &key, session, context)).await.unwrap_or_else(|why| {
-            context.note(format!("warning: this clean room cannot fetch delivered files: {why}"));
+        let files = Box::pin(ServiceFiles::open(contract, &key, service, profile)).await.unwrap_or_else(|why| {
+            profile.reporter.note(format!("warning: this clean room cannot fetch delivered files: {why}"));
             None
         });
         Self { files: files.map(Arc::new), reports: Some(MissingFileReports::default()) }
     }
 
     /// Makes the sidecar read the delivered files.
-    pub(super) fn attach(&mut self, api: &mut LocalApi) {
+    pub fn attach(&mut self, api: &mut LocalApi) {
         // The files at a URL cannot be listed.
         self.reports.take_if(|_| api.places().iter().any(|place| matches!(place, DataPlace::Url(_))));
         if let Some(files) = &self.files {
@@ -44,12 +42,12 @@ impl Exchange {
     }
 
     /// Never returns if there is anything to do. `directory` receives the files that owners send themselves.
-    pub(super) async fn run(
+    pub async fn run(
         mut self,
         (contract, directory): (&str, Option<PathBuf>),
         mut service: Arc<Service>,
         room: &CleanRoom,
-        context: &Context,
+        profile: &ActiveProfile<'_>,
     ) {
         let mut shown = None;
         while self.files.is_some() || self.reports.is_some() {
@@ -65,7 +63,7 @@ impl Exchange {
                 Err(TaskError::Client(why))
                     if !matches!(why, ClientError::Refused { .. } | ClientError::File { .. }) =>
                 {
-                    if let Ok(reopened) = Box::pin(self.reopen(context)).await {
+                    if let Ok(reopened) = Box::pin(self.reopen(profile)).await {
                         service = reopened;
                     }
                     None
@@ -73,15 +71,14 @@ impl Exchange {
                 outcome => outcome.err().map(|why| why.to_string()),
             };
             if let Some(why) = problem.as_ref().filter(|_| problem != shown) {
-                context.note(format!("warning: the encrypted files are not up to date: {}", one_line(why)));
+                profile.reporter.note(format!("warning: the encrypted files are not up to date: {}", one_line(why)));
             }
             shown = problem;
             tokio::time::sleep(INTERVAL).await;
         }
     }
 
-    async fn reopen(&self, context: &Context) -> Result<Arc<Service>> {
-        let profile = context.active_profile()?;
+    async fn reopen(&self, profile: &ActiveProfile<'_>) -> Result<Arc<Service>> {
         let service = Service::open(profile.profiles, &profile.name, PinPolicy::Enforce).await?;
         if let Some(files) = &self.files {
             files.reconnect(&service)?;

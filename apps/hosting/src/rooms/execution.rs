@@ -7,9 +7,8 @@ use sidecar::CleanRoom;
 use tasks::{
     error::{Result, TaskError},
     jobs::execution::ExecutionEvent,
+    reporter::Reporter,
 };
-
-use crate::context::Context;
 
 /// The end has its own event ID, so that the latest event under the default ID remains the workload's own.
 const END_EVENT: &str = "execution-end";
@@ -18,25 +17,25 @@ const END_EVENT: &str = "execution-end";
 const END_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A run of a workload whose start the ledger has committed.
-pub(super) struct Execution {
+pub struct Execution {
     transaction: Option<String>,
 }
 
 impl Execution {
     /// Records the start. The workload must not run if this fails.
-    pub(super) async fn record_start(room: &CleanRoom, workload: &str, context: &Context) -> Result<Self> {
+    pub async fn record_start(room: &CleanRoom, workload: &str, reporter: &Reporter) -> Result<Self> {
         let event = json!(ExecutionEvent::Started { workload: workload.to_owned() });
         let recorded = room.event(&event, None, None).await.inspect_err(|_| {
-            context.note("✗ ledger: the execution could not be recorded, so the workload was not started");
+            reporter.note("✗ ledger: the execution could not be recorded, so the workload was not started");
         })?;
         let transaction = recorded.transaction.map(|id| id.to_string());
         let place = transaction.as_ref().map(|id| format!(" in transaction {id}"));
-        context.note(format!("✓ ledger: execution recorded{}", place.unwrap_or_default()));
+        reporter.note(format!("✓ ledger: execution recorded{}", place.unwrap_or_default()));
         Ok(Self { transaction })
     }
 
     /// Records the exit code. A failure is only a warning, so that the command still returns the workload's exit code.
-    pub(super) async fn record_end(self, room: &CleanRoom, outcome: &Result, context: &Context) {
+    pub async fn record_end(self, room: &CleanRoom, outcome: &Result, reporter: &Reporter) {
         let code = match outcome {
             Ok(()) => Some(0),
             Err(TaskError::Program { code, .. }) => Some(i32::from(*code)),
@@ -48,6 +47,6 @@ impl Execution {
             Ok(Err(why)) => why.to_string(),
             Err(_) => "the service did not respond in time".to_owned(),
         };
-        context.note(format!("warning: could not record the end of the execution: {why}"));
+        reporter.note(format!("warning: could not record the end of the execution: {why}"));
     }
 }

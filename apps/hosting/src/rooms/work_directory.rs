@@ -25,28 +25,27 @@ const MAX_DEFAULT_DIRECTORIES: usize = 256;
 
 /// The names that one kind of workload uses in a work directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Layout {
+pub struct Layout {
     lock: &'static str,
     rows: &'static str,
     sources: &'static str,
 }
 
-pub(super) const JOBS: Layout = Layout { lock: "jobs-room.lock", rows: "jobs-room/run", sources: "jobs-runner" };
-pub(super) const QUERIES: Layout =
-    Layout { lock: "answers-room.lock", rows: "answers-room/rows", sources: "answers-engine" };
-pub(super) const PROGRAM: Layout = Layout { lock: "program-room.lock", rows: "program-room", sources: "program-room" };
+pub const JOBS: Layout = Layout { lock: "jobs-room.lock", rows: "jobs-room/run", sources: "jobs-runner" };
+pub const QUERIES: Layout = Layout { lock: "answers-room.lock", rows: "answers-room/rows", sources: "answers-engine" };
+pub const PROGRAM: Layout = Layout { lock: "program-room.lock", rows: "program-room", sources: "program-room" };
 
 /// A locked work directory, whose rows are deleted on drop. The directory itself remains, because a built-in workload
 /// keeps its identity and counts its attempts there.
-pub(super) struct WorkDirectory {
-    pub(super) path: PathBuf,
+pub struct WorkDirectory {
+    pub path: PathBuf,
     layout: Layout,
     lock: File,
 }
 
 impl WorkDirectory {
     /// Takes the directory that the host has `named`, or else the first free default directory of the clean room `id`.
-    pub(super) fn open(named: Option<&Path>, id: &str, layout: Layout) -> Result<Self> {
+    pub fn open(named: Option<&Path>, id: &str, layout: Layout) -> Result<Self> {
         let first = match named {
             Some(directory) => path::absolute(directory)?,
             None => user_directory(Path::new(MEMORY))?.join(format!("room-{:.12}", crypto::sha256_hex(id))),
@@ -80,16 +79,16 @@ impl WorkDirectory {
         Ok(Some(directory))
     }
 
-    pub(super) fn rows(&self) -> PathBuf {
+    pub fn rows(&self) -> PathBuf {
         self.path.join(self.layout.rows)
     }
 
     /// Returns the place for a built-in workload's Python modules.
-    pub(super) fn sources(&self) -> PathBuf {
+    pub fn sources(&self) -> PathBuf {
         self.path.join(self.layout.sources)
     }
 
-    pub(super) fn is_deleted(&self) -> bool {
+    pub fn is_deleted(&self) -> bool {
         self.lock.metadata().is_ok_and(|file| file.nlink() == 0)
     }
 
@@ -115,7 +114,7 @@ impl Drop for WorkDirectory {
 
 /// Deletes the rows in every idle work directory: the default ones, those that cgs 0.4 kept in the data directory, and
 /// those in `named`.
-pub(super) fn sweep(named: Option<&Path>) {
+pub fn sweep(named: Option<&Path>) {
     let is_user_directory =
         |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(USER_PREFIX));
     let in_memory = own_directories(Path::new(MEMORY)).filter(is_user_directory);
@@ -143,7 +142,7 @@ fn wait_for_turn(directory: &Path) -> Option<File> {
 }
 
 /// Creates a private directory. An existing one must not belong to another user, who could replace the workload.
-pub(super) fn create(directory: &Path) -> Result {
+pub fn create(directory: &Path) -> Result {
     let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
     let owner = created.and_then(|()| directory.metadata()).map_err(TaskError::file(directory))?.uid();
     if ![0, geteuid().as_raw()].contains(&owner) {

@@ -7,24 +7,25 @@ use std::{
 };
 
 use serde_json::json;
-use tasks::jobs::{Lock, runner};
+use tasks::{
+    jobs::{Lock, runner},
+    reporter::Reporter,
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::UnixStream,
 };
 
-use crate::context::Context;
-
 /// The connection on which a runner asks. Each byte is a request, whose answer is a line of JSON with the path of the
 /// environment's Python, or `null`. The runner cannot choose what is installed.
-pub(super) struct Installer<'a> {
+pub struct Installer<'a> {
     lock: &'a Lock,
     requests: UnixStream,
 }
 
 impl<'a> Installer<'a> {
     /// Makes the other end of the connection the standard input of `runner`.
-    pub(super) fn connect(lock: &'a Lock, runner: &mut Command) -> io::Result<Self> {
+    pub fn connect(lock: &'a Lock, runner: &mut Command) -> io::Result<Self> {
         let (ours, theirs) = net::UnixStream::pair()?;
         ours.set_nonblocking(true)?;
         runner.stdin(OwnedFd::from(theirs));
@@ -33,11 +34,11 @@ impl<'a> Installer<'a> {
     }
 
     /// Answers requests until the runner exits. After a failure, the run waits and the runner asks again later.
-    pub(super) async fn serve(mut self, context: &Context) {
+    pub async fn serve(mut self, reporter: &Reporter) {
         while self.requests.read_u8().await.is_ok() {
-            let python = runner::install_libraries(self.lock, context.reporter()).await;
+            let python = runner::install_libraries(self.lock, reporter).await;
             let python = python
-                .inspect_err(|why| context.note(format!("warning: could not install the job's libraries: {why}")))
+                .inspect_err(|why| reporter.note(format!("warning: could not install the job's libraries: {why}")))
                 .ok();
             let answer = format!("{}\n", json!(python.as_deref().and_then(|python| python.to_str())));
             if self.requests.write_all(answer.as_bytes()).await.is_err() {

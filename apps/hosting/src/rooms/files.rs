@@ -31,7 +31,7 @@ use tasks::{
     voting::check::unless_refused,
 };
 
-use crate::context::{Context, Session};
+use crate::ActiveProfile;
 
 /// How long a workload's request waits for a download, which then continues in the background.
 const REQUEST_WAIT: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ const DATA: &str = "data";
 const OUTPUTS: &str = "outputs";
 
 #[derive(Debug)]
-pub(super) struct ServiceFiles {
+pub struct ServiceFiles {
     contract: String,
     directory: PathBuf,
     operator_key: PathBuf,
@@ -61,15 +61,20 @@ pub(super) struct ServiceFiles {
 
 impl ServiceFiles {
     /// Returns `None` if the service keeps no files for this operator.
-    pub(super) async fn open(contract: &str, key: &Path, session: &Session, context: &Context) -> Result<Option<Self>> {
-        let connection = connect(session, key)?;
+    pub async fn open(
+        contract: &str,
+        key: &Path,
+        service: &Service,
+        profile: &ActiveProfile<'_>,
+    ) -> Result<Option<Self>> {
+        let connection = connect(service, key)?;
         let listed = unless_refused(connection.delivered_files(contract).await);
         if matches!(listed, Ok(None | Some(None))) {
             return Ok(None);
         }
-        let url = context.profiles()?.load(&session.profile)?.url;
+        let url = profile.profiles.load(&profile.name)?.url;
         let directory_of = |contract: &str| data_folder("files", &format!("{url} {contract}"));
-        for replaced in replaced_contracts(session, contract).await.unwrap_or_default() {
+        for replaced in replaced_contracts(service, contract).await.unwrap_or_default() {
             let _ = fs::remove_dir_all(directory_of(&replaced)?.join(DATA));
         }
         let directory = directory_of(contract)?;
@@ -86,19 +91,19 @@ impl ServiceFiles {
     }
 
     /// Returns the directory whose files are uploaded as outputs.
-    pub(super) fn output_directory(&self) -> PathBuf {
+    pub fn output_directory(&self) -> PathBuf {
         self.directory.join(OUTPUTS)
     }
 
     /// Uses the key and the addresses of a service that has been opened again.
-    pub(super) fn reconnect(&self, service: &Service) -> Result {
+    pub fn reconnect(&self, service: &Service) -> Result {
         *self.connection.lock() = connect(service, &self.operator_key)?;
         Ok(())
     }
 
     /// Uploads the new outputs, deletes the data that is no longer granted, and fetches the current files. One file's
     /// failure does not hold up the others.
-    pub(super) async fn synchronise(&self, service: &Service) -> Result {
+    pub async fn synchronise(&self, service: &Service) -> Result {
         let Some(list) = self.list().await? else { return Ok(()) };
         let (data, outputs): (Vec<_>, Vec<_>) = list.files.iter().partition(|listed| listed.file.secret_id.is_some());
         let mut outcome = Ok(());
@@ -199,7 +204,7 @@ impl FileSource for ServiceFiles {
             let mut files = list.map(|list| list.files).unwrap_or_default();
             files.retain(|listed| listed.file.secret_id.as_deref() == Some(secret_id));
             let Some(listed) = files.pop() else { return Ok(None) };
-            let mut cause = "Its owner must upload it with `cgs data deliver`".to_owned();
+            let mut cause = "Its owner must deliver it".to_owned();
             if listed.is_stored {
                 cause = match tokio::time::timeout(REQUEST_WAIT, self.download(&listed.file)).await {
                     Ok(Err(TaskError::Client(why))) if why.code() != Some(codes::FILE_NOT_STORED) => {
