@@ -226,6 +226,11 @@ class BrowserMember(Member):
         self.page.get_by_label(f"{party.name} is a party").check()
         self.propose_draft()
 
+    def propose_token_key(self, change: str) -> None:
+        self.page.goto("/ui/service")
+        self.follow({"enable": "Propose enabling tokens", "rotate": "Propose a new token signing key"}[change])
+        self.press("Sign: propose to")
+
     def withdraw_consent(self, contract: str) -> None:
         self.open(contract, "")
         self.page.get_by_role("switch", name="Your consent").click()

@@ -136,10 +136,10 @@ class Collaboration:
             yield from self.release_output("study-2", sum(range(300)) + sum(range(100)))
 
     def rotate_key(self) -> Iterator[str]:
-        """Only a command can propose these changes. The deciding vote must generate each key."""
+        """The deciding vote must generate each key."""
         keys = []
         for change in ("enable", "rotate"):
-            self.helio.ask("oidc", change, "--vote")
+            self.helio.propose_token_key(change)
             yield f"helio has proposed to {change} the token signing key"
             self.birch.review()
             self.ada.review()

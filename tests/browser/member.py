@@ -111,6 +111,10 @@ class Member(ABC):
         """Proposes the contract's next version, with another owner."""
 
     @abstractmethod
+    def propose_token_key(self, change: str) -> None:
+        """Proposes to `enable` or to `rotate` the key that signs tokens, and votes for that."""
+
+    @abstractmethod
     def withdraw_consent(self, contract: str) -> None: ...
 
     @abstractmethod

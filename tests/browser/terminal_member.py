@@ -110,6 +110,9 @@ class TerminalMember(Member):
     def add_party(self, contract: str, party: Member) -> None:
         self.type(f"contract amend {contract} --add-owner {party.name} --vote")
 
+    def propose_token_key(self, change: str) -> None:
+        self.type(f"oidc {change} --vote")
+
     def withdraw_consent(self, contract: str) -> None:
         self.type(f"consent withdraw {contract}")
 

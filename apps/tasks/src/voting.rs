@@ -7,5 +7,6 @@ pub(crate) mod consequences;
 pub mod decisions;
 pub mod delegations;
 pub mod description;
+pub mod proposing;
 pub(crate) mod remarks;
 pub mod service_keys;

@@ -10,18 +10,19 @@ use tasks::{
     error::{Result, usage},
     files, format_minute,
     new_file::make_directory,
+    voting::service_keys::SharedKey,
 };
 
 use crate::{
     context::{Context, Session},
     output::Table,
     support::{
-        service_key::{self, ServiceKeyKind},
+        service_key,
         voting::{self, ProposeOptions},
     },
 };
 
-const KEY: ServiceKeyKind = ServiceKeyKind::Issuer;
+const KEY: SharedKey = SharedKey::Token;
 
 /// Path of the discovery document (OpenID Connect Discovery 1.0, section 4).
 const DISCOVERY_PATH: &str = ".well-known/openid-configuration";
@@ -180,7 +181,7 @@ pub(crate) async fn run(verb: &OidcCommand, context: &Context) -> Result {
             OidcCommand::Enable(how) => service_key::enable(KEY, *how, session, context).await,
             OidcCommand::Rotate(args) if args.compromised => {
                 let action = "oidc_issuer_replace_compromised_signing_key";
-                service_key::rotate(KEY, action, args.proposing, session, context).await?;
+                service_key::rotate(KEY, Some(action), args.proposing, session, context).await?;
                 context.remark(
                     "as soon as the new key has been generated, run `cgs oidc export DIR` and publish the result. \
                      Cloud providers will accept tokens signed with the old keys until they fetch the update. If you \
@@ -188,10 +189,7 @@ pub(crate) async fn run(verb: &OidcCommand, context: &Context) -> Result {
                 );
                 Ok(())
             }
-            OidcCommand::Rotate(args) => {
-                service_key::rotate(KEY, "oidc_issuer_enable_rotate_signing_key", args.proposing, session, context)
-                    .await
-            }
+            OidcCommand::Rotate(args) => service_key::rotate(KEY, None, args.proposing, session, context).await,
             OidcCommand::GenerateKey => service_key::generate(KEY, session, context).await,
             OidcCommand::Issuer(IssuerVerb::Set(args)) => set(args, session, context).await,
             OidcCommand::Set(setting) => propose_setting(setting, session, context).await,

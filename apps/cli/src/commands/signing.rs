@@ -1,18 +1,15 @@
 //! `cgs signing`: manages the key with which the service signs payloads for clean rooms.
 
 use client::Signing;
-use tasks::error::Result;
+use tasks::{error::Result, voting::service_keys::SharedKey};
 
 use crate::{
     context::Context,
     output::show_file,
-    support::{
-        service_key::{self, ServiceKeyKind},
-        voting::ProposeOptions,
-    },
+    support::{service_key, voting::ProposeOptions},
 };
 
-const KEY: ServiceKeyKind = ServiceKeyKind::Signing;
+const KEY: SharedKey = SharedKey::Signing;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -47,9 +44,7 @@ pub(crate) async fn run(verb: &SigningCommand, context: &Context) -> Result {
     context
         .online(async |session| match verb {
             SigningCommand::Enable(how) => service_key::enable(KEY, *how, session, context).await,
-            SigningCommand::Rotate(how) => {
-                service_key::rotate(KEY, "signing_enable_rotate_signing_key", *how, session, context).await
-            }
+            SigningCommand::Rotate(how) => service_key::rotate(KEY, None, *how, session, context).await,
             SigningCommand::GenerateKey => service_key::generate(KEY, session, context).await,
             SigningCommand::Show => {
                 let signing = session.signing().await?;

@@ -6,7 +6,7 @@ use tasks::{
     error::{Result, bail},
     files::extend,
     format_minute,
-    voting::service_keys::{KeyGeneration, NewKey, ServiceKey},
+    voting::service_keys::{KeyChange, KeyGeneration, NewKey, ServiceKey, SharedKey},
 };
 
 use crate::{
@@ -14,63 +14,37 @@ use crate::{
     support::voting::ProposeOptions,
 };
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ServiceKeyKind {
-    /// The key that signs ID tokens.
-    Issuer,
-    /// The key that signs payloads for clean rooms.
-    Signing,
-}
-
-impl ServiceKeyKind {
-    fn noun(self) -> &'static str {
-        match self {
-            Self::Issuer => "oidc",
-            Self::Signing => "signing",
-        }
-    }
-
-    fn enable_action(self) -> Result<Action> {
-        let kid = hex::encode(crypto::random_bytes::<16>()?);
-        Ok(match self {
-            Self::Issuer => Action::enable_oidc_issuer(&kid),
-            Self::Signing => Action::enable_signing(&kid),
-        })
-    }
-
-    async fn is_enabled(self, session: &Session) -> Result<bool> {
-        Ok(match self {
-            Self::Issuer => session.issuer().await?.enabled,
-            Self::Signing => session.signing().await?.enabled,
-        })
+fn noun(key: SharedKey) -> &'static str {
+    match key {
+        SharedKey::Token => "oidc",
+        SharedKey::Signing => "signing",
     }
 }
 
 /// Proposes enabling a key, and generates the key if the proposal is accepted immediately.
-pub(crate) async fn enable(kind: ServiceKeyKind, how: ProposeOptions, session: &Session, context: &Context) -> Result {
-    let noun = kind.noun();
-    if kind.is_enabled(session).await? {
+pub(crate) async fn enable(kind: SharedKey, how: ProposeOptions, session: &Session, context: &Context) -> Result {
+    let noun = noun(kind);
+    let Some(action) = kind.action(KeyChange::Enable, session).await? else {
         bail!(
             "this feature is already enabled. Run `cgs {noun} generate-key` to generate its key, or `cgs {noun} \
              rotate` to propose a new key"
         );
-    }
-    propose(kind.enable_action()?, how, session, context).await
+    };
+    propose(action, how, session, context).await
 }
 
-/// Proposes the named action, which rotates or replaces a key, and generates the new key if the proposal is accepted
-/// immediately.
+/// Proposes rotating a key, or the action `instead`, and generates the new key if the proposal is accepted immediately.
 pub(crate) async fn rotate(
-    kind: ServiceKeyKind,
-    action: &str,
+    kind: SharedKey,
+    instead: Option<&str>,
     how: ProposeOptions,
     session: &Session,
     context: &Context,
 ) -> Result {
-    if !kind.is_enabled(session).await? {
-        bail!("there is no key to rotate. Run `cgs {} enable` first", kind.noun());
-    }
-    propose(Action::new(action, json!({})), how, session, context).await
+    let Some(rotation) = kind.action(KeyChange::Rotate, session).await? else {
+        bail!("there is no key to rotate. Run `cgs {} enable` first", noun(kind));
+    };
+    propose(instead.map_or(rotation, |name| Action::new(name, json!({}))), how, session, context).await
 }
 
 /// Proposes an action that approves a key, and reports the key if the proposal is accepted immediately.
@@ -121,12 +95,8 @@ fn describe(key: &NewKey) -> String {
 }
 
 /// Generates a key after its proposal was accepted.
-pub(crate) async fn generate(kind: ServiceKeyKind, session: &Session, context: &Context) -> Result {
-    let key = match kind {
-        ServiceKeyKind::Issuer => ServiceKey::Token,
-        ServiceKeyKind::Signing => ServiceKey::Signing,
-    };
-    let key = key.generate(session).await?;
+pub(crate) async fn generate(kind: SharedKey, session: &Session, context: &Context) -> Result {
+    let key = ServiceKey::from(kind).generate(session).await?;
     context.show(&key, || context.complete(&format!("the service has key {}", describe(&key))))
 }
 

@@ -31,6 +31,50 @@ pub struct KeyGeneration {
     pub outcome: client::Result<NewKey>,
 }
 
+/// A [`ServiceKey`] that serves all contracts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SharedKey {
+    Token,
+    Signing,
+}
+
+/// A change to a [`SharedKey`] that members can propose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum KeyChange {
+    Enable,
+    Rotate,
+}
+
+impl SharedKey {
+    /// Returns the action that makes a change, or `None` if the key is already enabled, or cannot be rotated yet.
+    pub async fn action(self, change: KeyChange, service: &Service) -> client::Result<Option<Action>> {
+        let kid = hex::encode(crypto::random_bytes::<16>()?);
+        let (is_enabled, enable, rotate) = match self {
+            Self::Token => (
+                service.issuer().await?.enabled,
+                Action::enable_oidc_issuer(&kid),
+                "oidc_issuer_enable_rotate_signing_key",
+            ),
+            Self::Signing => {
+                (service.signing().await?.enabled, Action::enable_signing(&kid), "signing_enable_rotate_signing_key")
+            }
+        };
+        Ok(match change {
+            KeyChange::Enable => (!is_enabled).then_some(enable),
+            KeyChange::Rotate => is_enabled.then(|| Action::new(rotate, serde_json::json!({}))),
+        })
+    }
+}
+
+impl From<SharedKey> for ServiceKey {
+    fn from(key: SharedKey) -> Self {
+        match key {
+            SharedKey::Token => Self::Token,
+            SharedKey::Signing => Self::Signing,
+        }
+    }
+}
+
 impl ServiceKey {
     /// Returns the key that an action enables, rotates or replaces.
     pub fn requested_by(action: &Action) -> Option<Self> {

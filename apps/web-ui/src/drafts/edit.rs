@@ -2,17 +2,13 @@
 
 use askama::Template;
 use axum::response::Response;
-use client::{Approver, ClientError, ContractState, PrivateActions, sealed_commitment};
+use client::{Approver, ClientError, ContractState, custody::Acceptance, sealed_commitment};
 use http::StatusCode;
 use serde::Deserialize;
 use strict_input::visible::collapse_whitespace;
 use tasks::{
-    CurrentText, Seal, TextKind,
-    agreement::terms::amendment,
-    voting::{
-        check::check_actions,
-        decisions::{ProposalBallot, SignedFile},
-    },
+    CurrentText, Seal, TextKind, agreement::terms::amendment, voting::decisions::SignedFile,
+    voting::proposing::ProposalPlan,
 };
 
 use super::{
@@ -26,7 +22,7 @@ use crate::{
     error_page::{Refusal, Result},
     form::{check_seen, reason_length_error},
     page::{PageLayout, Section, redirect_to},
-    proposals::change,
+    proposals::{change, create::submit},
     text::segment,
     text_pages::{TextPage as _, TextPages as _},
 };
@@ -155,32 +151,13 @@ pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, sign
     if kind == TextKind::UserDocument {
         return propose_to_approvers(&visit, &now).await;
     }
-    let findings = Box::pin(check_actions(&actions, visit.service())).await?;
-    if let Some(error) = findings.iter().find(|finding| finding.is_error()) {
+    let plan = ProposalPlan::read(&actions, visit.service()).await?;
+    if let Some(error) = plan.error() {
         return Err(Refusal::invalid("Nothing was signed.", text_diff::sentence(&error.text)));
     }
     // The proposal's page asks for the copy of a file.
     let votes = SignedFile::in_data(&now.data).is_none();
-    let proposal = visit
-        .session
-        .signed(|service| async move {
-            let made = service.propose_privately(&PrivateActions::new(&actions)?).await?;
-            if made.is_open() && votes {
-                // Only log a failure of the proposer's own vote. The proposal exists regardless, and its page then
-                // prompts for the vote.
-                let ballot = ProposalBallot::for_own_actions(
-                    &made.id,
-                    &actions,
-                    Some(reason.as_str()).filter(|reason| !reason.is_empty()),
-                );
-                ballot
-                    .sign(&service)
-                    .await
-                    .map_or_else(|why| tracing::warn!(%why, "the proposer's vote was refused"), drop);
-            }
-            Ok(made.id)
-        })
-        .await?;
+    let proposal = submit(&visit, &plan, votes.then_some(&reason), Acceptance::default()).await?;
     Ok(redirect_to(&change::proposal_url(&proposal)))
 }
 

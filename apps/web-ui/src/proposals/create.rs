@@ -23,8 +23,9 @@ use strict_input::visible::collapse_whitespace;
 use tasks::{
     Phrase,
     policies::change::as_whole_policy,
+    voting::proposing::{OwnVote, ProposalPlan},
     voting::{
-        decisions::{ProposalBallot, required_approvers},
+        decisions::required_approvers,
         description::{ProposalDescription, SignedValue},
     },
 };
@@ -34,6 +35,7 @@ use crate::{
     context::PageContext,
     document_view::TimeLimit,
     error_page::{Refusal, Result},
+    findings::finding_sentence,
     form::{Form, check_seen, reason_length_error, seen},
     members::drill,
     page::{PageLayout, Section, page_with, redirect_to},
@@ -220,8 +222,8 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
         SimilarProposal::find(&request, visit),
         deployments::render_deployment_check(actions, visit)
     );
-    let (words, error) = words?;
-    let problem = problem.or(error);
+    let (words, plan) = words?;
+    let problem = problem.or(plan.error().map(finding_sentence));
     let is_of_members = actions.iter().any(|action| action.name.contains("member") || action.name.contains("user"));
     let section = if is_of_members { Section::Members } else { Section::Service };
     let status = if problem.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
@@ -337,10 +339,10 @@ async fn show_for_approver(visit: PageContext, Form(form): Form<ProposalForm>) -
 async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     require_membership(&visit)?;
     let actions = parse_actions_field(&form.actions, &visit.site)?;
-    let (words, error) = meaning::describe_and_check(&visit, &actions).await?;
+    let (words, plan) = meaning::describe_and_check(&visit, &actions).await?;
     check_seen("The subject of this proposal", &form.seen, &words)?;
-    if error.is_some() {
-        return show(&visit, &actions, &form.reason, error).await;
+    if plan.error().is_some() {
+        return show(&visit, &actions, &form.reason, None).await;
     }
     // Collapse whitespace, because a reason must be a single line.
     let reason = collapse_whitespace(&form.reason);
@@ -356,9 +358,12 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
         Ok(acceptance) => acceptance,
         Err(problem) => return show(&visit, &actions, &form.reason, Some(problem)).await,
     };
-    match submit(&visit, &actions, &reason, acceptance).await {
+    match submit(&visit, &plan, Some(&reason), acceptance).await {
         Ok(id) => {
             *made = Some(id.clone());
+            if actions.iter().any(|action| action.name == TRANSITION_SERVICE_TO_OPEN) {
+                drill::run_if_due(&visit.site, &visit.session).await;
+            }
             Ok(redirect_to(&format!("/ui/proposals/{id}")))
         }
         Err(why) if (400..500).contains(&why.status()) => {
@@ -368,32 +373,24 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     }
 }
 
-async fn submit(
+/// Makes a proposal and returns its ID. With a `reason`, which can be empty, also votes for it.
+pub(crate) async fn submit(
     visit: &PageContext,
-    actions: &[Action],
-    reason: &str,
+    plan: &ProposalPlan<'_>,
+    reason: Option<&str>,
     acceptance: Acceptance,
 ) -> Result<String, Failure> {
-    let private = PrivateActions::new(actions)?;
-    let made = visit.session.signed(|service| async move { service.propose_privately(&private).await }).await?;
-    if made.is_open() {
-        let ballot =
-            ProposalBallot::for_own_actions(&made.id, actions, Some(reason).filter(|reason| !reason.is_empty()));
-        let vote = proposals::sign(visit, &ballot, acceptance);
-        if let Err(why) = vote.await {
-            // Only log the failure of the proposer's own vote. The proposal exists regardless, and its page will prompt
-            // for the vote.
-            tracing::warn!(
-                proposal = made.id,
-                why = why.message(),
-                "the proposer's vote on a new proposal was refused"
-            );
-        }
+    let approval = |reason| OwnVote::IfPossible { reason: Some(reason).filter(|reason: &&str| !reason.is_empty()) };
+    let vote = reason.map_or(OwnVote::None, approval);
+    let proposing = visit.session.signed(|service| async move {
+        Box::pin(plan.apply(vote, &service.accepting(acceptance))).await.map_err(crate::owner::failed)
+    });
+    let proposed = proposing.await?;
+    if let Some(why) = &proposed.vote_failure {
+        // The proposal's page asks for the vote.
+        tracing::warn!(%why, "the proposer's vote on a new proposal was refused");
     }
-    if actions.iter().any(|action| action.name == TRANSITION_SERVICE_TO_OPEN) {
-        drill::run_if_due(&visit.site, &visit.session).await;
-    }
-    Ok(made.id)
+    Ok(proposed.outcome.proposal.id)
 }
 
 // Detection of open proposals that request the same thing. If two are accepted, the later replaces the earlier.

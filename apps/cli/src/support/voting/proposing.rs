@@ -5,9 +5,10 @@ use tasks::{
     error::{Exit, Result, TaskError},
     members::directory::MemberDirectory,
     policies::change::as_whole_policy,
+    voting::proposing::{OwnVote, ProposalPlan, Proposed},
     voting::{
         check::check_actions,
-        decisions::{ProposalBallot, VoteOutcome, departures::decided_removals, failure_reason, is_majority_enough},
+        decisions::{VoteOutcome, departures::decided_removals, failure_reason, is_majority_enough},
         service_keys::KeyGeneration,
     },
 };
@@ -66,23 +67,22 @@ pub(crate) async fn propose(
     proposing: ProposeOptions,
 ) -> Result {
     let actions = &Box::pin(as_whole_policy(actions, session)).await?;
-    check_before_proposing(actions, session, context).await?;
+    let plan = check_before_proposing(actions, session, context).await?;
     warn_of_conflicts(actions, session, context).await?;
-    proposing.check_vote(actions, session).await?;
-    let private = PrivateActions::new(actions)?;
-    let made = session.propose_privately(&private).await?;
-    finish(made, private.actions(), proposing, session, context).await
+    report(Box::pin(plan.apply(proposing.own_vote(), session)).await?, proposing, session, context).await
 }
 
 /// Checks actions before they are proposed. Fails on the first error, and otherwise prints any warnings and notes.
-async fn check_before_proposing(actions: &[Action], session: &Session, context: &Context) -> Result {
-    let findings = check_actions(actions, session).await?;
-    if let Some(error) = findings.iter().find(|finding| finding.is_error()) {
-        return Err(TaskError::usage(error.text.clone()));
-    }
+async fn check_before_proposing<'a>(
+    actions: &'a [Action],
+    session: &Session,
+    context: &Context,
+) -> Result<ProposalPlan<'a>> {
+    let plan = ProposalPlan::read(actions, session).await?;
+    plan.require_valid()?;
     note_changes(actions, None, session, context).await?;
-    gate::print(&findings, context);
-    Ok(())
+    gate::print(&plan.findings, context);
+    Ok(plan)
 }
 
 /// Prints the findings for actions that this command did not compose, such as an open proposal or a file that is signed
@@ -128,8 +128,7 @@ pub(crate) async fn propose_with_personal_data(
     finish(made, &actions, proposing, session, context).await
 }
 
-/// Votes for a new proposal if `proposing` requests that, and prints the outcome. If the
-/// proposal is accepted and changes the cluster's nodes, waits until that change is complete.
+/// Votes for a new proposal if `proposing` requests that, and [reports](report) the outcome.
 pub(crate) async fn finish(
     made: Proposal,
     signed: &[Action],
@@ -137,7 +136,15 @@ pub(crate) async fn finish(
     session: &Session,
     context: &Context,
 ) -> Result {
-    let outcome = proposing.vote_if_asked(session, made, signed).await?;
+    let proposed = Proposed::finish(made, signed, proposing.own_vote(), session).await;
+    report(proposed, proposing, session, context).await
+}
+
+/// Prints a new proposal's outcome. If the proposal is accepted and changes the cluster's nodes, waits until that change
+/// is complete.
+async fn report(proposed: Proposed, proposing: ProposeOptions, session: &Session, context: &Context) -> Result {
+    let signed = &proposed.actions.clone();
+    let outcome = ProposalOutcome::from_proposed(proposed, session).await?;
     outcome.print(context)?;
     service_key::report(&outcome.keys, context);
     if proposing.vote && context.is_interactive() {
@@ -150,6 +157,10 @@ impl ProposeOptions {
     /// Whether the caller asked to vote for its own proposals.
     pub(crate) fn votes(self) -> bool {
         self.vote
+    }
+
+    fn own_vote(self) -> OwnVote<'static> {
+        if self.vote { OwnVote::Required } else { OwnVote::None }
     }
 
     /// Fails if the caller passed `--vote` and its ballot would be refused, so that no proposal is left behind.
@@ -167,11 +178,7 @@ impl ProposeOptions {
         made: Proposal,
         actions: &[Action],
     ) -> Result<ProposalOutcome> {
-        let after = match self.vote && made.is_open() {
-            true => ProposalBallot::for_own_actions(&made.id, actions, None).sign(session).await?,
-            false => VoteOutcome::complete(made, actions, session).await,
-        };
-        ProposalOutcome::from_vote(actions, after, session).await
+        ProposalOutcome::from_proposed(Proposed::finish(made, actions, self.own_vote(), session).await, session).await
     }
 }
 
@@ -180,6 +187,13 @@ impl ProposalOutcome {
     pub(crate) async fn fetch(session: &Session, proposal: Proposal) -> Result<Self> {
         let actions = if proposal.is_open() { session.proposal_actions(&proposal.id).await? } else { Vec::new() };
         Self::from_actions(&actions, proposal, session).await
+    }
+
+    async fn from_proposed(proposed: Proposed, session: &Session) -> Result<Self> {
+        match proposed.vote_failure {
+            Some(why) => Err(why.into()),
+            None => Self::from_vote(&proposed.actions, proposed.outcome, session).await,
+        }
     }
 
     pub(super) async fn from_vote(actions: &[Action], vote: VoteOutcome, session: &Session) -> Result<Self> {

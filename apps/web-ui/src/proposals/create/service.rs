@@ -3,7 +3,11 @@
 use client::{Action, IssuerTrust, Validity};
 use crypto::Certificate;
 use serde_json::json;
-use tasks::{agreement::versions::Versions, voting::delegations::DELEGATIONS};
+use tasks::{
+    agreement::versions::Versions,
+    voting::delegations::DELEGATIONS,
+    voting::service_keys::{KeyChange, SharedKey},
+};
 
 use super::{ProposeError, fields::ProposalFields};
 use crate::context::PageContext;
@@ -64,6 +68,15 @@ pub(super) async fn actions(
             Action::hold_software(versions.latest())
         }
         "software-admission" => Action::admit_software(&of),
+        "tokens" => {
+            let action = SharedKey::Token.action(KeyChange::Enable, service).await?;
+            action.ok_or_else(|| ProposeError::input("The service already issues tokens to clean rooms."))?
+        }
+        "token-key" => {
+            let action = SharedKey::Token.action(KeyChange::Rotate, service).await?;
+            action
+                .ok_or_else(|| ProposeError::input("The service issues no tokens yet, so it has no key to rotate."))?
+        }
         "token-address" => {
             let url = fields.text("url").trim_end_matches('/');
             issuer_host(url)?;
