@@ -1,9 +1,11 @@
 //! Contracts and documents: their drafts, terms, annexes and versions.
 
 pub mod annexes;
+pub mod comments;
 pub mod draft_history;
 pub mod parties;
 pub mod purpose;
+pub mod readers;
 pub(crate) mod recent_contracts;
 pub mod terms;
 pub(crate) mod text;

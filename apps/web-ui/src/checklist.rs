@@ -47,7 +47,8 @@ struct ChecklistSection<'a> {
 struct TaskRow {
     text: RichText,
     address: String,
-    command: Option<&'static str>,
+    /// Whether the task is done on the clean room's host.
+    is_for_host: bool,
 }
 
 fn done_steps(checklist: &Checklist) -> usize {
@@ -91,12 +92,12 @@ async fn html(
     let deliveries = undelivered.unwrap_or_default().iter().map(|table| TaskRow {
         text: RichText::from_text("Check that the clean room has your latest file for ").add_name(table),
         address: table_url(contract, table),
-        command: None,
+        is_for_host: false,
     });
     let unchecked = undelivered.is_none().then(|| TaskRow {
         text: RichText::from_text("Check your tables, which could not be loaded"),
         address: Tab::Data.url(contract),
-        command: None,
+        is_for_host: false,
     });
     let own = deliveries.chain(unchecked).chain(task_rows(&own, &analyses, contract)).collect();
     render_part(&ChecklistSection {
@@ -130,7 +131,7 @@ fn task_rows(tasks: &[&Task], analyses: &[PendingQuery], contract: &str) -> Vec<
                 .add_text("”"),
             (action, None) => RichText::from_text(text_diff::sentence(&action.instruction()).trim_end_matches('.')),
         };
-        TaskRow { text, address: task_url(task, contract), command: terminal_command(task) }
+        TaskRow { text, address: task_url(task, contract), is_for_host: is_for_host(task) }
     };
     reviews.first().into_iter().chain(&others).map(row).collect()
 }
@@ -160,27 +161,16 @@ pub(crate) fn task_url(task: &Task, contract: &str) -> String {
         TaskAction::RunCleanRoom { is_generated: true, jobs: None | Some(JobTask::StartRunner), .. } => {
             section(Tab::Agreement, "policy")
         }
-        TaskAction::RunCleanRoom { .. } if terminal_command(task).is_none() => Tab::Analyses.url(contract),
+        TaskAction::RunCleanRoom { .. } if !is_for_host(task) => Tab::Analyses.url(contract),
         TaskAction::RunCleanRoom { .. } => section(Tab::Overview, "progress"),
         TaskAction::Upgrade { .. } => "/ui/risks".into(),
         TaskAction::GiveConsent => section(Tab::Agreement, "consent"),
     }
 }
 
-/// Returns the command for a task that cannot be done in the web UI.
-fn terminal_command(task: &Task) -> Option<&'static str> {
-    match task.action {
-        TaskAction::RunCleanRoom { is_generated: true, .. } => None,
-        TaskAction::RunCleanRoom {
-            trusted_host: true,
-            has_purpose: true,
-            jobs: None | Some(JobTask::StartRunner),
-            ..
-        } => Some("cgs room start"),
-        TaskAction::RunCleanRoom { jobs: None, .. } => Some("cgs room run"),
-        TaskAction::RunCleanRoom { jobs: Some(JobTask::StartRunner), .. } => Some("cgs room run --jobs"),
-        _ => None,
-    }
+/// Returns whether a task starts a clean room by hand. Only its host knows which command does that.
+fn is_for_host(task: &Task) -> bool {
+    matches!(task.action, TaskAction::RunCleanRoom { is_generated: false, jobs: None | Some(JobTask::StartRunner), .. })
 }
 
 /// Keeps the agenda until the service's next transaction, because an open inbox polls for it.

@@ -22,7 +22,6 @@ mod terms;
 
 use std::collections::HashMap;
 
-use agent::Failure;
 use askama::Template;
 use axum::extract::{Path, Query};
 use client::{ContractState, EarlierDraft, LogEntry, Service};
@@ -329,23 +328,6 @@ async fn remove(kind: TextKind, visit: PageContext, id: String, read: RemovalFor
         let why = "The draft has changed since you opened it. Go back and review the latest version.";
         return Err(Refusal::conflict("Nothing was removed.", why));
     }
-    delete(&visit, &now).await?;
+    visit.session.signed(|service| async move { now.delete(&service).await }).await?;
     Ok(redirect_to(kind.collection()))
-}
-
-/// Removes a draft unless it has changed since it was read. A contract's comments are removed atomically with it.
-async fn delete(visit: &PageContext, now: &CurrentText) -> Result<(), Failure> {
-    let version = now.version.parse().ok();
-    visit
-        .session
-        .signed(|service| async move {
-            match now.kind {
-                TextKind::Contract => {
-                    let comments = comments::prefix_of(&now.id);
-                    service.delete_contract_with(&now.id, &comments, version).await
-                }
-                _ => service.delete_draft(now.draft(), version).await,
-            }
-        })
-        .await
 }

@@ -40,6 +40,8 @@ struct RemovalPage<'a> {
     paused: Result<(Vec<Dependent>, Precondition), String>,
     remove_form: &'a str,
     keep_form: String,
+    /// The name of the data's key, if it could be read.
+    key: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -72,14 +74,25 @@ async fn pause(site: &Site, contract: &str, name: &str, remove_form: &str) -> Re
     describe_signature(&format!("pause {name} in {contract}"));
     let pausing = |service: Arc<Service>| async move {
         let owner = owner.on(&service);
-        let closing = async { Removal::plan(contract, name, &owner).await?.pause().await }.await.map_err(failed)?;
-        Ok((closing, service.precondition(contract).await?))
+        let removal = Removal::plan(contract, name, &owner).await.map_err(failed)?;
+        let closing = removal.pause().await.map_err(failed)?;
+        Ok((removal.key, closing, service.precondition(contract).await?))
     };
     // A host that blocks the pause, or an older node, must not prevent the removal.
     let paused = async { site.session().await?.signed(pausing).await }.await.map_err(|why| user_message(&why));
+    let key = paused.as_ref().ok().map(|(key, ..)| key.clone());
+    let paused = paused.map(|(_, closing, read_at)| (closing, read_at));
     let keep_form = format!("{}/keep-data", data_url(contract, name));
     let form_token = site.form_token();
-    Ok(page(&RemovalPage { frame: PageLayout::with_navigation(), form_token, name, paused, remove_form, keep_form }))
+    Ok(page(&RemovalPage {
+        frame: PageLayout::with_navigation(),
+        form_token,
+        name,
+        paused,
+        remove_form,
+        keep_form,
+        key,
+    }))
 }
 
 async fn keep(

@@ -231,7 +231,7 @@ impl<'a> TextTarget<'a> {
                  {show}"
             )));
         }
-        self.session.delete_draft(now.draft(), version.parse().ok()).await?;
+        now.delete(self.session).await?;
         let value = json!({ "id": id, "version": version, "removed": true });
         context.show(&value, || {
             if now.seal != Seal::None {

@@ -226,6 +226,17 @@ fn without_heading_mark(line: &str) -> &str {
 }
 
 impl CurrentText {
+    /// Removes a draft unless it has changed since it was read. A contract's comments are removed atomically with it.
+    pub async fn delete(&self, service: &Service) -> client::Result<()> {
+        let version = self.version.parse().ok();
+        match self.kind {
+            TextKind::Contract => {
+                service.delete_contract_with(&self.id, &super::comments::prefix_of(&self.id), version).await
+            }
+            _ => service.delete_draft(self.draft(), version).await,
+        }
+    }
+
     /// Returns the contract terms that this version of cgs understands, ignoring any others. They are empty for a
     /// document or a contract without terms.
     pub fn known_terms(&self) -> Terms {

@@ -68,9 +68,8 @@ impl MemberEntry {
         Ok(has_key.then_some(self.cert.as_path()))
     }
 
-    /// Operators get a share only on explicit request, because they also have access to the disks.
     fn wants_share(&self) -> bool {
-        !self.no_recovery_share && !self.operator
+        !self.no_recovery_share && gets_share_by_default(self.operator)
     }
 
     /// Returns the action that adds the member, with a recovery share encrypted to the key in `share_file` if one is
@@ -90,6 +89,11 @@ impl MemberEntry {
         let share_key = share_file.map(|file| key_files::read_share_encryption_key(file, reporter)).transpose()?;
         Ok(Action::set_member(&certificate.to_pem(), &data.into(), share_key.as_deref(), self.recovery_role.as_deref()))
     }
+}
+
+/// Operators get a recovery share only on explicit request, because they also have access to the disks.
+pub fn gets_share_by_default(is_operator: bool) -> bool {
+    !is_operator
 }
 
 /// Returns whether a certificate file also contains an encryption key. The key of a certificate does not count, because it

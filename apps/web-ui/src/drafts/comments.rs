@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use strict_input::visible::shorten;
-use tasks::{CurrentText, Seal, TextKind};
+use tasks::{CurrentText, Seal, TextKind, agreement::comments::prefix_of};
 use text_diff::{Clause, is_rewording};
 
 use crate::{
@@ -24,21 +24,12 @@ use crate::{
     text_pages::TextPages as _,
 };
 
-/// Prefix of comment IDs. It is followed by hex digits derived from the contract's name.
-const PREFIX: &str = "comment-";
-
 /// Maximum number of comments shown on a contract's page. If there are more, the most recent are shown.
 pub(super) const MAX_SHOWN: usize = 200;
 
 const MAX_CHARS: usize = 4000;
 
 const MAX_QUOTE_CHARS: usize = 80;
-
-/// Returns the ID prefix shared by all comments on a contract.
-pub(super) fn prefix_of(contract: &str) -> String {
-    let digest = crypto::sha256_hex(contract);
-    format!("{PREFIX}{}-", digest.get(..12).unwrap_or_default())
-}
 
 /// A comment as stored in its member document.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

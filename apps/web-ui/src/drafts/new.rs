@@ -9,6 +9,7 @@ use serde::{Deserialize, de::value::MapDeserializer};
 use serde_json::Value;
 use tasks::{
     DraftDetails, TextKind,
+    agreement::readers::NewReaders,
     agreement::{
         purpose::Purpose,
         terms::{
@@ -25,7 +26,7 @@ use super::{
     form_page::form_page,
     merge::parse,
     naming::{is_valid_name, suggest_name},
-    readers::{self, Disclosure, DisclosureRequest, NewReaders, has_sealed_text},
+    readers::{self, Disclosure, DisclosureRequest, has_sealed_text},
     removed,
     terms::{self, Voters, voters},
 };

@@ -5,13 +5,13 @@ use axum::{extract::Path, response::Response};
 use client::{ClientError, ContractState, Member, Service};
 use protocol::{JsonFields as _, terms::key};
 use serde_json::Value;
-use tasks::{CurrentText, TextKind, agreement::terms::amendment::has_reviewers};
+use tasks::{CurrentText, TextKind, agreement::readers::NewReaders, agreement::terms::amendment::has_reviewers};
 
 use super::{
     fields::TermFields,
     form_page::form_page,
     merge::locked_reason,
-    readers::{self, Disclosure, DisclosureRequest, NewReaders},
+    readers::{self, Disclosure, DisclosureRequest},
     removed, require_party,
 };
 use crate::{

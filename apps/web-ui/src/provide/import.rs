@@ -57,7 +57,7 @@ struct ImportFields {
 
 impl ImportFields {
     /// `form` is empty for a new form. The answers to questions become lines of `columns`.
-    fn new(form: &[(String, String)], file: &PendingUpload, current: &CurrentData) -> Self {
+    fn new(form: &[(String, String)], file: &PendingUpload) -> Self {
         let text = |name: &str| value_of(form, name).unwrap_or_default().trim().to_owned();
         let choices = form.iter().filter(|(name, _)| name == "columns" || name == "answer");
         let lines = choices.flat_map(|(_, text)| text.lines()).filter(|line| !line.is_empty()).join("\n");
@@ -69,10 +69,7 @@ impl ImportFields {
             encoding: text("encoding"),
             hidden: text("hidden-cells"),
             is_unquoted: value_of(form, "unquoted").is_some(),
-            shares_columns: match form {
-                [] => current.shares_columns() == Some(true),
-                _ => value_of(form, "share-columns").is_some(),
-            },
+            shares_columns: value_of(form, "share-columns").is_some(),
             completeness: match (value_of(form, "share-completeness"), value_of(form, "keep-completeness")) {
                 (Some(_), _) => Some(true),
                 (None, None) if !form.is_empty() => Some(false),
@@ -198,7 +195,7 @@ impl<'a> ImportDraft<'a> {
         host.choose_for_upload(&file.fields.host_choice).map_err(refuse)?;
         let mut draft = Self {
             visit,
-            fields: ImportFields::new(form, &file, &current),
+            fields: ImportFields::new(form, &file),
             file,
             current,
             host,
@@ -210,15 +207,18 @@ impl<'a> ImportDraft<'a> {
             problem: None,
         };
         match draft.fields.options() {
-            Ok(options) => draft.inspect(options).await.map_err(failed)?,
+            Ok(options) => draft.inspect(options, form.is_empty()).await.map_err(failed)?,
             Err(why) => draft.problem = Some(text_diff::sentence(&why)),
         }
         Ok(draft)
     }
 
-    async fn inspect(&mut self, options: Options) -> tasks::error::Result {
+    async fn inspect(&mut self, options: Options, is_new_form: bool) -> tasks::error::Result {
         match self.current.inspect(self.file.original(), options).await? {
             Ok(mut table) => {
+                if is_new_form {
+                    self.fields.shares_columns = self.current.default_sharing(&table) == Some(true);
+                }
                 table.shares_columns = self.fields.shares_columns;
                 if let Some(lost) = table.share_completeness(self.fields.completeness, &self.current.complete) {
                     let way_out = "Choose below what the parties see, and read the file again";

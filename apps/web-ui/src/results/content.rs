@@ -7,7 +7,7 @@ use tasks::{
 };
 
 use super::{
-    open::{BoundedBuffer, unlock, wrong_file_error},
+    open::{BoundedBuffer, find_unrejected, unlock_found, wrong_file_error},
     result_url,
 };
 use crate::{
@@ -27,14 +27,16 @@ pub(super) async fn open(
     _: Form<EmptyForm>,
 ) -> Result {
     let session = site.session().await?;
-    let unlocked = unlock(&session, &contract, &id).await?;
+    let result = find_unrejected(&session, &contract, &id).await?;
+    // The content comes first, so that the ledger records no opening if the content is unavailable.
     let encrypted = session.service().result_content(&contract, &id).await?;
+    let unlocked = unlock_found(&session, &contract, result).await?;
     let mut content = BoundedBuffer::for_result(&unlocked);
     let verified =
         unlocked.decrypt(encrypted.as_slice(), &mut content).map_err(|_| wrong_file_error(unlocked.result()))?;
-    verified.record_review(session.service())?;
-    let result = verified.result;
-    if is_inline(&result) {
+    let result = &verified.result;
+    if is_inline(result) {
+        verified.record_review(session.service())?;
         return Ok(download(
             "application/octet-stream",
             attachment(result.name.as_deref().unwrap_or(&id)),
@@ -45,7 +47,9 @@ pub(super) async fn open(
         let why = "The answer is in a format that this version of cgs does not support.";
         return Err(Refusal::invalid("The answer cannot be shown.", why));
     };
-    site.opened_answers.insert(&result, answer);
+    // An answer that cannot be shown has not been reviewed.
+    verified.record_review(session.service())?;
+    site.opened_answers.insert(result, answer);
     Ok(redirect_to(&result_url(&contract, &id)))
 }
 

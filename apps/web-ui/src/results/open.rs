@@ -75,14 +75,22 @@ pub(super) async fn wait_for_decryption_permit() -> Result<SemaphorePermit<'stat
 
 /// Fetches a result's key, and the description that the decrypted content must match.
 pub(super) async fn unlock(session: &Session, contract: &str, id: &str) -> Result<UnlockedResult> {
-    let service = session.service();
-    let result = service.result(contract, id).await?;
+    unlock_found(session, contract, find_unrejected(session, contract, id).await?).await
+}
+
+pub(super) async fn find_unrejected(session: &Session, contract: &str, id: &str) -> Result<CleanRoomResult> {
+    let result = session.service().result(contract, id).await?;
     if result.state == ResultState::Rejected {
         return Err(Refusal::invalid(
             "The result could not be opened.",
             "A reviewer rejected this result, and its key has been deleted.",
         ));
     }
+    Ok(result)
+}
+
+/// Like [`unlock`], for a result from [`find_unrejected`].
+pub(super) async fn unlock_found(session: &Session, contract: &str, result: CleanRoomResult) -> Result<UnlockedResult> {
     let unlocking = session.signed(|service| async move {
         match UnlockedResult::fetch(&service, contract, &result).await {
             Err(OpenError::Service(why)) => Err(why),

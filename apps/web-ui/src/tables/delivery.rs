@@ -4,6 +4,7 @@ use agent::{Agent, Failure};
 use client::ClientError;
 use protocol::owner_access::OwnGrant;
 use tasks::{
+    data::provide::default_store,
     data::{
         owner_store::ProfileStore,
         provide::{ProvidedData, RecordedData},
@@ -53,12 +54,19 @@ impl Destination {
         }
     }
 
-    /// Like [`Self::read`], but also considers the owner's choice for a contract.
-    pub(super) async fn for_contract(visit: &PageContext, contract: &str) -> Result<Self, ClientError> {
-        Self::for_new_table(visit, contract, false).await
+    /// Returns the destination of an existing table's next file. The profile's remote store may have been set for another
+    /// contract, so a table in a remote store goes where [`default_store`] says.
+    pub(super) async fn for_table(visit: &PageContext, contract: &str, name: &str) -> Result<Self, ClientError> {
+        let destination = Self::for_new_table(visit, contract, false).await?;
+        if !matches!(destination, Self::Store(ProfileStore::Remote(_))) {
+            return Ok(destination);
+        }
+        let owner = AgentOwner::new(&visit.site.agent);
+        let store = Box::pin(default_store(contract, name, false, &owner.on(visit.service()))).await.map_err(failed)?;
+        Ok(store.filter(|store| matches!(store, ProfileStore::Remote(_))).map_or(destination, Self::Store))
     }
 
-    /// Like [`Self::for_contract`], after an upload form on which the owner can agree to delivery.
+    /// Like [`Self::read`], but also considers the owner's choice for a contract, and on the upload form.
     pub(super) async fn for_new_table(
         visit: &PageContext,
         contract: &str,

@@ -405,6 +405,7 @@ pub(super) async fn sign_for(
         name: &name,
         destination: &described.destination,
         allows_trusted_host: described.host.is_allowed,
+        moves_key: false,
         is_countersigned: described.file.fields.is_countersigned,
         read_at,
     };

@@ -60,7 +60,8 @@ impl OwnerView {
             host.is_allowed = allowed.iter().any(|id| id == secret);
         }
         // The same page must still let the owner withdraw the table.
-        let destination = Destination::for_contract(visit, contract).await.unwrap_or_else(|_| Destination::read(agent));
+        let destination =
+            Destination::for_table(visit, contract, name).await.unwrap_or_else(|_| Destination::read(agent));
         let owner = AgentOwner::new(agent);
         let can_keep_key = matches!(destination, Destination::Unset)
             && !needs_new_key(visit, name)

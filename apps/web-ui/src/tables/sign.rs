@@ -36,6 +36,8 @@ pub(super) struct NewVersion<'a> {
     /// The destination that the page showed, even if the setting has changed since.
     pub(super) destination: &'a Destination,
     pub(super) allows_trusted_host: bool,
+    /// Whether the owner has agreed that the service holds the key instead of its key service.
+    pub(super) moves_key: bool,
     pub(super) is_countersigned: bool,
     pub(super) read_at: Precondition,
 }
@@ -53,8 +55,8 @@ impl NewVersion<'_> {
             name: self.name,
             is_named: true,
             store: store.clone(),
-            // The form has asked before it moves a key out of the owner's key service.
-            key: KeyChoices { trusted_host: Some(self.allows_trusted_host), in_service: true, kek: None },
+
+            key: KeyChoices { trusted_host: Some(self.allows_trusted_host), in_service: self.moves_key, kek: None },
             job_outputs: None,
             is_replacing: false,
             is_countersigned: self.is_countersigned,
@@ -63,7 +65,7 @@ impl NewVersion<'_> {
         let explain = move |why| match why {
             TaskError::File { .. } => usage!(
                 "The encrypted file did not reach {store}. Writing or reading failed: {why}. Check that the folder is \
-                 mounted and writable, or choose another store with `cgs data store`."
+                 mounted and writable, or choose another store."
             ),
             why => why,
         };
@@ -97,8 +99,8 @@ pub(super) async fn recall_encoding(
         (Some(chosen), Some(described)) if chosen != described => {
             let why = format!(
                 "The table's description specifies the encoding {described}. Save the file in that encoding, or as \
-                 \"CSV UTF-8\" in Excel, and upload it without choosing an encoding. To change the description, use \
-                 `cgs data provide --encoding`."
+                 \"CSV UTF-8\" in Excel, and upload it without choosing an encoding. Only the command line can \
+                 change a description's encoding."
             );
             return Err(Refusal::invalid("The table has another encoding.", why));
         }

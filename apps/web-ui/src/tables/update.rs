@@ -29,7 +29,7 @@ use super::{
 use crate::{
     context::PageContext,
     error_page::{Result, stop_if_blocked, user_message},
-    form::{EmptyForm, Form},
+    form::Form,
     host_permission::HostPermission,
     own_grant::own_grant,
     owner::{AgentOwner, failed},
@@ -104,7 +104,7 @@ async fn use_file(
         Ok(table) => table,
         Err(problem) => return reject(problem).await,
     };
-    let destination = Destination::for_contract(visit, contract).await?;
+    let destination = Destination::for_table(visit, contract, name).await?;
     let is_by_hand = matches!(destination, Destination::Unset);
     table.keeps_key =
         is_by_hand && !file.fields.rotates_key && found.0.state == TableState::Available && !needs_new_key(visit, name);
@@ -123,6 +123,7 @@ async fn use_file(
         name,
         destination: &destination,
         allows_trusted_host: host.is_allowed,
+        moves_key: file.fields.moves_key,
         is_countersigned: file.fields.is_countersigned,
         read_at: read_at.unwrap_or(found.1),
     };
@@ -141,22 +142,29 @@ async fn use_file(
     found.page(visit, files, contract, problem.map(Problem::new), report).await
 }
 
+#[derive(Debug, Deserialize)]
+pub(super) struct WithdrawalFields {
+    /// The name of the table's key, unless the service did not respond when the table was paused.
+    key: Option<String>,
+}
+
 /// Withdraws a table, along with its key and its encrypted files.
 pub(super) async fn take_back(
     State(site): State<Site>,
     mut request: Parts,
     Extension(files): Extension<PendingUploads>,
     Path((contract, name)): Path<(String, String)>,
-    _: Form<EmptyForm>,
+    Form(fields): Form<WithdrawalFields>,
 ) -> Result {
     // The withdrawal must wait neither for a read, which the host could block, nor for an upload in progress, whose
     // precondition it invalidates.
-    site.withdraw(&withdrawals(&contract, &name, &name)).await?;
+    let key = fields.key.as_deref().unwrap_or(&name);
+    site.withdraw(&withdrawals(&contract, &name, key)).await?;
     files.remove_replacements(&contract, &name);
     let visit = PageContext::from_request_parts(&mut request, &site).await?;
     let found = LoadedTable::read(&visit, &contract, &name).await?;
     let data = data_name(&found.0.table);
-    if data != name {
+    if data != key {
         site.withdraw(&withdrawals(&contract, &name, data)).await?;
     }
     let _one = files.changing.lock().await;
@@ -164,7 +172,7 @@ pub(super) async fn take_back(
     let deleted = match delete_withdrawn(&contract, &name, &owner.on(visit.service())).await {
         Ok(deleted) => deleted,
         // The table's page lists the files that remain.
-        Err(TaskError::Done { .. }) => Deleted::default(),
+        Err(why) if matches!(why.kind(), TaskError::Done { .. }) => Deleted::default(),
         Err(why) => return Err(failed(why).into()),
     };
     Ok(after_removal(deleted, &table_url(&contract, &name)))

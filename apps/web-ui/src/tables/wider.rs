@@ -135,7 +135,7 @@ impl<'a> WiderDraft<'a> {
         }
         if own_grant(service, contract, name).await?.has_key_service {
             return refuse(
-                "Your key service holds the table's key. To keep the key there, use `cgs data provide --widen`.",
+                "Your key service holds the table's key. To keep the key there, widen it at the command line.",
             );
         }
         let file = files.get(contract, Some(&upload_label(name)), file).map_err(back)?;
@@ -157,7 +157,7 @@ impl<'a> WiderDraft<'a> {
             fields: WiderFields::new(name, &found.0.table, &proposed, form),
             read_at,
             file,
-            destination: Destination::for_contract(visit, contract).await?,
+            destination: Destination::for_table(visit, contract, name).await?,
             host,
             host_problem,
         })
@@ -252,6 +252,7 @@ pub(super) async fn sign(
         name,
         destination: &draft.destination,
         allows_trusted_host: draft.host.is_allowed,
+        moves_key: false,
         is_countersigned: draft.file.fields.is_countersigned,
         read_at: draft.read_at,
     };

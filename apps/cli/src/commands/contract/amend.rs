@@ -8,6 +8,7 @@ use protocol::terms::Terms;
 use serde_json::Value;
 use tasks::{
     CurrentText, DraftDetails, Seal, TextKind,
+    agreement::readers::NewReaders,
     agreement::terms::{amendment, presets},
     error::{Result, TaskError, argument, bail},
     files::Source,
@@ -16,6 +17,7 @@ use tasks::{
 use super::write::{self, ExtendArgs};
 use crate::{
     context::{Context, Session},
+    output::confirmation,
     output::one_line,
     support::{
         draft::{TextTarget, read_source},
@@ -113,6 +115,14 @@ async fn replace(old: &str, args: &AmendArgs, session: &Session, context: &Conte
         }
         None => current.data.clone(),
     };
+    if let Some(NewReaders::Parties(added)) = NewReaders::from_terms_change(current.terms.as_ref(), Some(&terms)) {
+        let people = session.people().await?;
+        let names = added.iter().map(|id| one_line(people.name(id))).join(", ");
+        context.note(format!("warning: {names} can read the sealed text as soon as the draft exists, before any vote"));
+        if context.is_interactive() && confirmation::ask("disclose the text?")? != Some(true) {
+            bail!("nothing was proposed");
+        }
+    }
     let id = args.replacement.clone().unwrap_or_else(|| amendment::next_id(old));
     let details = DraftDetails { terms: Some(terms.clone()), ..DraftDetails::default() };
     let purpose = tasks::agreement::terms::purpose::PurposeChoice::new(current.purpose);

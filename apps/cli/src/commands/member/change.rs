@@ -139,13 +139,12 @@ async fn check_holders(
     session: &Session,
     context: &Context,
 ) -> Result {
-    let holds = |candidate: &Member| candidate.holds_share() || candidate.holds_recovery_secret();
-    if !holds(member) {
+    let Some(holders) = departures::remaining_holders(member, people.iter()) else {
         return Ok(());
-    }
+    };
     let name = people.name(&member.id);
     let others = || people.iter().filter(|other| other.id != member.id && other.is_active());
-    let holders: Vec<&Member> = others().filter(|other| holds(other)).collect();
+
     match holders.as_slice() {
         [] => Err(usage!(
             "{name} holds the only recovery share, so removing it would make the service unrecoverable. Every other \

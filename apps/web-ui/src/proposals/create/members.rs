@@ -3,6 +3,7 @@
 use client::{Action, Member, UserInvitation};
 use crypto::{Certificate, KeyFile};
 use serde_json::{Map, Value, json};
+use tasks::{members::member_entry::gets_share_by_default, voting::decisions::departures::remaining_holders};
 
 use super::{
     ProposeError,
@@ -23,6 +24,12 @@ pub(super) async fn actions(
         "member-data" => member_data_action(fields, visit)?,
         "member-removal" => {
             let member = visit.member(&of)?;
+            if remaining_holders(member, visit.members.iter()).is_some_and(|holders| holders.is_empty()) {
+                return Err(ProposeError::input(
+                    "This member holds the only recovery share, so removing it would make the service unrecoverable. \
+                     The other members must first take shares.",
+                ));
+            }
             Action::remove_member(&member.id, None)
         }
         "user" => user_action(fields, visit).await?,
@@ -79,6 +86,7 @@ fn member_action(fields: &mut ProposalFields, visit: &PageContext) -> Result<Act
     }
     let id = certificate.id();
     let is_operator = !fields.text("operator").is_empty();
+    let share_key = share_key.filter(|_| gets_share_by_default(is_operator));
     if let Some(known) = visit.members.iter().find(|member| member.id == id) {
         check_existing_member(known, &name, share_key.is_some())?;
     }

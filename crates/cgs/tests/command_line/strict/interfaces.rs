@@ -1,5 +1,6 @@
 //! Checks, for each refusal of the deposit gate, that no secret leaves the web UI, the team portal or the agent.
 
+mod defaults;
 mod exclusions;
 mod grants;
 mod life_cycle;

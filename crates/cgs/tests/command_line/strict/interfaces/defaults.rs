@@ -1,0 +1,115 @@
+//! Tests that the web UI and the command line have the same safe defaults.
+
+use std::fs;
+
+use super::servers::{Client, Interface, Server};
+use crate::{provide::Site, support::http::Response};
+
+const ROLES: &str = "--party member0 --reviewer member0 --recipient member0";
+
+fn site() -> (Site, Server) {
+    let site = Site::new(&[&format!("study --for queries {ROLES}"), &format!("lab --for jobs {ROLES}")]);
+    let rows: Vec<String> = (0..120).map(|number| format!("p{number}@mail.example,heart\n")).collect();
+    site.write("patients.csv", &format!("email,ward\n{}", rows.concat()));
+    let server = Server::start(Interface::WebUi, &site.owner, "me");
+    (site, server)
+}
+
+/// Uploads a file with the permission for the trusted host, and returns the URL of the page that follows.
+fn upload(site: &Site, browser: &Client, url: &str, file: &str) -> String {
+    let form = browser.get("/ui/contracts/lab/data");
+    let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, form.field(name)));
+    browser.upload(url, &[token, host, ("file", &format!("@{}", site.path(file).display()))]).location
+}
+
+fn publish(site: &Site, browser: &Client) -> Response {
+    let here = upload(site, browser, "/ui/contracts/study/tables", "patients.csv");
+    let form = browser.get("/ui/contracts/lab/data");
+    let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, form.field(name)));
+    let preview = browser.post(&format!("{here}/look"), &[token, host]);
+    browser.post(&format!("{here}/describe"), &[token, host, ("seen", preview.field("seen"))])
+}
+
+#[test]
+#[ignore = "slow"]
+fn new_table_of_an_owner_with_a_key_service_keeps_its_key_out_of_the_service() {
+    let (site, server) = site();
+    let browser = server.client("lea");
+    let setups = site.owner.profiles.join("me/key-services.json");
+    fs::write(&setups, "{}").unwrap();
+    let refused = publish(&site, &browser);
+    assert!(refused.text.contains("used a key service before") && !refused.text.contains("--key"), "{refused:#?}");
+    assert!(site.owner.online("me", async |service| service.secrets("study").await).is_empty());
+    fs::remove_file(setups).unwrap();
+    assert_eq!(publish(&site, &browser).status, 303);
+}
+
+#[test]
+#[ignore = "slow"]
+fn new_column_names_are_not_shared_by_default() {
+    let (site, server) = site();
+    let browser = server.client("lea");
+    site.write("claims.csv", "age,days\n1,2\n");
+    site.owner.run_json("data provide lab claims.csv --allow-trusted-host --share-columns");
+    for (file, is_shared) in [("age,days\n3,4\n", true), ("age,days,diagnosis\n3,4,5\n", false)] {
+        site.write("claims.csv", file);
+        let page = browser.get(&upload(&site, &browser, "/ui/contracts/lab/data", "claims.csv")).text;
+        let (_, checkbox) = page.split_once("name=\"share-columns\"").expect(&page);
+        assert_eq!(checkbox.split('>').next().unwrap().contains("checked"), is_shared, "{file}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn withdrawal_of_a_table_names_the_key_that_the_pause_has_found() {
+    let (site, server) = site();
+    let browser = server.client("lea");
+    assert_eq!(publish(&site, &browser).status, 303);
+    let form = browser.get("/ui/contracts/lab/data");
+    let token = ("form_token", form.field("form_token"));
+    let paused = browser.post("/ui/contracts/study/tables/patients/pause-table", &[token]);
+    assert_eq!(paused.field("key"), "patients");
+    let removed = browser.post("/ui/contracts/study/tables/patients/take-back", &[token, ("key", "patients")]);
+    assert_eq!(removed.status, 303);
+    assert!(site.owner.online("me", async |service| service.secrets("study").await).is_empty());
+}
+
+#[test]
+#[ignore = "slow"]
+fn operator_gets_no_recovery_share_from_its_request() {
+    let (site, server) = site();
+    let browser = server.client("lea");
+    site.owner.run_json("member keygen elm");
+    let [certificate, key] =
+        ["elm_cert.pem", "elm_enc_pubk.pem"].map(|file| fs::read_to_string(site.path(file)).unwrap());
+    site.write("elm.pem", &(certificate + &key));
+    let form = browser.get("/ui/members");
+    let file = format!("@{}", site.path("elm.pem").display());
+    for (operator, has_share) in [("", true), ("yes", false)] {
+        let fields =
+            [("form_token", form.field("form_token")), ("name", "elm"), ("operator", operator), ("file", &file)];
+        let page = browser.upload("/ui/propose/member", &fields);
+        assert_eq!(page.field("actions").contains("BEGIN PUBLIC KEY"), has_share, "{page:#?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn command_deletes_a_draft_with_its_comments() {
+    let site = Site::new(&[]);
+    site.owner.run_json(&format!("contract create draft --file text.json {ROLES}"));
+    let comment = tasks::agreement::comments::prefix_of("draft") + "0123456789ab";
+    site.owner.run_json(&format!("document create {comment} --contract draft --file text.json"));
+    site.owner.run_json("contract delete draft");
+    assert!(site.owner.online("me", async |service| service.contracts(None).await).is_empty());
+}
+
+#[test]
+#[ignore = "slow"]
+fn amendment_warns_that_a_new_party_reads_the_sealed_text() {
+    let site = Site::new(&[&format!("secret --sealed {ROLES}")]);
+    site.owner.run_json("member keygen elm");
+    site.owner.decide("member add elm --cert elm_cert.pem");
+    let said = site.owner.run_line("contract amend secret --add-owner elm").err;
+    assert!(said.contains("warning: elm can read the sealed text as soon as the draft exists"), "{said}");
+}
