@@ -92,11 +92,19 @@ pub enum Hint {
     AllowTrustedHost,
 
     // An owner's key service and storage.
+    #[display("Set it up again on this machine, or choose to store the key in the service")]
+    RepeatKeyService,
+    #[display("Choose your key service again, or choose to store the key in the service, which cannot be undone")]
+    ChooseCustody,
+    #[display("Do not allow the trusted host, or use another key service")]
+    RefuseTrustedHost,
+    #[display("Give the file's address again at the command line")]
+    RepeatUrl,
     #[display("Choose one first")]
     SetStore,
     #[display("Choose the store again, or grant the data without one")]
     RepeatStore,
-    #[display("Set it up for this contract, or choose to store this key in the service")]
+    #[display("At the command line, set it up for this contract or choose to store this key in the service")]
     SetUpKeyService {
         contract: String,
     },

@@ -1,6 +1,6 @@
 //! The step before a data set or a table is removed, in which the data is paused and its owner decides.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use askama::Template;
 use axum::extract::{Path, State};
@@ -72,16 +72,17 @@ async fn pause_table(
 async fn pause(site: &Site, contract: &str, name: &str, remove_form: &str) -> Result {
     let owner = AgentOwner::new(&site.agent);
     describe_signature(&format!("pause {name} in {contract}"));
+    let key = &OnceLock::new();
     let pausing = |service: Arc<Service>| async move {
         let owner = owner.on(&service);
         let removal = Removal::plan(contract, name, &owner).await.map_err(failed)?;
+        key.get_or_init(|| removal.key.clone());
         let closing = removal.pause().await.map_err(failed)?;
-        Ok((removal.key, closing, service.precondition(contract).await?))
+        Ok((closing, service.precondition(contract).await?))
     };
     // A host that blocks the pause, or an older node, must not prevent the removal.
     let paused = async { site.session().await?.signed(pausing).await }.await.map_err(|why| user_message(&why));
-    let key = paused.as_ref().ok().map(|(key, ..)| key.clone());
-    let paused = paused.map(|(_, closing, read_at)| (closing, read_at));
+    let key = key.get().cloned();
     let keep_form = format!("{}/keep-data", data_url(contract, name));
     let form_token = site.form_token();
     Ok(page(&RemovalPage {

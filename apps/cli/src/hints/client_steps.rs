@@ -32,7 +32,9 @@ pub(super) fn sentence(hint: &Hint) -> String {
             None => hint.to_string(),
         },
         Hint::GetCertificate => {
-            "Get the current certificate from another member over a trusted channel, then pass it to `cgs login`".into()
+            "Get the current certificate from another member over a trusted channel, then pass it to `cgs login`. \
+             After a recovery, members approve the new key with `cgs member recover`"
+                .into()
         }
         Hint::KeepOriginal { url } => {
             format!(

@@ -60,6 +60,19 @@ pub(super) fn sentence(hint: &Hint, follow_up: &FollowUp) -> String {
         Hint::ListSecrets { contract } => format!("To check, run: cgs secret list {}", word(contract)),
         Hint::GrantAgain => "To overwrite it, run `cgs data grant` with --replace".into(),
         Hint::AllowTrustedHost => "To accept this, pass --allow-trusted-host".into(),
+        Hint::RepeatKeyService => {
+            "Repeat --vault or --key-vault, or pass --key-in-service to store the key in the service".into()
+        }
+        Hint::ChooseCustody => {
+            "To keep it out of the service, pass --vault or --key-vault. To store it in the service, which cannot be undone, pass \
+             --key-in-service".into()
+        }
+        Hint::RefuseTrustedHost => {
+            "Pass --no-trusted-host, or use another key service".into()
+        }
+        Hint::RepeatUrl => {
+            "Pass --url again, or pass --object or --no-store".into()
+        }
         Hint::SetStore => "Set one with `cgs data store`".into(),
         Hint::RepeatStore => {
             "Set it with `cgs data store` or --url, or pass --no-store to remove it from the grant".into()

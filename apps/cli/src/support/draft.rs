@@ -6,6 +6,7 @@ mod edit;
 mod editor;
 mod output_file;
 mod purpose;
+mod readers;
 mod source;
 mod version_lookup;
 mod versions;
@@ -32,6 +33,7 @@ use crate::{
 };
 pub(crate) use output_file::OutputFile;
 pub(crate) use purpose::purpose_diff;
+pub(crate) use readers::confirm_new_readers;
 pub(crate) use source::{display, read_copy, read_source};
 pub(crate) use version_lookup::fetch_version;
 pub(crate) use versions::{is_version_not_found, show as show_earlier};
@@ -110,6 +112,8 @@ impl<'a> TextTarget<'a> {
         let Self { kind, id, session, context, .. } = self;
         let mut details = self.details(before);
         let notes = self.settle_purpose(&mut details, before).await?;
+        let earlier = before.and_then(|before| before.terms.as_ref());
+        confirm_new_readers(earlier, details.terms.as_ref(), session, context).await?;
         if let Some(contract) = details.contract.as_deref() {
             note_document_not_sealed(contract, session, context).await;
         }

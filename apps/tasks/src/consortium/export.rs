@@ -24,7 +24,7 @@ use crate::{
     new_file::make_directory,
 };
 
-const HEAD: &str = "# What the members have agreed on. \n";
+const HEAD: &str = "# What the members have agreed on.\n";
 /// Maximum size of JSON that is pretty-printed, in bytes. Larger pretty-printed output could not be read back.
 const MAX_PRETTY_BYTES: usize = 1 << 20;
 

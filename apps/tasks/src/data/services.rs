@@ -97,9 +97,9 @@ impl ServiceChoices {
         let allows_trusted_host = self.allows_trusted_host(data.contract, secret_id.as_ref(), service).await?;
         if allows_trusted_host && matches!(kek, Some(Kek::Azure(_))) {
             return Err(argument!(
-                "Azure Key Vault releases keys only to confidential hardware, so a trusted host cannot use this grant. \
-                 Pass --no-trusted-host, or use another key service"
-            ));
+                "Azure Key Vault releases keys only to confidential hardware, so a trusted host cannot use this grant"
+            )
+            .then(Hint::RefuseTrustedHost));
         }
         if self.key.trusted_host == Some(false) {
             warn_if_replaced(data.contract, service, owner.reporter).await?;
@@ -151,8 +151,9 @@ impl ServiceChoices {
         if current.has_key_service && !has_kek && !self.key.in_service {
             return Err(usage!(
                 "your current grant of {name} keeps the key in your key service, but its options are not saved on \
-                 this machine. Repeat --vault or --key-vault, or pass --key-in-service to store the key in the service"
-            ));
+                 this machine"
+            )
+            .then(Hint::RepeatKeyService));
         }
         if current.file.is_some() && !has_store && matches!(self.location.placement, Placement::AsBefore) {
             return Err(usage!(
@@ -181,11 +182,9 @@ impl ServiceChoices {
                 return Err(TaskError::noted(TaskError::Usage, note.hint(Hint::ProvideWithNewKey)));
             }
             None if !was_held && !self.key.in_service && custody.was_in_key_service => {
-                return Err(usage!(
-                    "so far, {key} has been granted only through your key service. To keep it out of the service, \
-                     pass --vault or --key-vault. To store it in the service, which cannot be undone, pass \
-                     --key-in-service"
-                ));
+                return Err(
+                    usage!("so far, {key} has been granted only through your key service").then(Hint::ChooseCustody)
+                );
             }
             _ => {}
         }

@@ -16,7 +16,7 @@ use crate::agreement::purpose::Purpose;
 
 /// The data sets that are granted to a contract.
 pub struct ContractInputs {
-    contract: String,
+    pub contract: String,
     pub purpose: Option<Purpose>,
     members: Vec<Member>,
     described: Vec<DescribedInput>,

@@ -76,14 +76,14 @@ pub(super) async fn resolve(
     terms: &Terms,
     members: &[Member],
     options: &[PrivateOutputOption],
-) -> client::Result<BTreeMap<String, PrivateOutput>> {
+) -> Result<BTreeMap<String, PrivateOutput>, JobRefusal> {
     let mut outputs = unresolved_private_outputs(options).map_err(|why| invalid_job(&why))?;
     if !outputs.is_empty() && !terms.private_outputs {
         let why = format!(
             "the terms of the contract {contract} do not allow private outputs. The parties must accept a contract \
              that allows them"
         );
-        return Err(refusal(403, "PrivateOutputsNotAllowed", &why));
+        return Err(refusal(403, "PrivateOutputsNotAllowed", &why).into());
     }
     for (name, output) in &mut outputs {
         let id = member_id(members, &output.recipient)?;
@@ -91,7 +91,7 @@ pub(super) async fn resolve(
             let own = service.output_public_key(contract).await?.to_string();
             if !output.key.is_empty() && output.key != own {
                 let why = format!("you are the recipient of {name}, but the given key is not yours. Omit the key");
-                return Err(refusal(409, "OutputKeyMismatch", &why));
+                return Err(refusal(409, "OutputKeyMismatch", &why).into());
             }
             output.key = own;
         } else if output.key.is_empty() {
@@ -101,12 +101,13 @@ pub(super) async fn resolve(
                 return Err(invalid_job(&format!(
                     "private output {name}: {recipient} is a first reviewer or not a recipient of the contract. Use a \
                      contract in which {recipient} is a recipient and reviews last"
-                )));
+                ))
+                .into());
             }
-            return Err(invalid_job(&format!(
-                "the private output {name} needs the public key of {recipient}. Ask them for their output key for \
-                 {contract}, and append it, as in {name}={recipient}:{size_kib}KiB:KEY"
-            )));
+            return Err(JobRemedy::AskForKey.of(invalid_job(&format!(
+                "the private output {name} needs the public key of {recipient}. Append it, as in \
+                 {name}={recipient}:{size_kib}KiB:KEY"
+            ))));
         }
         id.clone_into(&mut output.recipient);
     }

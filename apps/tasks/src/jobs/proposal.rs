@@ -304,7 +304,7 @@ fn pin_inputs(options: &JobOptions, grants: &Grants<'_>) -> client::Result<BTree
         let version = grant.version.clone().ok_or_else(|| {
             let why = format!(
                 "the grant of {name} does not identify a file, so a job cannot pin its version. Its owner must grant \
-                 the encrypted file again"
+                 the data again for exactly that encrypted file"
             );
             refusal(409, "InputNotVersioned", &why)
         })?;

@@ -18,6 +18,8 @@ pub enum JobRemedy {
     /// An input's owner imports its raw file as a table.
     ImportTable,
     ChooseStore,
+    /// The recipient of a private output sends its public key.
+    AskForKey,
 }
 
 impl JobRemedy {

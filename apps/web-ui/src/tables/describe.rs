@@ -43,9 +43,8 @@ use crate::{
     user::{ApprovalPage, FormAction, approval_page},
 };
 
-const KEY_IS_IN_KEY_SERVICE: &str = "Your key service holds the key for a table with this name, and the web UI would \
-     replace it with a key that is stored in the service. Choose a different name, or replace the file on that table's \
-     page.";
+const KEY_IS_IN_KEY_SERVICE: &str = "Your key service holds the key for a table with this name. Choose a different \
+     name, or replace the file on that table's page.";
 
 /// The table description form, with a preview of what would be signed.
 #[derive(Template)]

@@ -31,15 +31,11 @@ use crate::{
     error_page::{Result, stop_if_blocked, user_message},
     form::Form,
     host_permission::HostPermission,
-    own_grant::own_grant,
     owner::{AgentOwner, failed},
     provide::after_removal,
     state::Site,
     uploads::{PendingUpload, PendingUploads},
 };
-
-const KEY_WOULD_MOVE: &str = "Your key service holds this table's key, but the web UI would store the new key in the \
-     service. Either select the checkbox to confirm this, or update the table from the command line.";
 
 /// Replaces a table's data with a newer file that has the same description. This also restores a withdrawn table.
 pub(super) async fn replace(
@@ -94,9 +90,7 @@ async fn use_file(
     if let Err(why) = host.choose(&file.fields.host_choice) {
         return reject(Problem::new(why)).await;
     }
-    if own_grant(visit.service(), contract, name).await?.has_key_service && !file.fields.moves_key {
-        return reject(Problem::new(KEY_WOULD_MOVE)).await;
-    }
+
     recall_hidden(visit, file, name).await?;
     recall_encoding(visit, file, name, &found.0.table).await.inspect_err(|_| files.remove(&file.id))?;
     let changing = files.changing.lock().await;
@@ -144,7 +138,7 @@ async fn use_file(
 
 #[derive(Debug, Deserialize)]
 pub(super) struct WithdrawalFields {
-    /// The name of the table's key, unless the service did not respond when the table was paused.
+    /// The name of the table's key, unless it could not be read before the pause.
     key: Option<String>,
 }
 

@@ -46,8 +46,11 @@ impl Service {
         let versions = chain.into_iter().flat_map(ChainStatus::contracts).chain(&known);
         file.add_exposures(&first, self.exposures(versions)?)?;
         let next = chain.map(|chain| file.hand_over(chain, member, successor)).transpose()?.flatten();
-        let next =
-            next.ok_or_else(|| refusal("This profile does not countersign for this service, or no longer does."))?;
+        let next = next.ok_or_else(|| {
+            refusal(
+                "This profile does not countersign for this service, or no longer does. Countersign once, then retry.",
+            )
+        })?;
         self.send_last_link(&file, &first, Some(next), None).await
     }
 

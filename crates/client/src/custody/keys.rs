@@ -208,7 +208,7 @@ fn assess(key: &ServiceKey, trusted: &TrustedPrograms) -> KeyRecord {
 fn assess_binding(key: &ServiceKey, binding: &Binding, trusted: &TrustedPrograms) -> (KeyCustody, String) {
     let program = &binding.program;
     if !is_trusted(program, trusted) {
-        let text = format!("is bound to {program}, which you did not supply with --image or --expect-host-data");
+        let text = format!("is bound to {program}, whose image or host data you have not supplied");
         return (KeyCustody::Unproven, text);
     }
     let severe = key.shortfalls.only(|flaw| flaw.risk == Risk::UnprovenCustody);

@@ -31,9 +31,9 @@ impl RequestedVersion {
     /// Checks that the version in the grant is the requested version.
     pub(super) fn check(&self, granted: Option<&DataVersion>) -> Result<()> {
         let message = match (self, granted.map(|version| hex::encode(version.root()))) {
-            (_, None) => {
-                "The grant does not identify an exact file. The owner must grant the encrypted file again.".to_owned()
-            }
+            (_, None) => "The grant does not identify an exact file. The owner must replace it with a grant for \
+                          only the encrypted file."
+                .to_owned(),
             (Self::Root(requested), Some(granted)) if *requested != granted => format!(
                 "Version {requested} was requested, but the owner now grants version {granted}. Request that version, \
                  or ask the owner to grant the previous file again."

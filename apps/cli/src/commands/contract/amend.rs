@@ -8,7 +8,6 @@ use protocol::terms::Terms;
 use serde_json::Value;
 use tasks::{
     CurrentText, DraftDetails, Seal, TextKind,
-    agreement::readers::NewReaders,
     agreement::terms::{amendment, presets},
     error::{Result, TaskError, argument, bail},
     files::Source,
@@ -17,8 +16,8 @@ use tasks::{
 use super::write::{self, ExtendArgs};
 use crate::{
     context::{Context, Session},
-    output::confirmation,
     output::one_line,
+    support::draft::confirm_new_readers,
     support::{
         draft::{TextTarget, read_source},
         gate::AcceptArgs,
@@ -115,14 +114,7 @@ async fn replace(old: &str, args: &AmendArgs, session: &Session, context: &Conte
         }
         None => current.data.clone(),
     };
-    if let Some(NewReaders::Parties(added)) = NewReaders::from_terms_change(current.terms.as_ref(), Some(&terms)) {
-        let people = session.people().await?;
-        let names = added.iter().map(|id| one_line(people.name(id))).join(", ");
-        context.note(format!("warning: {names} can read the sealed text as soon as the draft exists, before any vote"));
-        if context.is_interactive() && confirmation::ask("disclose the text?")? != Some(true) {
-            bail!("nothing was proposed");
-        }
-    }
+    confirm_new_readers(current.terms.as_ref(), Some(&terms), session, context).await?;
     let id = args.replacement.clone().unwrap_or_else(|| amendment::next_id(old));
     let details = DraftDetails { terms: Some(terms.clone()), ..DraftDetails::default() };
     let purpose = tasks::agreement::terms::purpose::PurposeChoice::new(current.purpose);

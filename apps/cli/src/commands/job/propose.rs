@@ -131,7 +131,7 @@ pub(super) async fn run(args: &ProposeArgs, context: &Context) -> Result {
         .online(async |session| {
             let people = session.people().await?;
             let prepared = check::prepare(session, &args.contract, script, &options, Some(context.reporter())).await;
-            let PreparedJob { job, notes, .. } = prepared.map_err(text::refusal)?;
+            let PreparedJob { job, notes, .. } = prepared.map_err(|why| text::refusal(why, &args.contract))?;
             for note in &notes {
                 context.note(format!("note: {}", one_line(note)));
             }

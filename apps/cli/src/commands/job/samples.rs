@@ -74,8 +74,9 @@ impl SampleArgs {
         let names_inputs = !script.input_references().is_empty();
         if let Some(granted) = granted {
             let given: Vec<InputName> = inputs.iter().map(|(name, _)| name.clone()).collect();
-            let choose_inputs =
-                |cause| super::text::refusal(JobRefusal { cause, remedy: Some(JobRemedy::ChooseInputs) });
+            let choose_inputs = |cause| {
+                super::text::refusal(JobRefusal { cause, remedy: Some(JobRemedy::ChooseInputs) }, &granted.contract)
+            };
             let inferred = granted.infer(script, &given).map_err(choose_inputs)?;
             inputs.extend(inferred.inputs.into_iter().map(|name| (name, None)));
             notes = inferred.notes;

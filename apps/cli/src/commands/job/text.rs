@@ -35,12 +35,13 @@ pub(crate) fn command(verb: &str, version: &JobVersion) -> String {
 }
 
 /// Converts the refusal of a new job to an error that names the options for its remedy.
-pub(super) fn refusal(why: JobRefusal) -> TaskError {
+pub(super) fn refusal(why: JobRefusal, contract: &str) -> TaskError {
     let error = TaskError::from(why.cause);
     let hint = match why.remedy {
         None => return error,
         Some(JobRemedy::ChooseInputs) => "Choose each input with --input.",
         Some(JobRemedy::ImportTable) => "Its owner uses `cgs data provide --table`. Choose an input with --input.",
+        Some(JobRemedy::AskForKey) => &format!("To get the key, they should run: cgs job key {}", shell_word(contract)),
         Some(JobRemedy::ChooseStore) => "Pass --store host or --store OWNER/NAME.",
     };
     TaskError::Named { text: format!("{} {hint}", hints::message(&error)), source: Box::new(error) }

@@ -179,7 +179,7 @@ async fn explain_removal(
     if member.decides() {
         let name = viewer.names.of(&member.id);
         let ways = if let Some(why) = needs_own_vote {
-            why.to_owned()
+            format!("{why}. A spare key is used with `cgs member renew --spare-key FILE`")
         } else if viewer.service.constitution().await? == sandbox::DEFAULT_CONSTITUTION {
             format!(
                 "If all members vote in favour, including {name}, the removal takes effect immediately. If {name} \

@@ -6,6 +6,7 @@ use tabular::typed::{Exclusions, ImportError, Options, Schema};
 
 use super::{
     Content,
+    checks::with_key_service,
     exclusions::KnownExclusions,
     journal::{self, Journal},
     lineage::Lineage,
@@ -13,6 +14,7 @@ use super::{
 };
 use crate::{
     agreement::purpose::Purpose,
+    data::services::KeyChoices,
     data::{
         Original, TableEncoding,
         import::{ImportedTable, columns_of, schema_of},
@@ -36,7 +38,10 @@ impl RecordedData {
         let Some(granted) = self.granted.as_ref().filter(|granted| granted.reusable_key_of(owner).is_some()) else {
             return Ok(false);
         };
-        is_current(granted, &Lineage::read(contract, owner.service).await?, owner).await
+        let lineage = Lineage::read(contract, owner.service).await?;
+        // A key service that the owner has set up since gets a new key.
+        let has_key_service = with_key_service(KeyChoices::default(), &lineage, owner)?.kek.is_some();
+        Ok(!has_key_service && is_current(granted, &lineage, owner).await?)
     }
 
     fn in_lineage(lineage: &Lineage, name: &str, owner: &Owner<'_>) -> Result<Self> {

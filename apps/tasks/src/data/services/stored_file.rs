@@ -72,10 +72,10 @@ impl LocationChoices {
                 let replacement = in_profile.filter(|_| stored.store.can_upload());
                 Ok(Some(replacement.unwrap_or_else(|| stored.store.clone())))
             }
-            Some(Location::SignedUrl) => Err(usage!(
-                "the previous grant has a URL with a query string, which cgs does not save. Pass --url again, or pass \
-                 --object or --no-store"
-            )),
+            Some(Location::SignedUrl) => {
+                Err(usage!("the previous grant has a URL with a query string, which cgs does not save")
+                    .then(Hint::RepeatUrl))
+            }
         }
     }
 

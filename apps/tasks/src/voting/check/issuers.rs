@@ -41,7 +41,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<ProposalFin
         }
         if args.get("auto_refresh") != Some(&Value::Bool(true)) {
             findings.push(ProposalFinding::warning(format!(
-                "without --auto-refresh, the service does not use the bundle {bundle} to fetch new keys, so tokens \
+                "without automatic refresh, the service does not use the bundle {bundle} to fetch new keys, so tokens \
                  will be rejected once the issuer rotates its keys"
             )));
         }

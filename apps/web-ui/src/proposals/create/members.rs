@@ -88,7 +88,7 @@ fn member_action(fields: &mut ProposalFields, visit: &PageContext) -> Result<Act
     let is_operator = !fields.text("operator").is_empty();
     let share_key = share_key.filter(|_| gets_share_by_default(is_operator));
     if let Some(known) = visit.members.iter().find(|member| member.id == id) {
-        check_existing_member(known, &name, share_key.is_some())?;
+        check_existing_member(known, &name, share_key.is_some(), is_operator)?;
     }
     let mut data = Map::from_iter([("identifier".to_owned(), Value::from(name))]);
     if is_operator {
@@ -99,10 +99,13 @@ fn member_action(fields: &mut ProposalFields, visit: &PageContext) -> Result<Act
 
 /// Guards against accidentally overwriting an existing member. A member is identified by its certificate, so proposing
 /// the same certificate replaces that member's record.
-fn check_existing_member(known: &Member, name: &str, with_share: bool) -> Result<(), ProposeError> {
+fn check_existing_member(known: &Member, name: &str, with_share: bool, is_operator: bool) -> Result<(), ProposeError> {
     match known.name() {
         Some(other) if other != name => Err(ProposeError::input(format!(
             "This certificate belongs to {other}, which is already a member. {name} needs its own certificate."
+        ))),
+        _ if known.public_encryption_key.is_some() && is_operator => Err(ProposeError::input(format!(
+            "{name} is already a member and would lose its recovery share. Change its role on its own page instead."
         ))),
         _ if known.public_encryption_key.is_some() && !with_share => Err(ProposeError::input(format!(
             "{name} is already a member and would lose its recovery share. Select its public recovery key as well."
@@ -225,9 +228,10 @@ mod tests {
             "recoveryRole": "Participant", "status": "Active",
         });
         let known: Member = serde_json::from_value(known).unwrap();
-        assert!(why(check_existing_member(&known, "bank", true)).contains("belongs to uni"));
-        assert!(why(check_existing_member(&known, "uni", false)).contains("lose its recovery share"));
-        assert_eq!(why(check_existing_member(&known, "uni", true)), "");
+        assert!(why(check_existing_member(&known, "bank", true, false)).contains("belongs to uni"));
+        assert!(why(check_existing_member(&known, "uni", false, false)).contains("lose its recovery share"));
+        assert!(why(check_existing_member(&known, "uni", false, true)).contains("Change its role"));
+        assert_eq!(why(check_existing_member(&known, "uni", true, false)), "");
     }
 
     #[test]

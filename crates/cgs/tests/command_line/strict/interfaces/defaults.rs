@@ -106,10 +106,14 @@ fn command_deletes_a_draft_with_its_comments() {
 
 #[test]
 #[ignore = "slow"]
-fn amendment_warns_that_a_new_party_reads_the_sealed_text() {
+fn commands_warn_that_a_new_party_reads_the_sealed_text() {
     let site = Site::new(&[&format!("secret --sealed {ROLES}")]);
     site.owner.run_json("member keygen elm");
     site.owner.decide("member add elm --cert elm_cert.pem");
-    let said = site.owner.run_line("contract amend secret --add-owner elm").err;
-    assert!(said.contains("warning: elm can read the sealed text as soon as the draft exists"), "{said}");
+    site.owner.run_json(&format!("contract create draft --file text.json --sealed {ROLES}"));
+    let update = format!("contract update draft --file text.json {ROLES} --party elm");
+    for line in ["contract amend secret --add-owner elm", &update] {
+        let said = site.owner.run_line(line).err;
+        assert!(said.contains("warning: elm can read the sealed text as soon as the draft exists"), "{said}");
+    }
 }
