@@ -68,6 +68,7 @@ class BrowserMember(Member):
         self.page.goto("/ui")
         self.follow("Propose opening the service")
         self.press("Sign: propose to open the service")
+        self.stack.callback(cgs, "service", "stop", services / self.name, profiles=self.profiles)
         return services / self.name
 
     def request_admission(self) -> Path:

@@ -542,11 +542,15 @@ impl Context {
         }
     }
 
-    /// The service also says that terms are missing if the whole contract is.
+    /// The service also says that terms are missing if the whole contract is, or is not accepted yet.
     async fn explain_missing_terms(&self, error: TaskError, session: &Session) -> TaskError {
         let Some(name) = &self.contract else { return error };
         match session.contract(&name.id).await.map_err(TaskError::from) {
             Err(missing) if missing.is_contract_not_found() => self.suggest(missing, session).await,
+            Ok(contract) if contract.state != ContractState::Accepted => TaskError::Named {
+                text: format!("{} is {}, so it has no results yet", name.id, contract.state),
+                source: Box::new(error),
+            },
             _ => error,
         }
     }

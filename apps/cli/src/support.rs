@@ -12,6 +12,7 @@ pub(crate) mod guarantee;
 pub(crate) mod history;
 pub(crate) mod hosted_rooms;
 pub(crate) mod inbox;
+pub(crate) mod invitation;
 pub(crate) mod job_metrics;
 pub(crate) mod known_names;
 pub(crate) mod next_steps;

@@ -29,6 +29,14 @@ pub(crate) async fn status(service: &Service, contract: &str) -> client::Result<
     tasks::if_found(service.contract_terms(contract).await)
 }
 
+/// Replaces the members' IDs in the reason why a contract is blocked with their names.
+pub(crate) fn with_names(mut status: TermsStatus, names: &client::Names) -> TermsStatus {
+    if let Some(reason) = &mut status.reason {
+        reason.message = tasks::jobs::name_members(&reason.message, names);
+    }
+    status
+}
+
 /// One contract term for display: a label, and a description of what the service enforces.
 pub(crate) struct Fact {
     pub(crate) label: String,

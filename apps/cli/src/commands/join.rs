@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::{Invitation, Member, Profile, custody::RecoveryKey};
+use client::{Member, Profile, custody::RecoveryKey};
 use crypto::Certificate;
 use serde_json::json;
 use tasks::{
@@ -139,7 +139,7 @@ fn request(name: &str, with_passphrase: bool, context: &Context) -> Result {
 }
 
 async fn accept(file: &Path, args: &JoinArgs, context: &Context) -> Result {
-    let invitation = Invitation::read(file)?;
+    let invitation = crate::support::invitation::read(file)?;
     let service = Certificate::from_pem(&invitation.service_certificate)?;
     let Some(me) = Newcomer::find(&invitation.member_id, context)? else {
         bail!(

@@ -182,7 +182,7 @@ impl LoginArgs {
 
 pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
     let expected = args.programs.load_with_clean_rooms()?;
-    let invitation = args.invitation.as_deref().map(Invitation::read).transpose()?;
+    let invitation = args.invitation.as_deref().map(crate::support::invitation::read).transpose()?;
     run_with(args, invitation.as_ref(), &expected, context).await
 }
 

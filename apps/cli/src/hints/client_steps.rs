@@ -24,7 +24,7 @@ pub(super) fn sentence(hint: &Hint) -> String {
     match hint {
         Hint::CheckNode => {
             "Check that the node is running and that the address is correct. If its host used `cgs service create`, \
-             `cgs service start` starts it again"
+             the host starts it again with `cgs service start`"
                 .into()
         }
         Hint::CheckOutcome { request } => match STATUS_COMMANDS.iter().find(|(part, _)| request.contains(part)) {

@@ -22,7 +22,8 @@ const WITHOUT_PROFILE: [&str; 11] = [
     "user invitation accept ",
 ];
 /// Phrases that introduce a command for other members to run with their own profiles.
-const OTHER_MEMBER_PREFIXES: [&str; 2] = ["they should run: ", "Members confirm by running `"];
+const OTHER_MEMBER_PREFIXES: [&str; 4] =
+    ["they should run: ", "Members confirm by running `", "its host used `", "the host starts it again with `"];
 /// Prefixes that mark `cgs` as the start of a command, rather than the program's name in a sentence.
 const COMMAND_PREFIXES: [&str; 5] = ["`", ": ", ", ", " or ", "\n"];
 

@@ -57,6 +57,8 @@ fn advice_for_code(code: &str) -> &'static str {
         }
         "SparkNotAllowed" => "The option for that term is --allow-spark.",
         "PrivateOutputsNotAllowed" => "The option for that term is --allow-private-outputs.",
+        "JobNotApproved" => "The approvers decide with `cgs review`.",
+        "RunLimitReached" => "To get more runs, propose a new version with `cgs job propose`.",
         "InputNotGranted" => "The owner provides data with `cgs data provide`.",
         "InputNotVersioned" => "The owner runs `cgs data grant CONTRACT NAME --only FILE --replace`.",
         "InputReplaced" => "To propose a new version, run `cgs job propose`.",

@@ -142,7 +142,8 @@ pub async fn stop(directory: &Path) -> Result<(String, bool)> {
     Ok((format!("https://{published_address}"), was_running))
 }
 
-fn background(directory: &Path) -> Background {
+/// Returns the node in `directory` as a process that [`stop`] and [`start_again`] can find.
+pub fn background(directory: &Path) -> Background {
     Background {
         directory: directory.to_owned(),
         name: "node",

@@ -288,7 +288,7 @@ mod tests {
             faults[0].starts_with("c has not responded to the current primary's requests at 10.0.0.7:8090 "),
             "{faults:?}"
         );
-        assert!(faults[0].contains("cgs node replace"), "{faults:?}");
+        assert_eq!(faults[0].hints, [Hint::ReplaceNode]);
     }
 
     #[test]

@@ -454,7 +454,7 @@ service: {recovery-threshold: 2}
             ),
             (contract("party: ada, sealed: true"), "would disclose its text"),
             (contract("terms: sealed.json"), "would disclose its text"),
-            (member("ada"), "members: helio: expected a member ID"),
+            (member("ada"), "members: helio: expected a member's full ID"),
             (member("{data: people.json}"), "helio: missing: cert"),
             (member("{cert: helio_cert.pem, data: people.json}"), "\"jo@helio.example\" is an email address"),
             (member("{cert: helio_cert.pem}, h: HELIO"), "members: helio and h are the same member"),

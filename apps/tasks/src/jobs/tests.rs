@@ -176,7 +176,7 @@ fn unusable_input_or_store_is_refused_with_the_fix() {
         (reading(&["ada/claims"]), "UnknownInput", "ada/old, ada/patients, birch"),
         (reading(&["cedar/stocks"]), "UnknownInput", "must come from the contract's parties"),
         (reading(&["twin/visits"]), "UnknownInput", "c3/visits"),
-        (reading(&["ada/old"]), "InputNotVersioned", "cgs data grant"),
+        (reading(&["ada/old"]), "InputNotVersioned", "grant the data again"),
         (reading(&["c3/visits"]), "InvalidJob", "does not review"),
         (reading(&[]), "InvalidJob", "1 to 16 inputs"),
         (stored_at("ada/patients"), "InvalidJob", "not one of them"),

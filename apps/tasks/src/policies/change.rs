@@ -406,7 +406,7 @@ mod tests {
         assert!(read(json!({})).unwrap_err().contains(HOST_DATA));
         assert!(read(json!({"type": "drop", "claims": bare})).unwrap_err().contains("\"drop\""));
         let later = json!({"type": "replace", "from": "2027-06-30T00:00:00Z", "claims": bare});
-        assert!(read(later).unwrap_err().contains("--from"));
+        assert!(read(later).unwrap_err().contains("give the date when you propose"));
     }
 
     /// Whatever the order in which proposals are accepted, the policy must never end up admitting every container.

@@ -6,7 +6,7 @@ use strict_input::json::unquoted;
 use crate::Phrase;
 
 /// Maps governance table names, without their prefix, to a readable name for their records.
-const RECORDS: [(&str, &str); 41] = [
+const RECORDS: [(&str, &str); 42] = [
     ("accepted_contracts", "accepted contract"),
     ("accepted_member_documents", "accepted document"),
     ("accepted_user_invitations", "accepted invitation"),
@@ -37,6 +37,7 @@ const RECORDS: [(&str, &str); 41] = [
     ("nodes.virtual.host_data", "allowed host data (virtual)"),
     ("nodes.virtual.measurements", "allowed measurement (virtual)"),
     ("nodes.without_unanimity", "admission without everybody's vote for node"),
+    ("oidc_issuer", "setting for clean room tokens"),
     ("proposals_info", "proposal"),
     ("service.config", "service settings"),
     ("service.info", "service status"),

@@ -277,7 +277,10 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         successor,
         restored: is_restored.then_some(Verdict::Restored),
         others: view.names_of(others.filter(|id| withdrawn.contains(id))),
-        obstacle: status.reason.filter(|reason| reason.code != WITHDRAWN).map(|reason| reason.message),
+        obstacle: status
+            .reason
+            .filter(|reason| reason.code != WITHDRAWN)
+            .map(|reason| tasks::jobs::name_members(&reason.message, &view.names)),
         // If the policy could not be read, do not claim that there is none.
         has_policy: policy.is_none_or(|policy| !policy.claims.is_empty()),
         secrets: secrets.len(),

@@ -126,6 +126,7 @@ pub(super) async fn page(visit: &PageContext, annexes: &AnnexCache, now: &Curren
     let id = &now.id;
     let view = ContractContext::new(visit, id);
     let (status, policy) = tokio::try_join!(terms::status(service, id), service.policy_status(id))?;
+    let status = status.map(|status| terms::with_names(status, &visit.names));
     let is_agreed = now.state == ContractState::Accepted;
     let on = note.on.as_ref().and_then(|on| on.parse().ok());
     let (rules, log, signers, draft, read, obstacle, discussions, spending, software, consent, annexes, risks) = join!(

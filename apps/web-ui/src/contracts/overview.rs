@@ -80,6 +80,7 @@ pub(super) async fn page(visit: &PageContext, now: &CurrentText) -> Result {
     else {
         return consent_only(visit, now).await;
     };
+    let status = status.map(|status| terms::with_names(status, &visit.names));
     let status = status.as_ref();
     let (guarantee, tasks, consent, results, allowances, rules) = tokio::join!(
         Box::pin(service.guarantee(contract)),

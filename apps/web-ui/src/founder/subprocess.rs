@@ -12,6 +12,7 @@ use ::agent::MemberKey;
 use crypto::Certificate;
 use hosting::{
     child_process::{NODE_ARGS, Process},
+    nodes::first_node,
     nodes::init::{FounderName, NewNode, SERVICE_CERT_FILE, ServiceKind},
 };
 
@@ -148,6 +149,8 @@ fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
         let certificate = fs::read_to_string(directory.join(SERVICE_CERT_FILE)).unwrap_or_default();
         let is_complete = Certificate::from_pem(&certificate).is_ok();
         if is_complete && TcpStream::connect(addresses).is_ok() {
+            let id = node.id().ok_or("The service exited during startup.")?;
+            first_node::background(directory).record(id).map_err(|why| why.to_string())?;
             node.detach();
             return Ok(certificate);
         }

@@ -244,8 +244,8 @@ fn inbox_lists_exposed_deposit_until_it_has_a_new_value() {
         |owner: &TestUser| owner.run_line("status --verbose").expect_exit(0).contains("replace: your secret key");
     let inbox = birch.run_line("status --verbose").expect_exit(0);
     let page = with_web_ui(&birch, &[], |address| Browser::open(address).get("/ui/risks"));
-    for text in [inbox, page] {
-        for words in ["member0 can decrypt alone", "A rekey cannot protect it", "--replace"] {
+    for (text, remedy) in [(inbox, "--replace"), (page, "provide the data again with a new key")] {
+        for words in ["member0 can decrypt alone", "A rekey cannot protect it", remedy] {
             assert!(text.contains(words), "{words}: {text}");
         }
     }

@@ -329,8 +329,9 @@ mod tests {
 
     #[test]
     fn result_for_a_lost_key_must_be_rejected_and_run_again() {
-        let said = explain_lost_key(CryptoError::Decryption.into(), "study", "r").to_string();
-        assert!(said.contains("run again") && said.contains("cgs review study r --reject"), "{said}");
+        let lost = explain_lost_key(CryptoError::Decryption.into(), "study", "r");
+        assert!(lost.to_string().contains("run again"), "{lost}");
+        assert_eq!(lost.hints(), [crate::Hint::RejectResult { contract: "study".into(), id: "r".into() }]);
         let other = explain_lost_key(ClientError::NoIdentity, "study", "r");
         assert!(matches!(other, ClientError::NoIdentity));
     }

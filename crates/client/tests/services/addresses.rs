@@ -58,7 +58,8 @@ async fn write_without_response_is_not_retried() {
     let error = connect().send(Method::PUT, DRAFT, Body::Json(json!({}))).await.unwrap_err();
     assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
     let text = error.to_string();
-    assert!(text.contains("did not respond to PUT /app/contracts/c") && text.contains("`cgs contract show`"), "{text}");
+    assert!(text.contains("did not respond to PUT /app/contracts/c"), "{text}");
+    assert_eq!(error.hints(), [client::Hint::CheckOutcome { request: "PUT /app/contracts/c".into() }]);
     assert!(server.take_requested_paths().is_empty());
     connect().send_idempotent(Method::PUT, DRAFT, Body::Json(json!({}))).await.unwrap();
     connect().get(LIST).await.unwrap();

@@ -97,8 +97,8 @@ mod tests {
     }
 
     #[test]
-    fn refused_role_names_the_likely_option() {
-        assert!(role_fix(&store("arn:minio:iam:home::role/x")).contains("--region"));
-        assert!(role_fix(&store("arn:aws:iam::1:role/room")).contains("--allow-trusted-host"));
+    fn refused_role_names_the_likely_cause() {
+        assert!(role_fix(&store("arn:minio:iam:home::role/x")).contains("give the store that region"));
+        assert!(role_fix(&store("arn:aws:iam::1:role/room")).contains("must allow any trusted host"));
     }
 }

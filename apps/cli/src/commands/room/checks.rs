@@ -19,6 +19,7 @@ use tasks::{
 use crate::{
     commands::attestation,
     context::{Context, Session},
+    hints,
     output::{indent_continuation_lines, one_line, visible},
 };
 
@@ -202,7 +203,7 @@ impl Checks<'_> {
                 SidecarError::Storage { .. } => OPERATOR.to_owned(),
                 _ => format!("{owner}, or {OPERATOR} if the encrypted file belongs in --data-dir or --data-url"),
             };
-            let why = people.replace_ids_with_names(&one_line(&why.to_string()));
+            let why = people.replace_ids_with_names(&one_line(&hints::message(&why.into())));
             obstacles.push((secret, Obstacle { subject, why, fix }));
         }
         Ok(obstacles)

@@ -1,7 +1,7 @@
 use std::path::PathBuf;
 
 use client::{
-    Invitation, Member, RecoveryRole,
+    Member, RecoveryRole,
     assessment::{
         Assessment, EVIDENCE, Expectations, Finding, IMAGE, Level, PROGRAM_ATTESTED, Power, QUORUMS, RECOVERY_DRILLS,
         RESUME, RISK, SERVICE_KEY, Verdict, assess,
@@ -132,7 +132,7 @@ async fn verify(
     session: &Session,
     context: &Context,
 ) -> Result<(Assessment, CustodyReport)> {
-    let invitation = args.invitation.as_deref().map(Invitation::read).transpose()?;
+    let invitation = args.invitation.as_deref().map(crate::support::invitation::read).transpose()?;
     let expectations = Expectations {
         constitution: sandbox::DEFAULT_CONSTITUTION,
         invitation: invitation.as_ref(),

@@ -75,11 +75,12 @@ impl<'a> Removal<'a> {
             }
             if withdrawals.is_empty() {
                 let names: Vec<String> = provided(contract, owner).await?.into_iter().map(|data| data.name).collect();
-                return Err(usage!(
-                    "you have not provided {name:?} to {contract} from this profile, whose data sets there are \
-                     {names:?}"
-                )
-                .then(Hint::DeleteSecret));
+                let others = match names.as_slice() {
+                    [] => "which has no data sets there".to_owned(),
+                    _ => format!("whose data sets there are {names:?}"),
+                };
+                let error = usage!("you have not provided {name:?} to {contract} from this profile, {others}");
+                return Err(error.then(Hint::DeleteSecret));
             }
             Ok(Self { contract: contract.to_owned(), is_table, withdrawals, name, key, lineage, owner })
         })

@@ -56,6 +56,7 @@ fn new_column_names_are_not_shared_by_default() {
         let page = browser.get(&upload(&site, &browser, "/ui/contracts/lab/data", "claims.csv")).text;
         let (_, checkbox) = page.split_once("name=\"share-columns\"").expect(&page);
         assert_eq!(checkbox.split('>').next().unwrap().contains("checked"), is_shared, "{file}");
+        assert_eq!(page.contains("they no longer can"), !is_shared, "{file}");
     }
 }
 
@@ -111,7 +112,8 @@ fn commands_warn_that_a_new_party_reads_the_sealed_text() {
     site.owner.run_json("member keygen elm");
     site.owner.decide("member add elm --cert elm_cert.pem");
     site.owner.run_json(&format!("contract create draft --file text.json --sealed {ROLES}"));
-    let update = format!("contract update draft --file text.json {ROLES} --party elm");
+    let version = site.owner.online("me", async |service| service.contract("draft").await).version;
+    let update = format!("contract update draft --file text.json --version {version} {ROLES} --party elm");
     for line in ["contract amend secret --add-owner elm", &update] {
         let said = site.owner.run_line(line).err;
         assert!(said.contains("warning: elm can read the sealed text as soon as the draft exists"), "{said}");
