@@ -83,7 +83,7 @@ async fn deleted_vault_role(scene: &Scene) -> Result<()> {
     let Scene { service, birch, .. } = scene;
     birch.delete_in_vault(&format!("{AUTH_MOUNT}/role/{VAULT_ROLE}")).await?;
     let refusal = refusal_with_one_record(scene, NAME).await?;
-    refusal.assert_is(REFUSED, KEY_SIGN_IN, "birch", "cgs data setup");
+    refusal.assert_is(REFUSED, KEY_SIGN_IN, "birch", "setup script");
     birch.write_vault_role(service, &[]).await
 }
 
@@ -100,7 +100,7 @@ async fn expired_storage_role(scene: &Scene) -> Result<()> {
     fs::write(&file, expired.to_string())?;
     birch.minio.mc(&create)?;
     let refusal = refusal_with_one_record(scene, NAME).await?;
-    refusal.assert_is(REFUSED, READ, "birch", "cgs data setup");
+    refusal.assert_is(REFUSED, READ, "birch", "setup script");
     fs::write(&file, printed.to_string())?;
     birch.minio.mc(&create).map(drop)
 }

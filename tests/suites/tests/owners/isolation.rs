@@ -92,7 +92,7 @@ pub async fn grant_of_ada_opens_nothing_at_birch(scene: &Scene) -> Result<()> {
     let before = [birch.vault_proxy.count(), birch.store_proxy.count()];
 
     let refused = scene.refusal("ada/all-of-birch").await?;
-    refused.assert_is("OwnerServiceRefused", "reading the encrypted file", "ada", "cgs data setup");
+    refused.assert_is("OwnerServiceRefused", "reading the encrypted file", "ada", "setup script");
     let refused = scene.refusal("ada/key-of-birch").await?;
     refused.assert_is("OwnerServiceRefused", "signing in to the key service", "ada", "claim \"sub\"");
 

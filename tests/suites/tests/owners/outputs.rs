@@ -70,6 +70,6 @@ pub async fn job_outputs_reach_only_the_allowed_folder(scene: &Scene) -> Result<
     let refused = store_output(room, "birch/patients", &folder(birch), b"output").await?;
     let message = refused["error"]["message"].as_str().unwrap_or_default();
     assert_eq!(refused["error"]["code"], "OwnerServiceRefused");
-    assert!(message.contains("birch") && message.contains("setup CONTRACT --job-outputs"), "{message}");
+    assert!(message.contains("birch") && message.contains("permissions for job outputs"), "{message}");
     Ok(())
 }

@@ -50,7 +50,7 @@ async fn d182_term_covers_the_first_deposit_and_replacements_name_the_countersig
     let proposed = cgs(&other, &["contract", "propose", "next"])?.stderr;
     let review = cgs(&other, &["proposal", "show", "next"])?.expect_success("cgs proposal show")?;
     for text in [draft, proposed, review] {
-        assert!(text.contains("is not a party") && text.contains("cgs consent leave"), "{text}");
+        assert!(text.contains("is not a party") && text.contains("until it leaves the contract"), "{text}");
     }
     Ok(())
 }

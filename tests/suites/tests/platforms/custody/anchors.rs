@@ -195,7 +195,7 @@ fn d149_room_waits_for_each_signer_and_receives_only_their_secrets() -> Result<(
         strict.service.node = strict.recovering_node(strict.launcher(OLD))?;
         strict.service.node.start().await?;
         strict.everyone(&["member", "recover"])?;
-        assert_refused(&room, &key, NOT_PROVEN, "cgs member recover");
+        assert_refused(&room, &key, NOT_PROVEN, "must take part in the recovery");
         let spare = host.directory.join("member_spare_privk.pem");
         strict.service.consortium.members.insert(1, late);
         strict.member(1, &["service", "verify"])?;
