@@ -170,7 +170,7 @@ impl Service {
         Predecessor::for_recovering_service(self.connection(), profiles).await
     }
 
-    /// Inherits the transactions that an earlier connection has seen, so that [`Self::check_seen`] covers them.
+    /// Inherits the transactions that an earlier connection has seen, so that [`Connection::check_seen`] covers them.
     #[must_use]
     pub fn continuing(self, earlier: &Self) -> Self {
         Self { connection: self.connection.continuing(&earlier.connection), ..self }
@@ -191,7 +191,7 @@ impl Service {
     /// service should receive, because a copy restored from an older disk can respond with plausible transaction IDs.
     ///
     /// # Errors
-    /// See [`Self::check_pin`].
+    /// See [`Connection::check_pin`].
     pub async fn check_stored_pin(&self) -> Result<()> {
         let kept = self.stored.as_ref().map(|stored| stored.pin.read()).transpose()?.flatten();
         match kept {

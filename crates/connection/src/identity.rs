@@ -146,7 +146,7 @@ impl Identity {
     /// [`Self::sign_request`].
     ///
     /// # Errors
-    /// [`ClientError::Crypto`] or [`ClientError::Signer`] if signing fails.
+    /// [`crate::ClientError::Crypto`] or [`crate::ClientError::Signer`] if signing fails.
     pub fn sign(&self, kind: &str, proposal_id: Option<&str>, payload: &[u8]) -> Result<Vec<u8>> {
         let header = GovernanceHeader { proposal_id, ..request_header(&self.id, kind) };
         self.key.sign(&header, payload)

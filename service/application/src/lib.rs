@@ -17,7 +17,7 @@
 //! 3. [`attested`] is the path that every clean room request takes. [`signing`] is the shortest example of a key
 //!    release, and [`secrets`], [`oidc`], [`ca`] and [`results`] contain others. [`key_broker`] and [`dstack`] serve
 //!    machines that use third-party protocols.
-//! 4. [`questions`] combines these: members run approved analyses with parameter values, and a clean room delivers each
+//! 4. [`runs`] combines these: members run approved analyses with parameter values, and a clean room delivers each
 //!    answer as a result. `jobs` adds the rules for analyses that read raw rows.
 //! 5. [`inbox`], [`log`] and [`history`] show callers what needs their attention and what has happened.
 //!

@@ -47,7 +47,8 @@ impl Service {
     /// result.
     ///
     /// # Errors
-    /// The errors of [`Self::result_key`] and [`Self::receipt`], and 404 `RunNotFound` if the result is not the output
+    /// The errors of [`Self::result_key`] and [`crate::Connection::receipt`], and 404 `RunNotFound` if the result
+    /// is not the output
     /// of a job.
     pub async fn run_records(&self, contract: &str, run: &str) -> Result<RunRecords> {
         let path = format!("{}/results/{}/proof", path::contract(contract)?, path::segment("run", run)?);

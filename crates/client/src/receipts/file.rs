@@ -222,7 +222,7 @@ fn parse_member_certificates(members: Option<&Value>) -> Result<Vec<Certificate>
 /// Fetches and verifies a transaction's receipt, along with its writes if the service provides them.
 ///
 /// # Errors
-/// See [`Service::receipt`].
+/// See [`crate::Connection::receipt`].
 pub async fn fetch(service: &Service, tx_id: TxId) -> crate::Result<Proof> {
     let malformed = |why| ClientError::Receipt { tx_id, source: ReceiptError::Malformed(why) };
     let receipt = service.receipt(tx_id).await?;

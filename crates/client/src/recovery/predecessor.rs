@@ -58,7 +58,7 @@ impl Predecessor {
 /// unless the original has [stopped](check_ended).
 ///
 /// # Errors
-/// [`ClientError::ServiceLives`], or an error from reading the profile. An unreachable URL, or the URL of an unrelated
+/// [`crate::ClientError::ServiceLives`], or an error from reading the profile. An unreachable URL, or that of an unrelated
 /// service, is not an error here.
 pub async fn check_address(profiles: &Profiles, name: &str, url: &str) -> Result<()> {
     let profile = profiles.load(name)?;

@@ -46,7 +46,7 @@ pub struct Recovering {
 
 impl Recovering {
     /// Connects to the profile's URLs with the member's key, first attesting the node if the profile requires it. This
-    /// also succeeds if the service is already open (see [`Service::network`]).
+    /// also succeeds if the service is already open (see [`crate::Connection::network`]).
     ///
     /// # Errors
     /// Profile errors, connection errors or [`ClientError::NotProven`]. Returns [`ClientError::ServiceLives`] if this

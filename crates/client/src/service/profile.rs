@@ -140,7 +140,7 @@ impl Service {
     /// Pins the receipt for the highest transaction seen in any response. Call this after the last request.
     ///
     /// # Errors
-    /// Any error from [`Self::check_pin`] or [`Self::check_seen`], or [`ClientError::File`].
+    /// Any error from [`crate::Connection::check_pin`] or [`crate::Connection::check_seen`], or [`ClientError::File`].
     pub async fn keep_pin(&self) -> Result<()> {
         let Some(stored) = &self.stored else { return Ok(()) };
         match self.advance_pin(stored).await {
