@@ -105,7 +105,7 @@ export class Contract {
     if (id === undefined) {
       const message =
         `No member is named "${name}". If the owner has left, the service withholds its data. ` +
-        "Otherwise, use the secret ID printed by `cgs secret put`.";
+        "Otherwise, use the secret ID instead.";
       throw new Refusal(400, "MemberNotFound", message);
     }
     return id;

@@ -150,7 +150,7 @@ class Contract:
             return self.parties[name]
         message = (
             f'No member is named "{name}". If the owner has left, the service withholds its data. '
-            "Otherwise, use the secret ID printed by `cgs secret put`."
+            "Otherwise, use the secret ID instead."
         )
         raise RefusalError(400, "MemberNotFound", message)
 
