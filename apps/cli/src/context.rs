@@ -1,3 +1,5 @@
+mod explanations;
+
 use std::{fmt::Display, ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
@@ -11,7 +13,7 @@ use serde::Serialize;
 use tasks::{
     agreement::versions::Versions,
     data::Owner,
-    error::{Result, TaskError, did_you_mean, usage},
+    error::{Result, TaskError, usage},
     hint::Note,
     members::{
         directory::MemberDirectory,
@@ -23,7 +25,6 @@ use tasks::{
 use crate::{
     hints::{self, FollowUp},
     output::{Format, Printer, confirmation, one_line},
-    support::renewed_certificates,
     support::{contract_name::ContractName, known_names::NameCache, operator_key::keys_directory},
 };
 
@@ -431,7 +432,7 @@ impl Context {
             // In JSON mode, do not replace member IDs in the error message with names, because programs read the full
             // IDs from it.
             Err(error) if self.output.is_json() => Err(error),
-            Err(error) => Err(name_members(error, &session).await),
+            Err(error) => Err(explanations::name_members(error, &session).await),
         };
         let kept = live.keep_pin();
         let kept = match &outcome {
@@ -473,25 +474,6 @@ impl Context {
         Ok(())
     }
 
-    /// Says how to repair a profile if the error is about its missing key or certificate file.
-    fn explain_moved_key(&self, error: TaskError, name: &str) -> TaskError {
-        let profile = self.profiles.as_ref().and_then(|profiles| profiles.load(name).ok());
-        let (TaskError::Client(ClientError::File { path, .. }), Some(profile)) = (&error, profile) else {
-            return error;
-        };
-        if path.exists() || ![profile.member_key_file, profile.member_certificate_file].contains(&Some(path.clone())) {
-            return error;
-        }
-        TaskError::Named {
-            text: format!(
-                "{error}. Profile {name} needs this file. If you moved it, run `cgs login {name} --url {} \
-                 --member-cert FILE --member-key FILE`",
-                profile.url
-            ),
-            source: Box::new(error),
-        }
-    }
-
     /// Warns that the command had already changed something before its last request went unanswered.
     fn warn_of_partial_change(&self, session: &Session) {
         if session.service.connection().has_written() {
@@ -523,55 +505,6 @@ impl Context {
         let profile = if who == *name { String::new() } else { format!(" (profile {name})") };
         self.output.remark(format!("acting as {} on {}{profile}", one_line(&who), connection.url()));
         Ok(())
-    }
-
-    /// If the service rejected the caller as unknown because its certificate was renewed, adds that explanation to the
-    /// error.
-    async fn explain_unknown(&self, error: TaskError, session: &Session) -> TaskError {
-        let profile = self.profiles().and_then(|profiles| Ok(profiles.load(&session.profile)?));
-        let (Ok(profile), Ok(members)) = (profile, session.service.members().await) else {
-            return error;
-        };
-        let renewed = match renewed_certificates::explain_renewed_files(&session.profile, &profile, &members) {
-            None => renewed_certificates::explain_vault_renewal(&session.profile, profile, members).await,
-            renewed => renewed,
-        };
-        match renewed {
-            Some(why) => TaskError::Unknown { source: Box::new(error), why },
-            None => error,
-        }
-    }
-
-    /// The service also says that terms are missing if the whole contract is, or is not accepted yet.
-    async fn explain_missing_terms(&self, error: TaskError, session: &Session) -> TaskError {
-        let Some(name) = &self.contract else { return error };
-        match session.contract(&name.id).await.map_err(TaskError::from) {
-            Err(missing) if missing.is_contract_not_found() => self.suggest(missing, session).await,
-            Ok(contract) if contract.state != ContractState::Accepted => TaskError::Named {
-                text: format!("{} is {}, so it has no results yet", name.id, contract.state),
-                source: Box::new(error),
-            },
-            _ => error,
-        }
-    }
-
-    /// Adds a "did you mean" suggestion to an error about a contract that does not exist.
-    async fn suggest(&self, error: TaskError, session: &Session) -> TaskError {
-        let Ok(contracts) = session.service.contracts(None).await else {
-            return error;
-        };
-        let words = (self.typed)();
-        let meant = words.iter().filter(|word| !contracts.contains(word)).find_map(|word| {
-            let question = did_you_mean(word, contracts.iter().map(String::as_str));
-            Some(question).filter(|question| !question.is_empty())
-        });
-        match meant {
-            Some(question) => {
-                let why = format!("{}{question}", hints::message(&error).trim_end_matches('.'));
-                TaskError::Unknown { source: Box::new(error), why }
-            }
-            None => error,
-        }
     }
 
     /// Prints a one-time notice that the profile now trusts a recovered service.
@@ -644,18 +577,6 @@ impl Session {
 
 fn reporter(follow_up: FollowUp, output: Printer) -> Reporter {
     Reporter::new(move |note| output.remark(follow_up.word(note)))
-}
-
-/// Adds member names to a service error that refers to members as `m[ID]`.
-async fn name_members(error: TaskError, session: &Session) -> TaskError {
-    let text = hints::message(&error);
-    if error.code().is_none() || !text.contains("m[") {
-        return error;
-    }
-    let Ok(members) = session.members().await else {
-        return error;
-    };
-    TaskError::Named { source: Box::new(error), text: MemberDirectory::new(members).replace_ids_in_refusal(&text) }
 }
 
 /// Builds the error for a command that succeeded, but whose latest receipt could not be fetched or saved.
