@@ -7,6 +7,7 @@ mod task_steps;
 
 use client::{ClientError, Profiles, backup::BackupError};
 use crypto::shell_word;
+use owner_services::{Cause, Step};
 use sidecar::SidecarError;
 use tasks::{
     error::{TaskError, did_you_mean},
@@ -18,6 +19,9 @@ use crate::output::one_line;
 pub(crate) use follow_up::FollowUp;
 pub(crate) use refusals::with_advice;
 pub(crate) use task_steps::import;
+
+const SETUP_SCRIPT: &str =
+    "To print the setup script, run `cgs data setup CONTRACT`, with --allow-trusted-host for a trusted host.";
 
 impl FollowUp {
     /// Returns a note's text with a command for each of its hints.
@@ -46,6 +50,11 @@ impl FollowUp {
             TaskError::Client(source)
             | TaskError::Backup(BackupError::Client(source))
             | TaskError::CleanRoom(SidecarError::Service(source)) => self.with_refusal_advice(text, source),
+            TaskError::OwnerService(why)
+                if why.cause == Cause::Refused && matches!(why.step, Step::Settings | Step::Wrap) =>
+            {
+                format!("{text} {}", self.complete(SETUP_SCRIPT))
+            }
             _ => text,
         }
     }
