@@ -95,9 +95,14 @@ pub(crate) fn client_message(error: &ClientError) -> String {
     plain.with_refusal_advice(plain.word(&error.into()), error)
 }
 
+/// Like [`message`], for a note of a task.
+pub(crate) fn note(note: &Note) -> String {
+    FollowUp::default().word(note)
+}
+
 /// Like [`message`], for a finding of the client.
 pub(crate) fn finding(text: impl std::fmt::Display, hints: &[client::Hint]) -> String {
-    FollowUp::default().word(&Note::stating(text, hints))
+    note(&Note::stating(text, hints))
 }
 
 /// Returns a closure for `map_err` that adds an object's ID to `command`, if the advice for the error suggests that.

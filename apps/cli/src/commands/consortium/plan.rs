@@ -20,7 +20,7 @@ use tasks::{
 
 use crate::{
     context::{Context, Session},
-    hints::FollowUp,
+    hints::{self, FollowUp},
     output::{date, indent_continuation_lines, one_line, short, visible},
     support::voting::{format_sections, format_terms},
 };
@@ -260,10 +260,10 @@ impl ConsortiumPlan {
         }
         for finding in &entry.findings {
             if finding.is_error() {
-                let text = FollowUp::default().word(&Note { text: finding.text.clone(), hints: finding.hints.clone() });
+                let text = hints::note(&Note { text: finding.text.clone(), hints: finding.hints.clone() });
                 line(&format!("error: {}", self.people.replace_ids_with_names(&text)));
             } else {
-                line(&FollowUp::default().word(&finding.note_for_signer()));
+                line(&hints::note(&finding.note_for_signer()));
             }
         }
         if let Some(mismatch) = &entry.mismatch {

@@ -16,7 +16,7 @@ use tasks::{
 use super::{key_option::KeyOption, services::ServiceOptions};
 use crate::{
     context::{Context, Session},
-    hints::FollowUp,
+    hints,
     support::gate::AcceptArgs,
 };
 
@@ -89,7 +89,7 @@ async fn grant(args: &GrantArgs, session: &Session, context: &Context) -> Result
     let GrantedKey { secret_id: id, files: granted, services, missing } =
         Box::pin(key_file::grant(request, choices, &context.owner(session)?)).await?;
     crate::support::guarantee::note_deposit(contract, session, context).await;
-    let missing = missing.iter().map(|step| FollowUp::default().word(step)).collect::<Vec<_>>().join("\n  ");
+    let missing = missing.iter().map(hints::note).collect::<Vec<_>>().join("\n  ");
     let file = args.key.key.display();
     let described = describe_files(&granted);
     let mut value = json!({ "secretId": id, "contractId": contract, "name": name, "files": described.0 });
@@ -115,7 +115,7 @@ async fn grant(args: &GrantArgs, session: &Session, context: &Context) -> Result
              Keep {file}, because the service never returns it to any member, including you{exposure}\n\
              in the clean room, {read}",
             described.1,
-            FollowUp::default().word(&services.describe())
+            hints::note(&services.describe())
         ))
     })
 }

@@ -34,7 +34,7 @@ use super::{
 };
 use crate::{
     context::{Context, Session},
-    hints::FollowUp,
+    hints,
     output::{confirmation, one_line},
     support::gate::{self, AcceptArgs},
 };
@@ -502,7 +502,7 @@ fn describe(provided: &Provided, store: &ProfileStore, is_brief: bool, is_delive
     }
     text += &match provided.services.label().filter(|_| is_brief) {
         Some(label) => format!("; {label}"),
-        None => FollowUp::default().word(&provided.services.describe()),
+        None => hints::note(&provided.services.describe()),
     };
     if is_delivered {
         text += "\ndelivered through the service's machine";
@@ -520,5 +520,5 @@ fn describe(provided: &Provided, store: &ProfileStore, is_brief: bool, is_delive
 }
 
 fn missing_steps(provided: &Provided) -> Vec<String> {
-    provided.missing.iter().map(|step| FollowUp::default().word(step)).collect()
+    provided.missing.iter().map(hints::note).collect()
 }

@@ -26,7 +26,7 @@ use tasks::{
 };
 
 use super::join_key;
-use crate::{context::Context, hints::FollowUp};
+use crate::{context::Context, hints};
 
 /// Maximum number of bytes from a pipe that are kept in memory, so that the import report can read them a second time.
 const MAX_RECORDED_BYTES: usize = 64 << 20;
@@ -235,7 +235,7 @@ pub(super) fn print_report(report: &ConversionSummary, context: &Context) {
 }
 
 fn describe_warning(warning: &tabular::TableWarning) -> String {
-    FollowUp::default().word(&Note::new(warning).with_settings(warning.setting()))
+    hints::note(&Note::new(warning).with_settings(warning.setting()))
 }
 
 fn open_folder(path: &Path, from: &IoLocation) -> Result<PartFolder> {
