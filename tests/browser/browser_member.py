@@ -143,10 +143,6 @@ class BrowserMember(Member):
         page.goto("/ui")
         if page.get_by_role("button", name="Sign: these choices").count():
             return self.press("Sign: these choices")
-        # The proposer of a new version is asked only now what it carries over.
-        if page.get_by_role("heading", name="carry over or decline the table").count():
-            self.follow(FIRST_ITEM)
-            return self.press("Sign: carry over")
         links = page.get_by_role("link", name=FIRST_ITEM)
         if links.count() and DECISIONS.search(links.get_attribute("href") or ""):
             self.follow(FIRST_ITEM)

@@ -39,7 +39,7 @@ const JOBS: Extension = Extension {
     sources: &[
         "apps/audit/src/groups.rs",
         "apps/audit/src/jobs.rs",
-        "apps/cli/src/commands/dev/jobs.rs",
+        "apps/cli/src/commands/dev/job_steps.rs",
         "apps/cli/src/commands/job.rs",
         "apps/cli/src/support/job_metrics.rs",
         "apps/tabular",

@@ -13,6 +13,7 @@ use crypto::{
     issue::{Validity, self_signed},
     wrap,
 };
+use tasks::members::{key_files::has_passphrase, key_store};
 
 use crate::{
     agent::{Agent, Newcomer},
@@ -24,9 +25,6 @@ use crate::{
     workspace::Workspace,
 };
 
-/// Name of the key directory inside the profile store. It is not a valid profile name, so removing a profile never
-/// deletes a key.
-const KEYS_DIR: &str = ".keys";
 /// Name of the directory in the agent's home, and of the profile in it, for a service that is only being assessed.
 const VISIT_DIR: &str = "visit";
 /// Validity period of a member certificate, in days. It matches `cgs member keygen`.
@@ -157,15 +155,49 @@ impl Agent {
         passphrase: Zeroizing<String>,
     ) -> Result<(), Failure> {
         let _one = self.0.configuring.lock().await;
-        let is_free = self.0.workspace().caller.is_none() && self.locked_key().is_none();
-        let Some(newcomer) = self.0.newcomer.clone().filter(|_| is_free) else {
-            return Err(Failure::new(409, "HasIdentity", "A key is already set up and cannot be replaced here."));
-        };
+        let directory = self.free_key_directory()?;
         let store = move || {
             let (certificate, key, share) = make().map_err(ClientError::from)?;
-            store_key(&newcomer.profiles.directory().join(KEYS_DIR), &certificate, &key, share, &passphrase)
+            store_key(&directory, &certificate, &key, share, &passphrase)
         };
         let (certificate, key) = tokio::task::spawn_blocking(store).await??;
+        self.adopt(certificate, key).await
+    }
+
+    /// Returns the names of the keys on this machine that belong to no profile yet.
+    pub fn unused_keys(&self) -> Vec<String> {
+        self.0.newcomer.as_ref().and_then(|newcomer| key_store::unused(&newcomer.profiles).ok()).unwrap_or_default()
+    }
+
+    /// Continues with one of the [unused keys](Self::unused_keys). If it has a passphrase, it is then
+    /// [locked](Self::locked_key).
+    ///
+    /// # Errors
+    /// Returns 400 if there is no such key, and 409 if the agent already has an identity.
+    pub async fn use_key(&self, name: &str) -> Result<(), Failure> {
+        let _one = self.0.configuring.lock().await;
+        let directory = self.free_key_directory()?;
+        if !self.unused_keys().iter().any(|unused| unused == name) {
+            return Err(Failure::invalid("InvalidInput", "This key is no longer available."));
+        }
+        let [certificate, key] = key_store::credentials(&directory, name);
+        if has_passphrase(&key) == Some(true) {
+            let caller = StoredCaller::Own { certificate, key };
+            return Ok(self.0.home.save_workspace(&StoredWorkspace { caller, service: None, discovery: None })?);
+        }
+        self.adopt(certificate, key).await
+    }
+
+    /// Returns the directory of the keys, unless the agent already has an identity.
+    fn free_key_directory(&self) -> Result<PathBuf, Failure> {
+        let is_free = self.0.workspace().caller.is_none() && self.locked_key().is_none();
+        let Some(newcomer) = self.0.newcomer.as_ref().filter(|_| is_free) else {
+            return Err(Failure::new(409, "HasIdentity", "A key is already set up and cannot be replaced here."));
+        };
+        key_store::directory(&newcomer.profiles).map_err(|why| Failure::invalid("KeyUnreadable", why.to_string()))
+    }
+
+    async fn adopt(&self, certificate: PathBuf, key: PathBuf) -> Result<(), Failure> {
         let member = Member::read(certificate.clone(), key.clone()).await?;
         tracing::info!(member = member.id, "set up the agent's key");
         let caller = StoredCaller::Own { certificate, key };
@@ -273,11 +305,8 @@ fn store_key(
     passphrase: &Zeroizing<String>,
 ) -> Result<(PathBuf, PathBuf)> {
     private_files::create_directory(directory).map_err(file_error(directory))?;
-    // These paths are stored in the profile, so they must not depend on the working directory.
-    let directory = &std::path::absolute(directory).map_err(file_error(directory))?;
     let name = common_name(certificate.subject());
-    let is_free =
-        |name: &str| !["cert", "privk"].iter().any(|kind| directory.join(format!("{name}_{kind}.pem")).exists());
+    let is_free = |name: &str| !key_store::credentials(directory, name).iter().any(|file| file.exists());
     let name = free_name(&name, is_free)?;
     let file = |kind: &str| directory.join(format!("{name}_{kind}.pem"));
     let sealed = |pem: Zeroizing<String>| match passphrase.is_empty() {
@@ -386,6 +415,8 @@ fn free_name(name: &str, is_free: impl Fn(&str) -> bool) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use tasks::members::new_keys::KeyRequest;
+
     use super::*;
     use crate::Settings;
 
@@ -416,6 +447,27 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn keys_of_a_pending_request_can_be_used() {
+        for passphrase in [None, Some(Zeroizing::new("secret".to_owned()))] {
+            let base = tempfile::tempdir().unwrap();
+            let agent = agent(base.path()).await;
+            let mut request = KeyRequest::new("birch", &base.path().join("profiles/.keys"), false, 1).unwrap();
+            request.files.passphrase.clone_from(&passphrase);
+            let requested = request.generate().unwrap();
+            assert_eq!(agent.unused_keys(), ["birch"]);
+            assert_eq!(agent.use_key("../.keys/birch").await.unwrap_err().status(), 400);
+            agent.use_key("birch").await.unwrap();
+            if let Some(passphrase) = passphrase {
+                assert_eq!(agent.locked_key(), Some(requested.key));
+                agent.unlock(passphrase).await.unwrap();
+            }
+            assert!(agent.is_newcomer());
+            assert_eq!(agent.member_key().unwrap().id, requested.id);
+            assert_eq!(agent.use_key("birch").await.unwrap_err().status(), 409);
+        }
+    }
+
+    #[tokio::test]
     async fn d115_agent_that_has_joined_cannot_be_reconfigured() {
         let base = tempfile::tempdir().unwrap();
         let agent = agent(base.path()).await;
@@ -432,6 +484,7 @@ mod tests {
         };
         let profiles = Profiles::in_directory(base.path().join("profiles"));
         profiles.save("ada", &joined).unwrap();
+        assert!(agent.unused_keys().is_empty());
         agent.0.replace(Workspace::from_profile(&profiles, "ada").await.unwrap());
 
         let form = crate::call::Form {

@@ -17,6 +17,7 @@ use tasks::{
     hint::Note,
     members::{
         directory::MemberDirectory,
+        key_store,
         restart::{self, RestartOutcome},
     },
     reporter::Reporter,
@@ -25,7 +26,7 @@ use tasks::{
 use crate::{
     hints::{self, FollowUp},
     output::{Format, Printer, confirmation, one_line},
-    support::{contract_name::ContractName, known_names::NameCache, operator_key::keys_directory},
+    support::{contract_name::ContractName, known_names::NameCache},
 };
 
 /// Timeout for updating the pinned receipt after Ctrl-C.
@@ -158,7 +159,7 @@ impl Context {
         }
         let directory = profiles.directory().display();
         Err(TaskError::usage(match profiles.names()?.as_slice() {
-            [] if keys_directory(self)?.exists() => {
+            [] if key_store::directory(self.profiles()?)?.exists() => {
                 "you have keys, but no profile yet. Once you are invited, run `cgs join INVITATION`".into()
             }
             [] => {

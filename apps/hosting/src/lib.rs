@@ -4,7 +4,8 @@
 //! |---|---|
 //! | [`nodes`] | Cluster health, node configuration and node replacement |
 //! | [`recovery`] | Disaster recovery and recovery drills |
-//! | [`rooms`] | A clean room's files, work directory, signals and execution records |
+//! | [`rooms`] | A clean room's workload, files, work directory and execution records, and the supervisor of all rooms |
+//! | [`demo`], `dev` | The demo, and the simulation in which a workload is developed |
 //! | [`file_store`] | The encrypted files that a node keeps for owners and trusted hosts |
 //! | [`local_service`], [`local_api`] | A service and a clean room on this machine |
 //! | [`child_process`], [`background`], [`address`] | Local processes and their addresses |
@@ -15,6 +16,9 @@ mod active_profile;
 pub mod address;
 pub mod background;
 pub mod child_process;
+pub mod demo;
+#[cfg(feature = "dev")]
+pub mod dev;
 pub mod file_store;
 pub mod local_api;
 pub mod local_service;

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use tasks::{
     error::{Result, TaskError, bail, usage},
     files::extend,
+    members::new_keys::MemberFiles,
     new_file::make_directory,
     program::this_program,
 };
@@ -344,13 +345,4 @@ impl Sidecar {
 
 pub fn utf8(path: &Path) -> Result<&str> {
     path.to_str().ok_or_else(|| usage!("the path {} is not valid UTF-8. Choose a different --dir", path.display()))
-}
-
-/// A member's ID and the paths of its generated files.
-#[derive(Debug, Clone)]
-pub struct MemberFiles {
-    pub id: String,
-    pub certificate: PathBuf,
-    pub key: PathBuf,
-    pub encryption_certificate: Option<PathBuf>,
 }

@@ -1,7 +1,6 @@
 //! Contracts and documents: their drafts, terms, annexes and versions.
 
 pub mod annexes;
-pub mod comments;
 pub mod draft_history;
 pub mod parties;
 pub mod purpose;

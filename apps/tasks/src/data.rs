@@ -9,6 +9,7 @@ pub mod copy;
 pub mod data_sets;
 pub mod deliveries;
 pub mod folder;
+pub mod guarantee;
 pub mod import;
 pub mod input_version;
 pub mod key_file;

@@ -309,6 +309,11 @@ impl Form {
     }
 }
 
+/// Saves a receipt, with the proof of its transaction.
+pub fn save_receipt(file: &Path, proof: &client::receipts::Proof) -> Result {
+    save(file, &(serde_json::to_string_pretty(&proof.to_json()).unwrap_or_default() + "\n"))
+}
+
 #[cfg(test)]
 mod tests {
     use std::{fs::Permissions, os::unix::fs::PermissionsExt as _};

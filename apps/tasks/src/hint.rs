@@ -74,6 +74,12 @@ pub enum Hint {
         contract: String,
         name: String,
     },
+    #[display("To add one, widen the description")]
+    AddColumn,
+    #[display("To keep its description and its analyses, first carry it over")]
+    CarryTableOver {
+        contract: String,
+    },
     #[display("To change that, remove the data first")]
     RemoveFirst,
     #[display("To continue, deliver the file again")]
@@ -100,6 +106,12 @@ pub enum Hint {
     RefuseTrustedHost,
     #[display("Give the file's address again at the command line")]
     RepeatUrl,
+    #[display("Choose the store again")]
+    ChooseStoreAgain,
+    #[display("To fix this, set it up for this contract at the command line")]
+    SetUpStore {
+        contract: String,
+    },
     #[display("Choose one first")]
     SetStore,
     #[display("Choose the store again, or grant the data without one")]
@@ -122,6 +134,8 @@ pub enum Hint {
     SetIssuer,
 
     // Nodes.
+    #[display("Stop them first")]
+    StopRooms,
     #[display("Check the list of nodes")]
     ListNodes,
     #[display("node {id}")]

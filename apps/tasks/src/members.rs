@@ -7,6 +7,8 @@ pub mod issuer_entry;
 pub mod join_request;
 pub mod key_files;
 pub mod key_set;
+pub mod key_store;
 pub mod member_entry;
+pub mod new_keys;
 pub mod restart;
 pub mod share_key;

@@ -39,3 +39,14 @@ pub use query::{MAX_TITLE_CHARS, QueryDefinition, clean_title};
 pub use sql::{Bound, BoundKind, SqlQuery, Translation, is_sql};
 pub use sql_source::{CheckedSql, SQL_LABEL, SqlSource};
 pub use tables::{AvailableTables, DescribedTable, as_pinned};
+
+/// An approved analysis over synthetic tables, with which a simulation starts.
+#[derive(Debug, Clone)]
+pub struct SampleQuery {
+    pub contract: String,
+    /// The ID of the analysis document.
+    pub document: String,
+    /// Names of the party that asks the first question, and of the party that reviews its answer.
+    pub asker: String,
+    pub reviewer: String,
+}

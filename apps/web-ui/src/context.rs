@@ -148,6 +148,7 @@ impl PageContext {
                 member: self.session.member_id().map(str::to_owned),
             }),
             guidance: self.guidance.clone(),
+            notices: self.site.notices.take(),
             form_token: self.site.form_token().to_owned(),
         }
     }

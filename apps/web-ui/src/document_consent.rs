@@ -15,7 +15,7 @@ pub(crate) struct ConsentFields {
 impl ConsentFields {
     pub(crate) async fn submit(self, site: &Site, contract: &str, document: &str) -> Result<()> {
         if self.to != "on" {
-            return Ok(site.withdraw(&[AccessWithdrawal::document(contract, document, "execution")]).await?);
+            return Ok(site.withdraw(contract, &[AccessWithdrawal::document(contract, document, "execution")]).await?);
         }
         let session = site.session().await?;
         let signing = session.signed(|service| async move {

@@ -30,7 +30,10 @@ use itertools::Itertools;
 use serde::Deserialize;
 use tasks::{
     CurrentText, Seal, TextKind,
-    voting::{check::check_actions, decisions::required_approvers},
+    voting::{
+        check::check_actions,
+        decisions::{CarryOffer, SignedFile, required_approvers},
+    },
 };
 
 use crate::{
@@ -39,7 +42,7 @@ use crate::{
     error_page::{Refusal, Result},
     form::{Form, MultipartForm, seen},
     page::redirect_to,
-    proposals::change::ChangeSection,
+    proposals::{carry_over, change::ChangeSection},
     rich_text::RichText,
     routes::Routes,
     text_pages::{TextPage as _, TextPages as _},
@@ -140,6 +143,8 @@ struct NextSteps<'a> {
     warnings: Vec<String>,
     /// The attestation policy that a replacement copies.
     policy: Option<ChangeSection>,
+    /// What the proposer's vote would carry over to a replacement.
+    offer: Option<CarryOffer>,
     obstacle: Option<&'a ProposalObstacle>,
     /// A job is revised in the job form, which checks its code.
     is_job: bool,
@@ -265,7 +270,13 @@ pub(crate) async fn render_next_steps(
         let exposure = visit.service().copy_exposure(&now.id, now.terms.as_ref()).await?;
         warnings.extend(tasks::data::risks::rank(exposure.as_slice(), visit.service()).await);
     }
+    let votes = SignedFile::in_data(&now.data).is_none();
+    let offer = match votes && now.known_terms().replaces.is_some() {
+        true => Box::pin(carry_over::offer("", &actions, visit)).await?,
+        false => None,
+    };
     let next = NextSteps {
+        offer,
         is_job: now.kind == TextKind::UserDocument && tasks::jobs::is_job(&now.data),
         warnings: warnings
             .iter()
@@ -279,9 +290,7 @@ pub(crate) async fn render_next_steps(
         me: visit.me(),
         seen: seen(&(now.signed(), &actions)),
         deciders: voters_sentence(now, visit).await?,
-        may_have_reason: now.seal == Seal::None
-            && now.kind != TextKind::UserDocument
-            && tasks::voting::decisions::SignedFile::in_data(&now.data).is_none(),
+        may_have_reason: now.seal == Seal::None && now.kind != TextKind::UserDocument && votes,
         mistake: deployment::mistake(&now.data).filter(|_| now.kind == TextKind::Contract),
         obstacle,
     };

@@ -2,10 +2,9 @@
 //! the service withholds every key from it unless the key's owner has allowed it.
 
 use askama::filters::Safe;
+use client::{ContractState, PolicyStatus, Service};
 use itertools::Itertools;
 use tasks::data::trusted_hosts::TrustedHosts;
-
-use client::{ContractState, PolicyStatus, Service};
 
 use crate::{
     form::seen,
@@ -110,6 +109,11 @@ impl HostPermission {
         if self.is_allowed || self.is_refused || submitted.is_empty() { Ok(()) } else { Err(OPERATORS_CHANGED) }
     }
 
+    /// Returns the owner's answer. Without one, a new version keeps the permission of the previous one.
+    pub(crate) fn choice(&self) -> Option<bool> {
+        (self.is_allowed || self.is_refused).then_some(self.is_allowed)
+    }
+
     /// Tells a portal if the next signature gives the permission to the member's secret `name`, which needs more than
     /// the `keys` role. Keeping the permission for a new version of the data does not.
     pub(crate) async fn declare(&self, service: &Service, contract: &str, name: &str) -> client::Result<()> {
@@ -143,14 +147,13 @@ impl HostPermission {
         format!("No hardware protects the data there, so {} can read all of it.", self.operators())
     }
 
-    /// Renders the choice: nothing if the contract admits no trusted host, Yes and No if it admits only trusted hosts,
-    /// and otherwise a checkbox.
+    /// Renders the choice, or nothing if the contract admits no trusted host.
     pub(crate) fn fields(&self) -> Safe<String> {
         self.render("")
     }
 
-    /// Like [`Self::fields`], but the browser demands a Yes or No. A form with a live preview cannot use this, because
-    /// an invalid form is not previewed.
+    /// Like [`Self::fields`], but the browser demands an answer if the contract admits only trusted hosts. A form with a
+    /// live preview cannot use this, because an invalid form is not previewed.
     pub(crate) fn required_fields(&self) -> Safe<String> {
         self.render(" required")
     }
@@ -166,20 +169,18 @@ impl HostPermission {
             "<b class=\"unsure\">{}</b> This also applies to trusted hosts that the parties admit later.",
             escape(&self.warning())
         );
-        Safe(if self.is_needed {
-            format!(
-                "<fieldset class=\"whole choice\"><legend>May clean rooms on {host} receive the key?</legend>\
-                 <label><input type=\"radio\" {yes}{required}> Yes. {risk}</label>\
-                 <label><input type=\"radio\" name=\"{FIELD}\" value=\"{REFUSED}\"{}> No. The contract admits no other \
-                 clean room, so nothing can use the data.</label></fieldset>",
-                checked(self.is_refused)
-            )
-        } else {
-            format!(
-                "<p class=\"whole\"><label><input type=\"checkbox\" {yes}> Allow clean rooms on {host} to receive the \
-                 key. {risk}</label></p>"
-            )
-        })
+        let (required, refusal) = match self.is_needed {
+            true => (required, " The contract admits no other clean room, so nothing can use the data."),
+            false => {
+                ("", " Without an answer, new data is withheld from them, and a new version keeps your earlier answer.")
+            }
+        };
+        Safe(format!(
+            "<fieldset class=\"whole choice\"><legend>May clean rooms on {host} receive the key?</legend>\
+             <label><input type=\"radio\" {yes}{required}> Yes. {risk}</label>\
+             <label><input type=\"radio\" name=\"{FIELD}\" value=\"{REFUSED}\"{}> No.{refusal}</label></fieldset>",
+            checked(self.is_refused)
+        ))
     }
 }
 
@@ -197,7 +198,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn checkbox_is_unticked_and_states_operator_and_risk() {
+    fn question_is_unanswered_and_states_operator_and_risk() {
         let html = trusted_host_of("Uni <Lab>").fields().0;
         assert!(html.contains("<bdi>Uni &#60;Lab&#62;</bdi>"), "{html}");
         assert!(html.contains("No hardware protects the data"), "{html}");
@@ -224,7 +225,8 @@ pub(crate) mod tests {
         let ticked = host.digest();
         assert!(host.fields().0.contains(&ticked));
         assert_eq!((host.choose(&ticked), host.is_allowed), (Ok(()), true));
-        assert_eq!((host.choose(""), host.is_allowed), (Ok(()), false));
+        assert_eq!((host.choose(""), host.choice()), (Ok(()), None));
+        assert_eq!((host.choose(REFUSED), host.choice()), (Ok(()), Some(false)));
         for mut changed in [trusted_host_of("Birch"), HostPermission::default()] {
             assert_eq!((changed.choose(&ticked), changed.is_allowed), (Err(OPERATORS_CHANGED), false));
         }

@@ -500,7 +500,7 @@ impl FeaturedProposal {
             && details.personal.is_empty()
             && !decision.needs_copy
             && risks.is_empty()
-            && carry_over::offer(details, visit).await?.is_none();
+            && carry_over::offer(&details.proposal.id, &details.actions, visit).await?.is_none();
         if is_short {
             change::mark_shown(&decision, &parts, visit);
         }

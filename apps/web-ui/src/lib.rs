@@ -61,6 +61,7 @@ mod inbox;
 mod jobs;
 mod members;
 mod names;
+mod notices;
 mod opened_answers;
 mod output_layout;
 mod own_grant;
@@ -108,7 +109,7 @@ pub use crate::page::render_in_layout;
 pub use crate::polling::stop_polling;
 pub use crate::queries::prefilled_run_url;
 pub use crate::saved_input::{is_long_text, long_texts, long_texts_of, text_fields};
-pub use crate::simulation::{SampleQuery, SimulatedParty, Simulation};
+pub use crate::simulation::{SimulatedParty, Simulation, sample_path};
 pub use crate::text::{Html, csv_field, exact, moment};
 pub use crate::tools::Tools;
 pub use crate::user::{

@@ -10,6 +10,8 @@ use tasks::{
     reporter::Reporter,
 };
 
+use crate::state::Site;
+
 /// The error code of a failure in the owner's files, key service or storage.
 pub(crate) const FAILED: &str = "OwnerDataFailed";
 
@@ -32,6 +34,11 @@ impl AgentOwner {
                 .map(|own| AgentFiles { own, shared: agent.data_store().map(Path::to_owned) }),
             reporter: Reporter::new(|note| tracing::warn!(%note,  "while granting data")),
         }
+    }
+
+    /// Like [`Self::new`], for a task whose notes the user's next page shows.
+    pub(crate) fn reporting(site: &Site) -> Self {
+        Self { reporter: site.notices.reporter(), ..Self::new(&site.agent) }
     }
 
     pub(crate) fn on<'a>(&'a self, service: &'a Service) -> Owner<'a> {

@@ -90,6 +90,8 @@ pub(crate) struct PageLayout {
     pub(crate) foot: Option<PageFooter>,
     /// Who acts next, in a local simulation.
     pub(crate) guidance: Option<Guidance>,
+    /// The notes of the task that the viewer has just run.
+    pub(crate) notices: Vec<String>,
     /// The CSRF token included in every form.
     pub(crate) form_token: String,
 }
@@ -113,6 +115,7 @@ impl PageLayout {
             inbox: None,
             foot: None,
             guidance: None,
+            notices: Vec::new(),
             form_token: form_token.to_owned(),
         }
     }

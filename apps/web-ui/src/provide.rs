@@ -19,10 +19,9 @@ use tasks::{
     data::{
         column_check,
         data_sets::other_contracts_note,
-        owner_store::ProfileStore,
         provide::{
-            self, Content, CurrentData, Deleted, Delivery, Handling, PendingFiles, ProvidedData, Removal, Request,
-            Source, Wish,
+            self, Content, CurrentData, Deleted, Delivery, Destination, Handling, PendingFiles, ProvidedData,
+            Relocation, Removal, Request, Source, Wish,
         },
         services::KeyChoices,
         tables::REMOVAL_EFFECT,
@@ -278,24 +277,15 @@ async fn send(
     host: &HostPermission,
     is_replacing: bool,
 ) -> Result<(), agent::Failure> {
-    let agent = &visit.site.agent;
-    let owner = &AgentOwner::new(agent);
+    let owner = &AgentOwner::reporting(&visit.site);
     let CurrentData { contract, name, .. } = current;
-    let outbox = delivery::outbox(visit, contract, file.fields.delivers).await?;
-    let outbox = outbox.filter(|_| !content.has_parts());
-    let is_new_agreement = outbox.is_some() && file.fields.delivers;
-    let delivery = if outbox.is_some() { delivery::INTENT_SUFFIX } else { "" };
-    let store = match (agent.data_store(), outbox) {
-        (Some(shared), _) => ProfileStore::Folder(shared.to_owned()),
-        (None, Some(outbox)) => outbox,
-        (None, None) => match provide::default_store(contract, name, is_replacing, &owner.on(visit.service()))
-            .await
-            .map_err(failed)?
-        {
-            Some(store) => store,
-            None => ProfileStore::Folder(agent.page_files()?),
-        },
-    };
+    let offer = delivery::answered(visit, contract, file.fields.delivers).await?.filter(|_| !content.has_parts());
+    let relocation = if is_replacing { Relocation::Always } else { Relocation::Never };
+    let destination =
+        Box::pin(Destination::plan((contract, name), offer, relocation, &owner.on(visit.service()))).await;
+    let destination = destination.map_err(failed)?;
+    let store = delivery::store(&destination, &visit.site.agent).map_err(failed)?;
+    let delivery = if destination.is_service() { delivery::INTENT_SUFFIX } else { "" };
     describe_signature(&format!(
         "provide the data set {name} to {contract}, store it in {store}{delivery}{}{}",
         host.intent_suffix(),
@@ -307,7 +297,8 @@ async fn send(
         name,
         is_named: !file.fields.data_name.trim().is_empty(),
         store,
-        key: KeyChoices { trusted_host: Some(host.is_allowed), ..KeyChoices::default() },
+        delivers: (file.fields.delivers && destination.is_service()).then_some(true),
+        key: KeyChoices { trusted_host: host.choice(), ..KeyChoices::default() },
         job_outputs: None,
         is_replacing,
         is_countersigned: file.fields.is_countersigned,
@@ -318,11 +309,7 @@ async fn send(
         .signed(|service| async move {
             provide::provide(request, content, &owner.on(&service)).await.map(drop).map_err(failed)
         })
-        .await?;
-    if is_new_agreement {
-        delivery::remember(visit, contract);
-    }
-    Ok(())
+        .await
 }
 
 async fn remove(
@@ -331,7 +318,7 @@ async fn remove(
     _: Form<EmptyForm>,
 ) -> Result {
     let (contract, name) = (contract.as_str(), name.as_str());
-    let owner = AgentOwner::new(&site.agent);
+    let owner = AgentOwner::reporting(&site);
     describe_signature(&format!("remove the data set {name} from {contract}"));
     let removal = |service: Arc<Service>| async move {
         let owner = owner.on(&service);
@@ -343,7 +330,7 @@ async fn remove(
         Err(why) => {
             if why.code().as_deref() != Some(FAILED) {
                 // The host may have blocked a read before the profile kept the withdrawal.
-                site.withdraw(&[AccessWithdrawal::secret(contract, name)]).await?;
+                site.withdraw(contract, &[AccessWithdrawal::secret(contract, name)]).await?;
             }
             Err(why.into())
         }

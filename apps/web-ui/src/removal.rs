@@ -1,6 +1,6 @@
 //! The step before a data set or a table is removed, in which the data is paused and its owner decides.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Path, State};
@@ -40,7 +40,13 @@ struct RemovalPage<'a> {
     paused: Result<(Vec<Dependent>, Precondition), String>,
     remove_form: &'a str,
     keep_form: String,
-    /// The name of the data's key, if it could be read.
+    /// The name of a table's key.
+    key: Option<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct TableFields {
+    /// The name of the table's key. It comes from the table's page, because the host can block any later read.
     key: Option<String>,
 }
 
@@ -58,31 +64,28 @@ async fn pause_data(
     Path((contract, name)): Path<(String, String)>,
     _: Form<EmptyForm>,
 ) -> Result {
-    pause(&site, &contract, &name, &format!("{}/remove-data", data_url(&contract, &name))).await
+    pause(&site, &contract, &name, None, &format!("{}/remove-data", data_url(&contract, &name))).await
 }
 
 async fn pause_table(
     State(site): State<Site>,
     Path((contract, name)): Path<(String, String)>,
-    _: Form<EmptyForm>,
+    Form(fields): Form<TableFields>,
 ) -> Result {
-    pause(&site, &contract, &name, &format!("{}/take-back", table_url(&contract, &name))).await
+    pause(&site, &contract, &name, fields.key, &format!("{}/take-back", table_url(&contract, &name))).await
 }
 
-async fn pause(site: &Site, contract: &str, name: &str, remove_form: &str) -> Result {
+async fn pause(site: &Site, contract: &str, name: &str, key: Option<String>, remove_form: &str) -> Result {
     let owner = AgentOwner::new(&site.agent);
     describe_signature(&format!("pause {name} in {contract}"));
-    let key = &OnceLock::new();
     let pausing = |service: Arc<Service>| async move {
         let owner = owner.on(&service);
         let removal = Removal::plan(contract, name, &owner).await.map_err(failed)?;
-        key.get_or_init(|| removal.key.clone());
         let closing = removal.pause().await.map_err(failed)?;
         Ok((closing, service.precondition(contract).await?))
     };
     // A host that blocks the pause, or an older node, must not prevent the removal.
     let paused = async { site.session().await?.signed(pausing).await }.await.map_err(|why| user_message(&why));
-    let key = key.get().cloned();
     let keep_form = format!("{}/keep-data", data_url(contract, name));
     let form_token = site.form_token();
     Ok(page(&RemovalPage {

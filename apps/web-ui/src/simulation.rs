@@ -3,6 +3,7 @@
 use agent::Agent;
 use client::{InboxItem, InboxKind, Service};
 use futures_util::future::join_all;
+use tasks::queries::SampleQuery;
 
 use crate::{
     queries::{ask_url, query_run_url},
@@ -27,22 +28,9 @@ pub struct SimulatedParty {
     pub agent: Agent,
 }
 
-/// An approved analysis over synthetic tables.
-#[derive(Debug, Clone)]
-pub struct SampleQuery {
-    pub contract: String,
-    /// The ID of the analysis document.
-    pub document: String,
-    /// Names of the party that asks the first question, and of the party that reviews its answer.
-    pub asker: String,
-    pub reviewer: String,
-}
-
-impl SampleQuery {
-    /// Returns the path of the page on which the analysis can be asked.
-    pub fn path(&self) -> String {
-        ask_url(&self.contract, &self.document)
-    }
+/// Returns the path of the page on which the analysis can be asked.
+pub fn sample_path(sample: &SampleQuery) -> String {
+    ask_url(&sample.contract, &sample.document)
 }
 
 /// The banner above each page, which says who acts next.
@@ -123,7 +111,7 @@ impl Simulation {
             None => (
                 asker,
                 format!("{asker} runs the sample query, and then {reviewer} reviews the answer."),
-                sample.path(),
+                sample_path(sample),
             ),
         };
         let party = self.parties.iter().find(|party| party.name == *name)?;

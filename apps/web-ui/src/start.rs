@@ -28,6 +28,7 @@ pub(crate) fn routes() -> Routes {
         .page("/ui/start", start)
         .form("/ui/start/key", FormPermission::MemberKey, make_key)
         .form("/ui/start/own-key", FormPermission::MemberKey, import_key)
+        .form("/ui/start/unused-key", FormPermission::MemberKey, use_key)
         .form("/ui/start/unlock", FormPermission::MemberKey, unlock)
         .form("/ui/start/service/new", FormPermission::MemberKey, found_service)
         .page("/ui/start/certificate", certificate)
@@ -47,6 +48,8 @@ struct KeyPage<'a> {
     frame: PageLayout,
     signer: Option<&'a MemberKey>,
     name: &'a str,
+    /// The keys on this machine that belong to no profile yet.
+    unused: Vec<String>,
     /// Whether the user entered a passphrase. Passphrases are never echoed back, so the passphrase fields stay expanded
     /// and must be filled in again.
     is_protected: bool,
@@ -207,7 +210,14 @@ fn is_active(members: &[client::Member], key: &MemberKey) -> bool {
 
 fn key_page(site: &Site, (name, is_protected): (&str, bool), problem: Option<String>) -> Response {
     let status = status_of(problem.as_ref());
-    let key = KeyPage { frame: frame(site, None), signer: None, name, is_protected, problem };
+    let key = KeyPage {
+        frame: frame(site, None),
+        signer: None,
+        name,
+        unused: site.agent.unused_keys(),
+        is_protected,
+        problem,
+    };
     page_with(status, &key)
 }
 
@@ -252,6 +262,15 @@ async fn make_key(State(site): State<Site>, Form(new): Form<NewKey>) -> Response
     }
     let made = site.agent.make_key(&new.name, Zeroizing::new(new.passphrase)).await;
     with_key(&site, (&new.name, is_protected), made)
+}
+
+#[derive(Deserialize)]
+struct UnusedKey {
+    name: String,
+}
+
+async fn use_key(State(site): State<Site>, Form(chosen): Form<UnusedKey>) -> Response {
+    with_key(&site, ("", false), site.agent.use_key(&chosen.name).await)
 }
 
 /// Redirects to the next setup step if the key was created, or shows the form again with the error.

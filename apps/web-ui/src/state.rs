@@ -11,10 +11,11 @@ use agent::{Agent, Failure, Session, SigningGuard};
 use client::{AccessWithdrawal, Service, SpareKey, assessment::assess_protection, protection::Protection};
 use crypto::Zeroizing;
 use parking_lot::Mutex;
-use tasks::queries::answers::Answer;
+use tasks::{data::guarantee, queries::answers::Answer};
 
 use crate::{
     AuthorLookup, Tools,
+    notices::Notices,
     opened_answers::{OpenedOutput, OpenedResults},
     read_marks::ReadTracker,
     user::{self, DenyAllGuard},
@@ -23,6 +24,9 @@ use crate::{
 /// How long the constitution comparison and the service's platform are cached. The constitution is larger than all
 /// other responses combined.
 const SERVICE_CACHE_TTL: Duration = Duration::from_secs(60);
+
+/// How long a withdrawal's response waits for the reads behind its notes, which a host can block.
+const WITHDRAWAL_NOTES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum number of unsigned action lists cached for one user.
 const MAX_ACTIONS_PER_USER: usize = 8;
@@ -63,6 +67,7 @@ pub(crate) struct SiteState {
     protection: CachedValue<Protection>,
     confirmed: Mutex<Option<i64>>,
     pub(crate) tools: Tools,
+    pub(crate) notices: Notices,
     /// Which document versions the web UI has displayed.
     pub(crate) readings: ReadTracker,
     /// Tracks which of the organisation's users wrote what. Unset in single-user mode.
@@ -105,6 +110,7 @@ impl Site {
             protection: CachedValue::default(),
             confirmed: Mutex::default(),
             tools,
+            notices: Notices::default(),
             actions: Mutex::default(),
             sent: Mutex::default(),
             opened_answers: OpenedResults::default(),
@@ -120,8 +126,15 @@ impl Site {
     }
 
     /// Sends withdrawals for the current user. They are kept even if the service is unreachable.
-    pub(crate) async fn withdraw(&self, withdrawals: &[AccessWithdrawal]) -> Result<(), Failure> {
-        self.agent.withdraw(withdrawals, self.signing_guard()).await
+    pub(crate) async fn withdraw(&self, contract: &str, withdrawals: &[AccessWithdrawal]) -> Result<(), Failure> {
+        self.agent.withdraw(withdrawals, self.signing_guard()).await?;
+        let reporting = async {
+            if let Ok(session) = self.session().await {
+                guarantee::report_copies(contract, withdrawals, session.service(), &self.notices.reporter()).await;
+            }
+        };
+        let _ = tokio::time::timeout(WITHDRAWAL_NOTES_TIMEOUT, Box::pin(reporting)).await;
+        Ok(())
     }
 
     fn signing_guard(&self) -> Option<Arc<dyn SigningGuard>> {

@@ -22,13 +22,13 @@ mod wider_fields;
 use askama::{Template, filters::Safe};
 use axum::{Extension, extract::Path};
 use client::Precondition;
-use tasks::data::{
-    data_sets::other_contracts_note,
-    tables::{REMOVAL_EFFECT, TableState},
-};
-
 use http::StatusCode;
 use tabular::ConversionSummary;
+use tasks::data::{
+    data_sets::other_contracts_note,
+    provide::Destination,
+    tables::{REMOVAL_EFFECT, TableState, data_name},
+};
 
 use crate::{
     FormPermission,
@@ -43,7 +43,7 @@ use crate::{
     uploads::{Attempt, MAX_UPLOAD_BYTES, PendingUploads},
     user::{ApprovalPage, FormAction, approval_page},
 };
-use delivery::{Destination, FileStatus};
+use delivery::FileStatus;
 pub(crate) use owner_view::undelivered_tables;
 use owner_view::{OwnerView, WaitingFile};
 use problem::Problem;
@@ -122,6 +122,8 @@ struct TablePage<'a> {
     people: String,
     /// Each column's name and a description of its allowed values.
     columns: Vec<summary::ColumnPreview>,
+    /// The name of the secret that holds the table's key.
+    key: &'a str,
     /// URL of the signed table description.
     document: String,
     /// URLs of the earlier, narrower descriptions.
@@ -235,6 +237,7 @@ impl LoadedTable {
             row,
             people: summary::people(&self.0.table),
             columns: summary::columns(&self.0.table),
+            key: data_name(&self.0.table),
             document: tasks::TextKind::UserDocument.address(&self.0.document),
             earlier: earlier.map(|version| tasks::TextKind::UserDocument.address(&version.document)).collect(),
             successor,

@@ -118,7 +118,7 @@ pub use ledger::receipt::Receipt;
 pub use log::LogFilter;
 pub use member_keys::REMOVAL_DAYS;
 pub use member_keys::{EarlierKey, SpareKey};
-pub use news::{News, NewsKind, NewsReader, is_comment};
+pub use news::{News, NewsKind, NewsReader, comment_prefix, is_comment};
 pub use precondition::Precondition;
 pub use profile::ProfileSource;
 pub use profile::{EarlierService, Profile, ProfileWatch, Profiles};

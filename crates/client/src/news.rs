@@ -137,8 +137,12 @@ impl News {
     }
 }
 
-/// Returns whether a document ID identifies a comment on a draft contract. The web UI writes these IDs as `comment-`,
-/// twelve hex digits for the contract, a hyphen, and twelve hex digits for the comment.
+/// Returns the start of the IDs of all comments on a draft contract. Twelve hex digits for the comment follow it.
+pub fn comment_prefix(contract: &str) -> String {
+    format!("comment-{:.12}-", crypto::sha256_hex(contract))
+}
+
+/// Returns whether a document ID identifies a comment on a draft contract.
 pub fn is_comment(document: &str) -> bool {
     let is_digits = |part: &str| part.len() == 12 && part.bytes().all(|digit| digit.is_ascii_hexdigit());
     document

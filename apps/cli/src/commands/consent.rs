@@ -9,6 +9,7 @@ use itertools::Itertools;
 use protocol::codes;
 use serde_json::json;
 use tasks::{
+    data::guarantee,
     error::{Result, TaskError},
     members::directory::MemberDirectory,
 };
@@ -16,10 +17,8 @@ use tasks::{
 use crate::{
     commands::user_document,
     context::{Context, Session},
-    hints,
-    hints::with_advice,
+    hints::{self, with_advice},
     output::one_line,
-    support::guarantee,
 };
 
 /// How long access continues after consent to a contract is withdrawn.
@@ -149,7 +148,7 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
     }
     if to == Switch::Disabled {
         context.note(if context.verbose && one.document.is_none() { SESSION_LIFETIMES } else { WITHDRAWAL_LIMITS });
-        guarantee::note_withdrawals(&one.contract, &[one.withdrawal()], session, context).await;
+        guarantee::report_withdrawals(&one.contract, &[one.withdrawal()], session, context.reporter()).await;
     }
     Ok(())
 }

@@ -1,18 +1,11 @@
 //! `cgs demo`: the complete workflow on a real node over TLS.
 
-mod clean_room;
-mod cluster;
-mod contract;
-mod datasets;
-mod environment;
-mod machine;
+mod demo_node;
 mod narration;
-mod parties;
-mod scenario;
-mod state;
-mod training;
 
 use crypto::shell_path;
+use hosting::demo::{self, Environment, MachineKind, Timeline};
+#[cfg(feature = "web")]
 use hosting::{child_process::Process, local_service::utf8};
 use process::signals::stop_requested;
 use tasks::{
@@ -21,9 +14,7 @@ use tasks::{
 };
 
 use crate::context::Context;
-use environment::Environment;
-use narration::Timeline;
-use parties::{ADA, BIRCH, HELIO};
+use narration::Narrator;
 
 #[cfg(feature = "web")]
 use crate::commands::{agent::agent_directory, ui::wait_for_ui_url};
@@ -78,43 +69,44 @@ pub(crate) struct DemoArgs {
     #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = ["1", "3"])]
     nodes: String,
     /// Type of machine that the clean room attests as
-    #[arg(long, value_enum, default_value_t = machine::MachineKind::Snp, conflicts_with = "keep")]
-    machine: machine::MachineKind,
+    #[arg(long, value_enum, default_value_t = MachineKind::Snp, conflicts_with = "keep")]
+    machine: MachineKind,
     /// Do not pause between steps
     #[arg(long)]
     fast: bool,
     #[command(flatten)]
-    node: machine::NodeArgs,
+    node: demo_node::NodeArgs,
 }
 
 pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
     if let Some(file) = &args.node.node {
-        return machine::run_node(file, &args.node);
+        return demo_node::run_node(file, &args.node);
     }
     if args.keep && !cfg!(feature = "web") {
         bail!("--keep needs the web UI, which this build does not include.\n{INSTALL_FULL}");
     }
-    let timeline = Timeline::start(context, args.fast);
+    let narrator = Narrator::start(context, args.fast);
+    let print = |line| narrator.print(line);
     let mut environment = Environment::set_up(args.dir.as_deref(), args.keep, args.machine)?;
     let played = tokio::select! {
-        played = scenario::play(&mut environment, timeline, args.nodes != "1") => played,
+        played = demo::play(&mut environment, Timeline(&print), args.nodes != "1") => played,
         stopped = stop_requested() => stopped.map_err(TaskError::from).and(Err(TaskError::Interrupted)),
     };
     if played.is_err() || !args.keep {
         environment.stop().await;
     }
     played.map_err(|error| environment.with_node_log(error))?;
-    timeline.end()?;
+    narrator.end()?;
     if args.keep {
         let node = environment.leave_running();
         #[cfg(feature = "web")]
-        timeline.print_links(&start_web_uis(&environment, node).await?)?;
-        return timeline.print_text(next_steps(&environment, node)?);
+        narrator.print_links(&start_web_uis(&environment, node).await?)?;
+        return narrator.print_text(next_steps(&environment, node)?);
     }
     if environment.keeps_files() {
-        timeline.print_text(format!("The demo's files are in {}.\n", environment.directory().display()))?;
+        narrator.print_text(format!("The demo's files are in {}.\n", environment.directory().display()))?;
     }
-    timeline.print_text(suggestions())
+    narrator.print_text(suggestions())
 }
 
 /// Returns the closing message. Its commands start cgs the way this process was started, as cgs may not be on the PATH.
@@ -141,7 +133,7 @@ fn next_steps(environment: &Environment, node: u32) -> Result<String> {
         pid = node,
         directory = shell_path(environment.directory()),
         cgs = shell_path(&program),
-        contract = contract::CONTRACT,
+        contract = demo::CONTRACT,
     );
     Ok(text.trim_end().to_owned())
 }
@@ -153,7 +145,7 @@ async fn start_web_uis(environment: &Environment, node: u32) -> Result<Vec<(&'st
     let node = node.to_string();
     let profiles = utf8(environment.profiles.directory())?;
     let mut waiting = Vec::new();
-    for party in [HELIO, ADA, BIRCH] {
+    for party in [demo::HELIO, demo::ADA, demo::BIRCH] {
         let mut arguments = vec!["--profile-dir", profiles, "--profile", party.login];
         arguments.extend(["ui", "--no-browser", "--stop-with", &node]);
         let log = environment.directory().join(format!("{}-page.log", party.login));

@@ -4,7 +4,6 @@ pub(crate) mod activate;
 mod add;
 mod change;
 pub(crate) mod confirm_restart;
-mod files;
 mod invite;
 mod keygen;
 mod list;
@@ -20,7 +19,6 @@ use serde_json::json;
 use tasks::error::Result;
 
 use crate::context::Context;
-pub(crate) use keygen::{check_name, generate_files};
 
 /// Subcommands.
 #[derive(Debug, Subcommand)]

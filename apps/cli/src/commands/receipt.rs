@@ -10,7 +10,7 @@ use std::{
 
 use client::{
     ClientError, ContractState, TxId,
-    receipts::{Content, Fact, Proof, Proven, ProvenStatement, VerifyError, fetch},
+    receipts::{Content, Fact, Proven, ProvenStatement, VerifyError, fetch},
 };
 use crypto::{Certificate, shell_path};
 use ledger::receipt::ReceiptError;
@@ -144,7 +144,7 @@ async fn get(args: &GetArgs, session: &Session, context: &Context) -> Result {
         };
     };
     match cose {
-        None => save(file, &proof)?,
+        None => files::save_receipt(file, &proof)?,
         Some(bytes) => files::save_bytes(file, &bytes)?,
     }
     let value = json!({ "transactionId": transaction.to_string(), "file": file, "content": missing.is_none() });
@@ -203,10 +203,6 @@ async fn resolve_proposal(named: &str, session: &Session) -> Result<String> {
              list`"
         )
     })
-}
-
-pub(crate) fn save(file: &Path, proof: &Proof) -> Result {
-    files::save(file, &(serde_json::to_string_pretty(&proof.to_json()).unwrap_or_default() + "\n"))
 }
 
 pub(crate) fn verify_file(args: &VerifyArgs, context: &Context) -> Result {

@@ -4,15 +4,10 @@ mod checks;
 mod keygen;
 mod lifecycle;
 mod run;
-mod supervisor;
-mod workload;
 
 use tasks::error::Result;
 
 use crate::context::Context;
-
-/// The environment variable with the directory in which a custom workload can keep unencrypted rows.
-pub(crate) const WORK_DIR_VARIABLE: &str = "CGS_WORK_DIR";
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -1,7 +1,6 @@
 //! `cgs secret`: stores secrets for clean rooms.
 
 use std::{
-    fmt,
     io::{self, IsTerminal},
     path::{Path, PathBuf},
 };
@@ -17,7 +16,8 @@ use serde_json::{Value, json};
 use tasks::{
     agreement::versions::Versions,
     data::{
-        secret::store_with,
+        guarantee,
+        secret::{SecretArgument, store_with},
         trusted_hosts::{TrustedHosts, warn_if_replaced},
     },
     error::{Result, TaskError, bail},
@@ -30,7 +30,6 @@ use crate::{
     support::{
         dates::ChangeDates,
         gate::AcceptArgs,
-        guarantee,
         history::note_missing_contract,
         removal::{RemovalDecision, RemovalOptions},
     },
@@ -137,22 +136,6 @@ impl PutArgs {
     }
 }
 
-/// A secret that was passed as an argument. Its `Debug` output omits the value.
-#[derive(Clone)]
-pub(super) struct SecretArgument(pub(super) Zeroizing<String>);
-
-impl From<String> for SecretArgument {
-    fn from(value: String) -> Self {
-        Self(Zeroizing::new(value))
-    }
-}
-
-impl fmt::Debug for SecretArgument {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Typed")
-    }
-}
-
 pub(crate) async fn run(verb: &SecretCommand, context: &Context) -> Result {
     match verb {
         SecretCommand::Put(args) => {
@@ -236,7 +219,7 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
              attestation policy (see `cgs policy show {contract}`)"
         ))
     })?;
-    guarantee::note_deposit(contract, session, context).await;
+    guarantee::report_deposit(contract, session, context.reporter()).await;
     if let Some(note) = tasks::policies::pods::note_for_pods(session, contract, &id).await {
         context.note(format!("note: {}", one_line(&note)));
     }
@@ -278,7 +261,8 @@ async fn delete(contract: &str, name: &str, session: &Session, context: &Context
     context.show(&json!({ "secretId": id, "deleted": true }), || {
         format!("deleted the secret {id} from {contract}; this service has stopped releasing it to clean rooms")
     })?;
-    guarantee::note_withdrawals(contract, &[AccessWithdrawal::secret(contract, name)], session, context).await;
+    guarantee::report_withdrawals(contract, &[AccessWithdrawal::secret(contract, name)], session, context.reporter())
+        .await;
     Ok(())
 }
 

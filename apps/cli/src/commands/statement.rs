@@ -21,12 +21,14 @@ use serde_json::json;
 use tasks::{
     error::{Result, TaskError, argument, bail, usage},
     files,
-    members::key_files::{self, write_new},
+    members::{
+        key_files::{self, write_new},
+        new_keys::check_name,
+    },
     new_file::make_directory,
 };
 
 use crate::{
-    commands::member::check_name,
     context::{Context, Session},
     output::{Table, one_line},
     passphrase,

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use client::{AccessWithdrawal, Inbox, InboxKind, Member, Network, ServiceStatus, assessment::expiry, resume};
 use crypto::Certificate;
-use hosting::nodes::health::ClusterStatus;
+use hosting::{nodes::health::ClusterStatus, rooms::hosted::HostedRooms};
 use serde_json::{Value, json};
 use tasks::{
     error::Result,
@@ -14,9 +14,7 @@ use crate::{
     context::{Context, Session},
     output::{Table, pluralise, short},
     support::{
-        countersigning,
-        hosted_rooms::HostedRooms,
-        inbox,
+        countersigning, hosted_rooms, inbox,
         next_steps::{self, Suggestion},
         restart,
         voting::carry_over,
@@ -87,7 +85,7 @@ pub(crate) async fn run(args: &StatusArgs, context: &Context) -> Result {
                 inbox,
                 agenda,
                 chains: tasks::voting::check::unless_refused(chains)?.unwrap_or_default(),
-                hosted: HostedRooms::read(context),
+                hosted: hosted_rooms::read(context),
                 chosen: Box::pin(carry_over::describe_due(None, session, context)).await,
                 withdrawals: context.profiles()?.pending_withdrawals(&session.profile)?,
             };
@@ -224,7 +222,7 @@ impl Status<'_> {
         };
         table.pair("inbox", awaiting);
         let mut text = table.to_string();
-        let mut open = self.hosted.as_ref().map(|hosted| hosted.text(None, context)).unwrap_or_default();
+        let mut open = self.hosted.as_ref().map(|hosted| hosted_rooms::text(hosted, None, context)).unwrap_or_default();
         open += &self.chosen;
         open += &next_steps::reminders(&self.agenda, &self.inbox, self.people.names(), self.session, context);
         open += &inbox::text(&self.inbox, most_items(context), context);

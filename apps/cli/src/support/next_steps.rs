@@ -4,6 +4,7 @@ use client::{Inbox, Names};
 use crypto::shell_word;
 use serde_json::{Value, json};
 use tasks::{
+    data::guarantee,
     error::Result,
     files::extend,
     jobs::Run,
@@ -11,7 +12,7 @@ use tasks::{
     voting::decisions::Subject,
 };
 
-use super::{guarantee, hosted_rooms::HostedRooms, restart::describe_pending_confirmations, voting::carry_over};
+use super::{hosted_rooms, restart::describe_pending_confirmations, voting::carry_over};
 use crate::{
     context::{Context, Session},
     output::{Table, one_line, short},
@@ -29,7 +30,7 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
     // The inbox also has the caller's decisions on documents whose IDs do not start with the contract's.
     let inbox = async { Ok(shared.recent_inbox().await.unwrap_or_default()) };
     let reading = async { tokio::try_join!(Box::pin(reading), shared.resume_status(), Box::pin(inbox)) };
-    let (read, guarantee) = tokio::join!(reading, guarantee::read(contract, session, context));
+    let (read, guarantee) = tokio::join!(reading, guarantee::read(contract, session, context.reporter()));
     let ((people, checklist), restart, inbox) = read?;
     // Programs get the checklist of the version that they name (D188).
     let later = context.versions(session).await.filter(|later| later.latest() != contract && !context.output.is_json());
@@ -41,7 +42,9 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
         let command = context.command(&format!("status {}", shell_word(next)));
         let text = format!("{contract} is no longer in force. To see its replacement, run: {command}");
         // The replacement inherits the caller's keys.
-        let line = guarantee.map(|found| format!("\n{}", guarantee::line(&found, context))).unwrap_or_default();
+        let line = guarantee
+            .map(|found| format!("\n{}", context.follow_up().word(&guarantee::line(&found))))
+            .unwrap_or_default();
         return context.show(&checklist, || format!("{}{line}", one_line(&text)));
     }
     let mut table = Table::pairs();
@@ -53,8 +56,8 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
         };
         table.pair(&format!("{mark} {}", step.kind.label()), one_line(&step.summary));
     }
-    let hosted = HostedRooms::read(context);
-    let rooms = hosted.as_ref().map(|hosted| hosted.text(Some(contract), context)).unwrap_or_default();
+    let hosted = hosted_rooms::read(context);
+    let rooms = hosted.as_ref().map(|hosted| hosted_rooms::text(hosted, Some(contract), context)).unwrap_or_default();
     let mut open = Box::pin(carry_over::describe_due(Some(contract), session, context)).await;
     if let Some(awaited) = restart.and_then(|status| describe_pending_confirmations(&status, &people)) {
         let confirm = context.command("review");
@@ -101,7 +104,9 @@ pub(crate) async fn show_checklist(contract: &str, session: &Session, context: &
         _ if checklist.is_partial => "you do not need to act\n",
         _ => SETTLED,
     };
-    let line = guarantee.map(|found| format!("{}\n\n", guarantee::line(&found, context))).unwrap_or_default();
+    let line = guarantee
+        .map(|found| format!("{}\n\n", context.follow_up().word(&guarantee::line(&found))))
+        .unwrap_or_default();
     context.show(&value, || format!("{table}\n{line}{rooms}{}", if open.is_empty() { idle } else { &open }))
 }
 
@@ -182,7 +187,7 @@ fn describe_own(ListedTask { contract, task }: &ListedTask, context: &Context) -
 /// Describes the task of starting a clean room that this machine has already started.
 fn describe_unready(action: &TaskAction, contract: &str, context: &Context) -> Option<String> {
     let is_start = matches!(action, TaskAction::RunCleanRoom { jobs: None | Some(JobTask::StartRunner), .. });
-    (is_start && HostedRooms::read(context)?.is_running(contract))
+    (is_start && hosted_rooms::read(context)?.is_running(contract))
         .then(|| format!("waiting in {} for this machine's clean room, which is not ready yet\n", one_line(contract)))
 }
 
@@ -219,7 +224,7 @@ fn command(action: &TaskAction, contract: Option<&str>, context: &Context) -> St
         return review_command(contract, &subject) + image;
     }
     let id = contract.unwrap_or_default();
-    let hosted = || HostedRooms::read(context).unwrap_or_default();
+    let hosted = || hosted_rooms::read(context).unwrap_or_default();
     let contract = shell_word(id);
     // At a terminal, the command asks about the trusted host, and the option would answer for the owner.
     let permission = if context.is_interactive() { "" } else { " --allow-trusted-host" };

@@ -8,14 +8,13 @@ use std::{
 };
 
 use rustix::process::Pid;
+use serde_json::Value;
 use tasks::{
     error::{Result, TaskError, argument, bail, usage},
     files,
     hint::Hint,
     program::this_program,
 };
-
-use serde_json::Value;
 
 use super::{
     init::{CONFIG_FILE, FounderName, NewNode, SERVICE_CERT_FILE},

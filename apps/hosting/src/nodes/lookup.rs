@@ -2,8 +2,7 @@
 
 use client::NodeRecord;
 use itertools::Itertools;
-use protocol::JsonFields as _;
-use protocol::nodes::NodeStatus;
+use protocol::{JsonFields as _, nodes::NodeStatus};
 use tasks::{
     error::{Result, TaskError, usage},
     hint::Hint,

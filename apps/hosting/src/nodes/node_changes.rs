@@ -9,8 +9,7 @@ use client::{Action, ClientError, Consensus, NodeRole, Proposal, ProposalState, 
 use protocol::JsonFields as _;
 use tasks::{
     error::{Exit, Result, TaskError},
-    hint::Hint,
-    hint::Note,
+    hint::{Hint, Note},
     note,
     reporter::Reporter,
     short,

@@ -12,8 +12,7 @@ use protocol::action_names::TRANSITION_SERVICE_TO_OPEN;
 use serde_json::{Value, json};
 use tasks::{
     error::{Exit, Result, TaskError, usage},
-    hint::Hint,
-    hint::Note,
+    hint::{Hint, Note},
     members::directory::MemberDirectory,
     note, pluralise,
 };

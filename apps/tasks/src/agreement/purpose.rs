@@ -21,14 +21,16 @@ pub enum Purpose {
     Queries,
 }
 
-/// A term that a purpose needs, but that a contract lacks.
+/// Why a contract's terms do not suit a purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MissingTerm {
-    /// The reviewers and recipients of results.
-    Results,
-    /// A budget that queries can charge.
-    Budget,
-    /// The unit rho, which queries charge, on at least one budget and on the one that tables use by default.
+pub enum TermsMismatch {
+    /// There are no reviewers and recipients of results.
+    NoResults,
+    /// There is no budget that queries can charge.
+    NoBudget,
+    /// There is a budget, which jobs would bypass.
+    BypassedBudget,
+    /// Queries charge rho, which must be the unit of at least one budget and of the one that tables use by default.
     Unit,
 }
 
@@ -67,20 +69,23 @@ impl Purpose {
     /// Checks that a contract with these terms can serve this purpose.
     ///
     /// # Errors
-    /// Returns the first term that is missing.
-    pub fn check_terms(self, terms: Option<&Value>) -> Result<(), MissingTerm> {
+    /// Returns the first mismatch.
+    pub fn check_terms(self, terms: Option<&Value>) -> Result<(), TermsMismatch> {
         let terms = terms.map(Terms::from_json_lossy).unwrap_or_default();
         if terms.results.is_none() {
-            return Err(MissingTerm::Results);
+            return Err(TermsMismatch::NoResults);
         }
         if self == Self::Queries && terms.budgets.is_empty() {
-            return Err(MissingTerm::Budget);
+            return Err(TermsMismatch::NoBudget);
+        }
+        if self == Self::Jobs && !terms.budgets.is_empty() {
+            return Err(TermsMismatch::BypassedBudget);
         }
         let is_in_rho = |budget: &Budget| budget.unit == Some(BudgetUnit::Rho);
         let has_rho = terms.budgets.iter().any(is_in_rho)
             && terms.budget(crate::data::tables::DEFAULT_BUDGET).is_none_or(is_in_rho);
         if self == Self::Queries && !has_rho {
-            return Err(MissingTerm::Unit);
+            return Err(TermsMismatch::Unit);
         }
         Ok(())
     }
@@ -126,23 +131,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_need_reviewers_and_queries_also_need_a_budget() {
+    fn both_purposes_need_reviewers_and_only_queries_have_a_budget() {
         let results = json!({"reviewers": ["ada"], "needs": 1, "recipients": [{"id": "ada", "idType": "member"}]});
         let budgets = json!([{"name": "people", "most": 1000, "unit": "rho"}]);
         let in_epsilon = json!([{"name": "people", "most": 1000}]);
         let beside = |name: &str| json!([budgets[0], {"name": name, "most": 1000}]);
+        let bypassed = Err(TermsMismatch::BypassedBudget);
         for (terms, jobs, queries) in [
-            (Some(json!({ "results": results, "budgets": beside("money") })), Ok(()), Ok(())),
+            (Some(json!({ "results": results, "budgets": beside("money") })), bypassed, Ok(())),
             (
                 Some(json!({ "results": results, "budgets": beside("privacy of people") })),
-                Ok(()),
-                Err(MissingTerm::Unit),
+                bypassed,
+                Err(TermsMismatch::Unit),
             ),
-            (None, Err(MissingTerm::Results), Err(MissingTerm::Results)),
-            (Some(json!({ "budgets": budgets })), Err(MissingTerm::Results), Err(MissingTerm::Results)),
-            (Some(json!({ "results": results })), Ok(()), Err(MissingTerm::Budget)),
-            (Some(json!({ "results": results, "budgets": in_epsilon })), Ok(()), Err(MissingTerm::Unit)),
-            (Some(json!({ "results": results, "budgets": budgets })), Ok(()), Ok(())),
+            (None, Err(TermsMismatch::NoResults), Err(TermsMismatch::NoResults)),
+            (Some(json!({ "budgets": budgets })), Err(TermsMismatch::NoResults), Err(TermsMismatch::NoResults)),
+            (Some(json!({ "results": results })), Ok(()), Err(TermsMismatch::NoBudget)),
+            (Some(json!({ "results": results, "budgets": in_epsilon })), bypassed, Err(TermsMismatch::Unit)),
+            (Some(json!({ "results": results, "budgets": budgets })), bypassed, Ok(())),
         ] {
             let found = Purpose::ALL.map(|purpose| purpose.check_terms(terms.as_ref()));
             assert_eq!(found, [jobs, queries], "{terms:?}");

@@ -231,7 +231,7 @@ impl CurrentText {
         let version = self.version.parse().ok();
         match self.kind {
             TextKind::Contract => {
-                service.delete_contract_with(&self.id, &super::comments::prefix_of(&self.id), version).await
+                service.delete_contract_with(&self.id, &client::comment_prefix(&self.id), version).await
             }
             _ => service.delete_draft(self.draft(), version).await,
         }

@@ -24,8 +24,7 @@ use super::{
 use crate::{
     data::tables::data_name,
     error::{Result, usage},
-    hint::Hint,
-    hint::Note,
+    hint::{Hint, Note},
     jobs::{NextGrant, affected_by},
     new_file::InterruptibleWork,
     voting::check::unless_refused,

@@ -9,6 +9,7 @@ mod content;
 mod current;
 mod dated;
 mod delivery;
+mod destination;
 mod exclusions;
 mod journal;
 mod lineage;
@@ -30,6 +31,7 @@ use futures_util::future::BoxFuture;
 use tabular::typed::Exclusions;
 
 use super::{
+    guarantee,
     owner::Owner,
     secret::last_change,
     services::{ChosenServices, GrantedData, KeyChoices, LocationChoices, Placement, ServiceChoices},
@@ -39,7 +41,8 @@ use super::{
 use crate::{
     data::owner_store::ProfileStore,
     error::{Result, TaskError},
-    hint::Note,
+    hint::{Hint, Note},
+    note,
 };
 use checks::ReplacedSecret;
 pub use checks::{HOST_NOT_ALLOWED, NAME_TAKEN};
@@ -48,6 +51,7 @@ pub use current::{CurrentData, Handling, Wish, pinned_jobs};
 pub use dated::table_to_refresh;
 use delivery::Route;
 pub use delivery::{Delivery, PendingFiles, is_outbox};
+pub use destination::{Destination, Relocation};
 pub use exclusions::KnownExclusions;
 use journal::Journal;
 use lineage::Lineage;
@@ -70,6 +74,8 @@ pub struct Request<'a> {
     /// Whether the owner has typed the name, and so means that data set even if its file had another name.
     pub is_named: bool,
     pub store: ProfileStore,
+    /// The owner's new answer to the offer of [`Delivery`]. It is saved only once the data is granted.
+    pub delivers: Option<bool>,
     pub key: KeyChoices,
     pub job_outputs: Option<bool>,
     /// Whether to replace a secret of this name whatever it is, and to upload every part again.
@@ -107,32 +113,6 @@ pub async fn provided(contract: &str, owner: &Owner<'_>) -> Result<Vec<ProvidedD
     Ok(found.into_values().collect())
 }
 
-/// Returns the store that has the data set's previous version, or otherwise the profile's store. The profile's store may
-/// have been set for another contract, so the data moves there only if the owner `is_replacing` it.
-pub async fn default_store(
-    contract: &str,
-    name: &str,
-    is_replacing: bool,
-    owner: &Owner<'_>,
-) -> Result<Option<ProfileStore>> {
-    let own = owner.store()?;
-    let previous = RecordedData::read(contract, name, owner).await?.granted;
-    // Only the owner's current choice sends a file through the service.
-    let previous = previous.filter(|data| !is_outbox(&data.store, owner.profile));
-    let Some(ProvidedData { store: previous, .. }) = previous else {
-        return Ok(own);
-    };
-    let prefers_own = match (&own, &previous) {
-        _ if is_replacing => true,
-        // The profile has the server's current certificate, but its role may trust only another contract.
-        (Some(ProfileStore::Remote(own)), ProfileStore::Remote(previous)) if own.has_same_location(previous) => {
-            own.has_same_identity(previous) || setups::includes(own, contract, owner).await?
-        }
-        _ => false,
-    };
-    Ok(own.filter(|_| prefers_own).or(Some(previous)))
-}
-
 /// Encrypts, uploads and grants `content`, and signs the description of a new or wider table. Repeating the call refreshes
 /// the data, or continues after a failure.
 pub fn provide<'a>(
@@ -145,7 +125,9 @@ pub fn provide<'a>(
         let owner = &Owner { service: &service, ..*owner };
         let Request { contract, name, .. } = request;
         let reading = Box::pin(KnownExclusions::read(contract, name, owner));
-        let (lineage, known) = tokio::try_join!(Lineage::read_current(contract, owner.service), reading)?;
+        let (lineage, known, quote) =
+            tokio::join!(Lineage::read_current(contract, owner.service), reading, Box::pin(owner.service.quote()));
+        let (lineage, known) = (lineage?, known?);
         if let Content::Table(table) = &content {
             Box::pin(known.check_new_table(table, contract, name, owner)).await?;
         }
@@ -186,8 +168,14 @@ pub fn provide<'a>(
         if gives_consent && next.kept_key.is_none() {
             crate::data::tables::allow(contract, name, &service.unchanged_since(request.read_at)).await?;
         }
+        request.delivers.map(|agrees| Delivery::choose(contract, agrees, owner)).transpose()?;
         if let Some(route) = &granted.route {
             route.follow(contract, owner).await?;
+        }
+        warn_of_missing_setup(&request.store, contract, owner).await;
+        // Without a TEE, the note would only cost a round trip.
+        if !quote.is_ok_and(|quote| quote.is_virtual()) {
+            guarantee::report_deposit(contract, owner.service, owner.reporter).await;
         }
         Ok(Provided {
             secret_id: next.secret_id,
@@ -199,6 +187,17 @@ pub fn provide<'a>(
             document: publication.map(|publication| publication.document().to_owned()),
         })
     })
+}
+
+async fn warn_of_missing_setup(store: &ProfileStore, contract: &str, owner: &Owner<'_>) {
+    if let ProfileStore::Remote(store) = store
+        && matches!(setups::includes(store, contract, owner).await, Ok(false))
+    {
+        let warning = note!(
+            "warning: this profile has not set up {store} for {contract}, so clean rooms may be unable to sign in there"
+        );
+        owner.reporter.advise(&warning.then(Hint::SetUpStore { contract: contract.to_owned() }));
+    }
 }
 
 /// A version whose key service and store have been chosen, and of which nothing has been written yet.

@@ -42,3 +42,19 @@ pub(super) async fn successor(contract: &str, service: &Service) -> Result<Optio
     // A contract has no terms until it is accepted.
     Ok(crate::if_found(service.contract_terms(contract).await)?.and_then(|terms| terms.replaced_by))
 }
+
+/// A secret that was passed as an argument. Its `Debug` output omits the value.
+#[derive(Clone)]
+pub struct SecretArgument(pub crypto::Zeroizing<String>);
+
+impl From<String> for SecretArgument {
+    fn from(value: String) -> Self {
+        Self(crypto::Zeroizing::new(value))
+    }
+}
+
+impl std::fmt::Debug for SecretArgument {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Typed")
+    }
+}

@@ -28,8 +28,7 @@ use crate::{
     TextKind,
     data::{owner_store::require_owner_tokens, tables::replaced_contracts},
     error::{Result, TaskError, argument, usage},
-    hint::Hint,
-    hint::Note,
+    hint::{Hint, Note},
     note,
 };
 pub use granted_data::GrantedData;

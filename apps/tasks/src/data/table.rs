@@ -1,5 +1,6 @@
 //! Tables for queries: suggesting a description, checking a file against it, and signing it.
 
+mod notes;
 mod publication;
 mod suggestion;
 
@@ -17,6 +18,7 @@ use crate::{
     new_file::InterruptibleWork,
     note,
 };
+pub use notes::{inherited_note, report_undescribed};
 pub use publication::{Publication, check_description, latest_description, own_table};
 pub use suggestion::{
     ReadOptions, described_headers, keep_out, own_budgets, own_key, owner_name, stays_out, suggest, suggest_wider,

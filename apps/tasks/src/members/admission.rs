@@ -6,10 +6,8 @@ use client::{Action, Ballot, Member, Proposal, ProposalState, Service};
 use crypto::Certificate;
 
 use crate::{
-    error::usage,
-    error::{Result, TaskError},
+    error::{Result, TaskError, usage},
     hint::Hint,
-    hint::Note,
     members::{
         directory::{MemberDirectory, file_name},
         join_request::RequestCode,
@@ -18,7 +16,7 @@ use crate::{
     },
     reporter::Reporter,
     short,
-    voting::check::check_actions,
+    voting::{check::check_actions, proposing::ProposalPlan},
 };
 
 /// A request file, as `cgs join --name` and the web UI write it.
@@ -115,12 +113,9 @@ pub async fn admit(requests: &[&JoinRequest], service: &Service, reporter: &Repo
         }
     }
     if !unproposed.is_empty() {
-        for finding in check_actions(&unproposed, service).await? {
-            if finding.is_error() {
-                return Err(TaskError::noted(TaskError::Usage, Note { text: finding.text, hints: finding.hints }));
-            }
-            reporter.advise(&finding.note_for_signer());
-        }
+        let plan = ProposalPlan::read(&unproposed, service).await?;
+        plan.require_valid()?;
+        plan.findings.iter().for_each(|finding| reporter.advise(&finding.note_for_signer()));
         service.check_vote_for(&unproposed).await?;
         proposals.push((service.propose(&unproposed).await?, true));
     }

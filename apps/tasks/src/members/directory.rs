@@ -6,8 +6,7 @@ use serde_json::{Map, Value, json};
 use text_diff::one_line;
 
 use crate::{
-    error::TaskError,
-    error::{Result, argument, did_you_mean, usage},
+    error::{Result, TaskError, argument, did_you_mean, usage},
     hint::Hint,
     note, short,
 };

@@ -21,7 +21,11 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
-use crate::{data::risks, hint::Hint, hint::Note, policies::lint};
+use crate::{
+    data::risks,
+    hint::{Hint, Note},
+    policies::lint,
+};
 pub(crate) use members::proposed_threshold;
 pub use replacement::check_replacement;
 pub(crate) use replacement::check_replacements;
@@ -135,6 +139,11 @@ impl ProposalFinding {
         self.text += &format!(". {hint}");
         self.hints.push(hint);
         self
+    }
+
+    /// Returns the finding's text without its severity.
+    pub fn to_note(&self) -> Note {
+        Note { text: self.text.clone(), hints: self.hints.clone() }
     }
 
     /// Returns the finding as it is displayed, with its hints.

@@ -6,10 +6,7 @@ use super::{
     check::{ProposalFinding, check_actions},
     decisions::{ProposalBallot, VoteOutcome},
 };
-use crate::{
-    error::{Result, TaskError},
-    hint::Note,
-};
+use crate::error::{Result, TaskError};
 
 /// Actions that have been checked, and not yet proposed.
 #[derive(Debug)]
@@ -52,9 +49,7 @@ impl<'a> ProposalPlan<'a> {
 
     /// Fails with [`Self::error`].
     pub fn require_valid(&self) -> Result {
-        self.error().map_or(Ok(()), |ProposalFinding { text, hints, .. }| {
-            Err(TaskError::noted(TaskError::Usage, Note { text: text.clone(), hints: hints.clone() }))
-        })
+        self.error().map_or(Ok(()), |error| Err(TaskError::noted(TaskError::Usage, error.to_note())))
     }
 
     pub async fn apply(&self, vote: OwnVote<'_>, service: &Service) -> Result<Proposed> {

@@ -210,7 +210,7 @@ pub(super) async fn switch(
 ) -> Result {
     let back = format!("/ui/contracts/{}#consent", crate::text::segment(&contract));
     if fields.to == SwitchPosition::Off {
-        site.withdraw(&[AccessWithdrawal::contract(&contract)]).await?;
+        site.withdraw(&contract, &[AccessWithdrawal::contract(&contract)]).await?;
         return Ok(redirect_to(&back));
     }
     let session = site.session().await?;

@@ -5,12 +5,12 @@ use std::collections::HashMap;
 
 use axum::extract::Path;
 pub(crate) use client::is_comment;
-use client::{Change, ChangeKind, ClientError, DraftId, Service, TxId};
+use client::{Change, ChangeKind, ClientError, DraftId, Service, TxId, comment_prefix};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use strict_input::visible::shorten;
-use tasks::{CurrentText, Seal, TextKind, agreement::comments::prefix_of};
+use tasks::{CurrentText, Seal, TextKind};
 use text_diff::{Clause, is_rewording};
 
 use crate::{
@@ -146,7 +146,7 @@ fn words_after(clauses: &[ClauseAnchor], at: usize) -> &str {
 
 /// Lists a contract's comments, oldest first.
 pub(super) async fn list_comments(contract: &str, service: &Service) -> client::Result<Vec<ListedComment>> {
-    let prefix = prefix_of(contract);
+    let prefix = comment_prefix(contract);
     let mut ids = service.member_documents().await?;
     ids.retain(|id| id.starts_with(&prefix));
     if ids.is_empty() {
@@ -273,7 +273,7 @@ pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new):
     // Derive the ID from the content, so that submitting the form twice creates only one comment.
     let content = json!([visit.session.member_id(), stored, new.after]).to_string();
     let digest = crypto::sha256_hex(&content);
-    let document = prefix_of(&id) + digest.get(..12).unwrap_or_default();
+    let document = comment_prefix(&id) + digest.get(..12).unwrap_or_default();
     let clauses = ClauseAnchor::list(&now.data);
     let place = stored.locate_clause(&clauses).map_or_else(|| "comments".to_owned(), |(at, _)| clause_id(at));
     let contract = id.clone();
@@ -311,7 +311,7 @@ async fn comment_for_clause(
 
 /// Returns an empty reply anchored to the same clause as its parent comment, or `None` if the parent does not exist.
 async fn reply_to(contract: &str, comment: &str, service: &Service) -> client::Result<Option<StoredComment>> {
-    if !comment.starts_with(&prefix_of(contract)) {
+    if !comment.starts_with(&comment_prefix(contract)) {
         return Ok(None);
     }
     let document = match service.member_document(comment).await {
@@ -334,7 +334,7 @@ pub(super) struct RemoveCommentForm {
 
 /// Removes one of the viewer's own comments.
 pub(super) async fn remove(visit: PageContext, Path(id): Path<String>, Form(named): Form<RemoveCommentForm>) -> Result {
-    if !named.comment.starts_with(&prefix_of(&id)) {
+    if !named.comment.starts_with(&comment_prefix(&id)) {
         return Err(Refusal::invalid("Nothing was removed.", "That comment does not belong to this contract."));
     }
     let (contract, comment) = (id.as_str(), named.comment.as_str());
@@ -355,9 +355,9 @@ mod tests {
 
     #[test]
     fn comment_ids_are_recognisable_and_per_contract() {
-        assert!(is_comment(&(prefix_of("trial") + "0123456789ab")));
+        assert!(is_comment(&(comment_prefix("trial") + "0123456789ab")));
         assert!(!is_comment("comment-on-the-trial") && !is_comment("annex"));
-        assert_ne!(prefix_of("trial"), prefix_of("trial-2"));
+        assert_ne!(comment_prefix("trial"), comment_prefix("trial-2"));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The draft editor: saves an edit, merging it with concurrent edits, and proposes the draft.
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use axum::response::Response;
 use client::{Approver, ClientError, ContractState, custody::Acceptance, sealed_commitment};
@@ -7,8 +9,9 @@ use http::StatusCode;
 use serde::Deserialize;
 use strict_input::visible::collapse_whitespace;
 use tasks::{
-    CurrentText, Seal, TextKind, agreement::terms::amendment, voting::decisions::SignedFile,
-    voting::proposing::ProposalPlan,
+    CurrentText, Seal, TextKind,
+    agreement::terms::amendment,
+    voting::{decisions::SignedFile, proposing::ProposalPlan},
 };
 
 use super::{
@@ -22,7 +25,7 @@ use crate::{
     error_page::{Refusal, Result},
     form::{check_seen, reason_length_error},
     page::{PageLayout, Section, redirect_to},
-    proposals::{change, create::submit},
+    proposals::{carry_over, change, create::submit},
     text::segment,
     text_pages::{TextPage as _, TextPages as _},
 };
@@ -133,6 +136,9 @@ pub(super) struct ProposeDraftForm {
     seen: String,
     #[serde(default)]
     reason: String,
+    /// The remaining fields, which include one for each item that can be carried over.
+    #[serde(flatten)]
+    others: BTreeMap<String, String>,
 }
 
 /// Proposes the draft exactly as the page showed it, and votes for it with the given reason.
@@ -157,7 +163,8 @@ pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, sign
     }
     // The proposal's page asks for the copy of a file.
     let votes = SignedFile::in_data(&now.data).is_none();
-    let proposal = submit(&visit, &plan, votes.then_some(&reason), Acceptance::default()).await?;
+    let chosen = carry_over::chosen(&signed.others);
+    let proposal = submit(&visit, &plan, votes.then_some(&reason), Acceptance::default(), chosen).await?;
     Ok(redirect_to(&change::proposal_url(&proposal)))
 }
 

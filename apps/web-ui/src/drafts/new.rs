@@ -9,9 +9,9 @@ use serde::{Deserialize, de::value::MapDeserializer};
 use serde_json::Value;
 use tasks::{
     DraftDetails, TextKind,
-    agreement::readers::NewReaders,
     agreement::{
         purpose::Purpose,
+        readers::NewReaders,
         terms::{
             amendment::{has_reviewers, next_id},
             is_sealed,

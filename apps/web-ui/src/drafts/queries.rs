@@ -40,9 +40,7 @@ impl BudgetFields {
     pub(super) fn from_form(form: &[(String, String)]) -> Self {
         let field = |name: &str| value_of(form, name).map(str::trim);
         let others = form.iter().filter(|(field, _)| field == "other-budget");
-        // The form of version 0.2 had the checkbox `questions`, which adds the budget without a purpose.
-        let is_chosen =
-            field("purpose").and_then(Purpose::from_name) == Some(Purpose::Queries) || field("questions").is_some();
+        let is_chosen = field("purpose").and_then(Purpose::from_name) == Some(Purpose::Queries);
         Self {
             is_shown: is_chosen || field("budget").is_some(),
             is_fixed: field("fixed-budgets").is_some(),

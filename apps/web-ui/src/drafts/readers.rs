@@ -6,8 +6,10 @@ use client::{ClientError, Service};
 use serde_json::Value;
 use tasks::{
     TextKind,
-    agreement::readers::{NewReaders, parties},
-    agreement::terms::is_sealed,
+    agreement::{
+        readers::{NewReaders, parties},
+        terms::is_sealed,
+    },
 };
 
 use crate::{

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tasks::voting::decisions::{CarryOffer, ProposalDetails};
+use client::Action;
+use tasks::voting::decisions::CarryOffer;
 
 use crate::{context::PartContext, user};
 
@@ -11,15 +12,19 @@ const FIELD_PREFIX: &str = "carry.";
 
 /// Returns what the viewer's approval would carry over. In a team portal, each item needs its own role and second
 /// approver, so a vote carries nothing over.
-pub(crate) async fn offer(details: &ProposalDetails, context: &PartContext) -> client::Result<Option<CarryOffer>> {
+pub(crate) async fn offer(
+    proposal: &str,
+    actions: &[Action],
+    context: &PartContext,
+) -> client::Result<Option<CarryOffer>> {
     if user::current_user().is_some() {
         return Ok(None);
     }
-    CarryOffer::read(&details.proposal.id, &details.actions, context.service()).await
+    CarryOffer::read(proposal, actions, context.service()).await
 }
 
 /// Reads the choices from a voting form's fields.
-pub(super) fn chosen(fields: &BTreeMap<String, String>) -> BTreeMap<String, bool> {
+pub(crate) fn chosen(fields: &BTreeMap<String, String>) -> BTreeMap<String, bool> {
     let choice =
         |(name, value): (&String, &String)| Some((name.strip_prefix(FIELD_PREFIX)?.to_owned(), value == "yes"));
     fields.iter().filter_map(choice).collect()

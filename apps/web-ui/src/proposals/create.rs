@@ -5,10 +5,13 @@
 //! signs, and it signs only what was shown.
 
 mod deployments;
+mod extension;
 mod fields;
 mod meaning;
 mod members;
 mod service;
+
+use std::collections::BTreeMap;
 
 use agent::Failure;
 use askama::{Template, filters::Safe};
@@ -23,10 +26,10 @@ use strict_input::visible::collapse_whitespace;
 use tasks::{
     Phrase,
     policies::change::as_whole_policy,
-    voting::proposing::{OwnVote, ProposalPlan},
     voting::{
         decisions::required_approvers,
         description::{ProposalDescription, SignedValue},
+        proposing::{OwnVote, ProposalPlan},
     },
 };
 
@@ -57,6 +60,7 @@ pub(crate) fn routes() -> Routes {
         .upload("/ui/propose/shown", FormPermission::Look, MAX_FILES_BYTES, show_for_approver)
         .page("/ui/propose/{what}", from_query)
         .upload("/ui/propose/{what}", FormPermission::Prepare, MAX_FILES_BYTES, from_form)
+        .page("/ui/extend", extension::form)
         .page("/ui/propose/kept/{digest}", show_stored_actions)
 }
 
@@ -96,6 +100,7 @@ async fn preview_proposal(visit: &PageContext, what: &str, mut fields: ProposalF
     let actions = match members::actions(what, &mut fields, visit).await {
         Ok(None) if what == "deployment" => deployments::actions(&fields, visit).await.map(Some),
         Ok(None) if what == "trusted-host" => deployments::trusted_host_actions(&fields, visit).await.map(Some),
+        Ok(None) if what == "extension" => extension::actions(&fields, visit).await.map(Some),
         Ok(None) => service::actions(what, &mut fields, visit).await,
         made => made,
     };
@@ -106,6 +111,9 @@ async fn preview_proposal(visit: &PageContext, what: &str, mut fields: ProposalF
         }
         Ok(None) => Err(crate::error_page::no_such_page().await),
         Err(ProposeError::Refused(refusal)) => Err(refusal),
+        Err(ProposeError::Input(problem)) if what == "extension" => {
+            extension::page(visit, &fields, Some(problem)).await
+        }
         Err(ProposeError::Input(problem)) => RetryFormPage::response(visit, what, fields, problem).await,
     }
 }
@@ -358,7 +366,7 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
         Ok(acceptance) => acceptance,
         Err(problem) => return show(&visit, &actions, &form.reason, Some(problem)).await,
     };
-    match submit(&visit, &plan, Some(&reason), acceptance).await {
+    match submit(&visit, &plan, Some(&reason), acceptance, BTreeMap::new()).await {
         Ok(id) => {
             *made = Some(id.clone());
             if actions.iter().any(|action| action.name == TRANSITION_SERVICE_TO_OPEN) {
@@ -373,12 +381,14 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     }
 }
 
-/// Makes a proposal and returns its ID. With a `reason`, which can be empty, also votes for it.
+/// Makes a proposal and returns its ID. With a `reason`, which can be empty, also votes for it, which carries the
+/// `chosen` items over.
 pub(crate) async fn submit(
     visit: &PageContext,
     plan: &ProposalPlan<'_>,
     reason: Option<&str>,
     acceptance: Acceptance,
+    chosen: BTreeMap<String, bool>,
 ) -> Result<String, Failure> {
     let approval = |reason| OwnVote::IfPossible { reason: Some(reason).filter(|reason: &&str| !reason.is_empty()) };
     let vote = reason.map_or(OwnVote::None, approval);
@@ -389,6 +399,8 @@ pub(crate) async fn submit(
     if let Some(why) = &proposed.vote_failure {
         // The proposal's page asks for the vote.
         tracing::warn!(%why, "the proposer's vote on a new proposal was refused");
+    } else if reason.is_some() && !chosen.is_empty() {
+        Box::pin(super::carry_over::sign(&proposed.outcome.proposal.id, chosen, visit)).await?;
     }
     Ok(proposed.outcome.proposal.id)
 }

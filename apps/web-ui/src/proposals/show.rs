@@ -8,7 +8,7 @@ use client::{Ballot, ProposalState};
 use http::StatusCode;
 use protocol::JsonFields as _;
 use serde_json::json;
-use tasks::voting::decisions::{CARRY_OVER_NOTE, CarryOffer, ProposalDecision, ProposalDetails};
+use tasks::voting::decisions::{CarryOffer, ProposalDecision, ProposalDetails};
 
 use super::{
     carry_over,
@@ -109,9 +109,10 @@ async fn render(visit: &PageContext, decision: &ProposalDecision, draft: &VoteDr
     let signed = document_view::document(&json!(details.actions));
     let answer = visit.my_record().and_then(|member| VoteForm::new(decision, visit, member, draft));
     let (risks, mut offer) = match answer {
-        Some(_) => {
-            (VoteRisks::read(visit.service(), &details.actions).await?, carry_over::offer(details, visit).await?)
-        }
+        Some(_) => (
+            VoteRisks::read(visit.service(), &details.actions).await?,
+            carry_over::offer(&details.proposal.id, &details.actions, visit).await?,
+        ),
         None => (VoteRisks::default(), None),
     };
     for item in offer.iter_mut().flat_map(|offer| &mut offer.items) {

@@ -7,9 +7,12 @@ use askama::Template;
 use axum::extract::Path;
 use client::Service;
 use serde::Deserialize;
-use tasks::data::{
-    owner_store::ProfileStore,
-    provide::{Delivery, PendingFiles, ProvidedData, is_outbox},
+use tasks::{
+    data::{
+        owner_store::ProfileStore,
+        provide::{Delivery, Destination, PendingFiles, ProvidedData, is_outbox},
+    },
+    error::TaskError,
 };
 
 use super::page_url;
@@ -51,23 +54,18 @@ pub(crate) fn is_undecided(offer: Option<&Delivery>) -> bool {
     offer.is_some_and(|offer| offer.choice.is_none())
 }
 
-/// Returns the outbox, if the owner has agreed to delivery, or `is_ticked` is its first answer.
-pub(crate) async fn outbox(
-    visit: &PageContext,
-    contract: &str,
-    is_ticked: bool,
-) -> client::Result<Option<ProfileStore>> {
-    Ok(offered(visit, contract).await?.and_then(|mut offer| {
-        offer.choice = offer.choice.or(Some(is_ticked));
-        offer.into_store()
-    }))
+/// Like [`offered`], with an upload form's box as the owner's first answer.
+pub(crate) async fn answered(visit: &PageContext, contract: &str, is_ticked: bool) -> client::Result<Option<Delivery>> {
+    let mut offer = offered(visit, contract).await?;
+    if let Some(offer) = &mut offer {
+        offer.choice.get_or_insert(is_ticked);
+    }
+    Ok(offer)
 }
 
-/// Saves the agreement that an upload form has given. If that fails, the next form only asks again.
-pub(crate) fn remember(visit: &PageContext, contract: &str) {
-    if let Err(why) = Delivery::choose(contract, true, &AgentOwner::new(&visit.site.agent).on(visit.service())) {
-        tracing::warn!(%why, "failed to save the choice of delivery");
-    }
+/// Returns the store to which a file for `destination` is written.
+pub(crate) fn store(destination: &Destination, agent: &Agent) -> tasks::error::Result<ProfileStore> {
+    destination.store(|| agent.page_files().map_err(|why| TaskError::usage(why.message())))
 }
 
 /// Returns whether a version's file goes through the service's machine.

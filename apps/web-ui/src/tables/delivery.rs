@@ -1,106 +1,47 @@
 //! Where a table's encrypted file goes, and where its current file is.
 
-use agent::{Agent, Failure};
+use agent::Agent;
 use client::ClientError;
 use protocol::owner_access::OwnGrant;
-use tasks::{
-    data::provide::default_store,
-    data::{
-        owner_store::ProfileStore,
-        provide::{ProvidedData, RecordedData},
-    },
-    error::TaskError,
+use tasks::data::{
+    owner_store::ProfileStore,
+    provide::{Destination, ProvidedData, RecordedData, Relocation},
 };
 
 use crate::{
     context::PageContext,
-    owner::{AgentOwner, failed, to_client_error},
-    provide::delivery::{INTENT_SUFFIX, is_delivered, outbox},
+    owner::{AgentOwner, failed},
+    provide::delivery::{INTENT_SUFFIX, answered, is_delivered},
 };
 
 /// The error code of a file that did not reach the owner's store.
 pub(super) const UPLOAD_FAILED: &str = "TableUploadFailed";
 
-/// The way in which a new encrypted file reaches the clean rooms.
-#[derive(Debug, Clone)]
-#[allow(clippy::large_enum_variant, reason = "a request has only one")]
-pub(super) enum Destination {
-    /// Clean rooms read the folder in which the web UI encrypts the file, as they do with `cgs dev`.
-    SharedFolder,
-    /// The web UI uploads the file to the profile's store.
-    Store(ProfileStore),
-    /// The web UI encrypts the file in this outbox, and uploads it to the service's machine.
-    Service(ProfileStore),
-    /// The profile's store setting cannot be read, for the given reason.
-    Unreadable(String),
-    /// The owner must deliver the file.
-    Unset,
+/// Returns where the profile's settings send a new file, whatever the contract. It reads the current setting.
+pub(super) fn for_profile(visit: &PageContext) -> Destination {
+    Destination::for_new_data(None, &AgentOwner::new(&visit.site.agent).on(visit.service()))
 }
 
-impl Destination {
-    /// Reads the current setting, so that `cgs data store` takes effect without a restart.
-    pub(super) fn read(agent: &Agent) -> Self {
-        if agent.data_store().is_some() {
-            return Self::SharedFolder;
-        }
-        let Some((profiles, name)) = agent.profile() else {
-            return Self::Unset;
-        };
-        match ProfileStore::load(&profiles, &name) {
-            Ok(store) => store.map_or(Self::Unset, Self::Store),
-            Err(why) => Self::Unreadable(format!(
-                "Your profile's store setting cannot be read: {why}. Set the store again with `cgs data store`."
-            )),
-        }
-    }
+/// Returns the destination of a new table's file. `delivers` is the upload form's box.
+pub(super) async fn for_new_table(visit: &PageContext, contract: &str, delivers: bool) -> client::Result<Destination> {
+    let offer = answered(visit, contract, delivers).await?;
+    Ok(Destination::for_new_data(offer, &AgentOwner::new(&visit.site.agent).on(visit.service())))
+}
 
-    /// Returns the destination of an existing table's next file. The profile's remote store may have been set for another
-    /// contract, so a table in a remote store goes where [`default_store`] says.
-    pub(super) async fn for_table(visit: &PageContext, contract: &str, name: &str) -> Result<Self, ClientError> {
-        let destination = Self::for_new_table(visit, contract, false).await?;
-        if !matches!(destination, Self::Store(ProfileStore::Remote(_))) {
-            return Ok(destination);
-        }
-        let owner = AgentOwner::new(&visit.site.agent);
-        let store = Box::pin(default_store(contract, name, false, &owner.on(visit.service()))).await.map_err(failed)?;
-        Ok(store.filter(|store| matches!(store, ProfileStore::Remote(_))).map_or(destination, Self::Store))
-    }
+/// Returns the destination of an existing table's next file.
+pub(super) async fn for_table(visit: &PageContext, contract: &str, name: &str) -> client::Result<Destination> {
+    let offer = answered(visit, contract, false).await?;
+    let owner = AgentOwner::new(&visit.site.agent);
+    let owner = owner.on(visit.service());
+    Box::pin(Destination::plan((contract, name), offer, Relocation::UnlessRemote, &owner)).await.map_err(failed)
+}
 
-    /// Like [`Self::read`], but also considers the owner's choice for a contract, and on the upload form.
-    pub(super) async fn for_new_table(
-        visit: &PageContext,
-        contract: &str,
-        delivers: bool,
-    ) -> Result<Self, ClientError> {
-        let outbox = outbox(visit, contract, delivers).await?;
-        Ok(outbox.map_or_else(|| Self::read(&visit.site.agent), Self::Service))
-    }
-
-    /// Returns the store to which the file is written.
-    pub(super) fn store(&self, agent: &Agent) -> Result<ProfileStore, Failure> {
-        Ok(match (self, agent.data_store()) {
-            (Self::Store(store) | Self::Service(store), _) => store.clone(),
-            (Self::Unreadable(why), _) => return Err(to_client_error(TaskError::usage(why), UPLOAD_FAILED).into()),
-            (_, Some(shared)) => ProfileStore::Folder(shared.to_owned()),
-            (_, None) => ProfileStore::Folder(agent.page_files()?),
-        })
-    }
-
-    /// Returns the store's address, if files are uploaded.
-    pub(super) fn address(&self) -> Option<String> {
-        match self {
-            Self::Store(store) | Self::Service(store) => Some(store.to_string()),
-            _ => None,
-        }
-    }
-
-    /// Returns the words that extend a description of a signature, such as `publish the table`, with the upload.
-    pub(super) fn intent_suffix(&self) -> String {
-        match self {
-            Self::Store(store) => format!(", upload it to {store}"),
-            Self::Service(_) => INTENT_SUFFIX.to_owned(),
-            _ => String::new(),
-        }
+/// Returns the words that extend a description of a signature, such as `publish the table`, with the upload.
+pub(super) fn intent_suffix(destination: &Destination) -> String {
+    match destination {
+        Destination::Store(store) => format!(", upload it to {store}"),
+        Destination::Service(_) => INTENT_SUFFIX.to_owned(),
+        _ => String::new(),
     }
 }
 
@@ -173,7 +114,7 @@ mod tests {
             let grant = OwnGrant { name: "patients".into(), has_key_service, file: file.map(str::to_owned) };
             FileStatus::new(Some(&serde_json::from_value(data).unwrap()), &grant, &agent)
         };
-        let own = Destination::Unset.store(&agent).unwrap();
+        let own = crate::provide::delivery::store(&Destination::ByHand, &agent).unwrap();
         assert_eq!(
             status(&own, false, None),
             Some(FileStatus::DeliveredByOwner { time: 7, file: "patients.1.age".into() })

@@ -12,13 +12,13 @@ use axum::{
 use protocol::terms::Budget;
 use tabular::{ConversionSummary, Guess, Table, convert_leaving_out};
 use tasks::data::{
-    provide::KnownExclusions,
+    provide::{Destination, KnownExclusions},
     table::{self, Publication},
 };
 use tokio::task::spawn_blocking;
 
 use super::{
-    delivery::{Destination, UPLOAD_FAILED},
+    delivery::{self, UPLOAD_FAILED},
     fields::{ColumnFieldKind, TableFields},
     new_table_url,
     problem::Problem,
@@ -92,7 +92,7 @@ impl ApprovalPage for DescribePage<'_> {
             "publish the table {} in {}{}{}{}",
             self.fields.name,
             self.contract,
-            self.destination.intent_suffix(),
+            delivery::intent_suffix(self.destination),
             self.host.intent_suffix(),
             self.countersigning
         );
@@ -224,12 +224,12 @@ impl<'a> DescriptionDraft<'a> {
         let mut host = HostPermission::read(visit.service(), contract).await?;
         let choice = value_of(form, host_permission::FIELD);
         let host_problem = host.choose_explicitly(choice.unwrap_or_default()).err();
-        let destination = Destination::for_new_table(visit, contract, file.fields.delivers).await?;
+        let destination = delivery::for_new_table(visit, contract, file.fields.delivers).await?;
         Ok(Self { visit, contract, file, guess, budgets, fields, has_new_exclusions, destination, host, host_problem })
     }
 
-    /// Returns the digest of what the page shows for signing. It covers the trusted hosts that the checkbox lists, but
-    /// not the checkbox's state or the table's name, which the browser shows without a new preview.
+    /// Returns the digest of what the page shows for signing. It covers the trusted hosts that the form lists, but
+    /// not the answer about them or the table's name, which the browser shows without a new preview.
     fn digest(&self, table: &Table) -> String {
         let unnamed = Table { data: owner_name(self.visit), ..table.clone() };
         seen(&(unnamed.to_document(), self.destination.address(), self.host.digest()))
@@ -243,7 +243,10 @@ impl<'a> DescriptionDraft<'a> {
         let described = match self.table() {
             Ok(table) => {
                 let report = dry_run_conversion(&self.file, &table).await?;
-                report.map(|report| DescriptionPreview::new(&table, self.digest(&table), self.fields.doubts(), report))
+                let inherited = table::inherited_note(self.contract, &self.fields.name, self.visit.service()).await?;
+                let mut doubts = self.fields.doubts();
+                doubts.extend(inherited.map(|note| format!("{note} on the contract's Data tab.")));
+                report.map(|report| DescriptionPreview::new(&table, self.digest(&table), doubts, report))
             }
             Err(why) => Err(why),
         };
@@ -403,6 +406,7 @@ pub(super) async fn sign_for(
         contract: &contract,
         name: &name,
         destination: &described.destination,
+        delivers: described.file.fields.delivers,
         allows_trusted_host: described.host.is_allowed,
         moves_key: false,
         is_countersigned: described.file.fields.is_countersigned,
@@ -418,11 +422,8 @@ pub(super) async fn sign_for(
         return again(text).await;
     }
     files.finish(&described.file.id);
-    if described.file.fields.delivers && matches!(described.destination, Destination::Service(_)) {
-        crate::provide::delivery::remember(&visit, &contract);
-    }
     Ok(redirect_to(&match described.destination {
-        Destination::SharedFolder => Tab::Data.url(&contract),
+        Destination::SharedFolder(_) => Tab::Data.url(&contract),
         _ => table_url(&contract, &name),
     }))
 }
@@ -467,7 +468,7 @@ mod tests {
 
     #[test]
     fn approval_view_shows_description_without_its_fields() {
-        let view = approval_view(&Destination::Unset, &HostPermission::default());
+        let view = approval_view(&Destination::ByHand, &HostPermission::default());
         assert_eq!(view.headline, "Describe the data in wards.csv.");
         assert!(view.has_digest("ab12"));
         let intent = view.intent("/ui/t/describe", &[]).unwrap();

@@ -2,11 +2,14 @@
 
 use askama::filters::Safe;
 use client::{InboxKind, Service};
-use tasks::data::{provide::ProvidedData, tables::TableState};
+use tasks::data::{
+    provide::{Destination, ProvidedData},
+    tables::TableState,
+};
 
 use super::{
     TableRow,
-    delivery::{Destination, FileStatus, is_delivered_by_owner, recorded},
+    delivery::{self, FileStatus, is_delivered_by_owner, recorded},
     usage::OpenedFiles,
 };
 use crate::{
@@ -61,9 +64,9 @@ impl OwnerView {
         }
         // The same page must still let the owner withdraw the table.
         let destination =
-            Destination::for_table(visit, contract, name).await.unwrap_or_else(|_| Destination::read(agent));
+            delivery::for_table(visit, contract, name).await.unwrap_or_else(|_| delivery::for_profile(visit));
         let owner = AgentOwner::new(agent);
-        let can_keep_key = matches!(destination, Destination::Unset)
+        let can_keep_key = matches!(destination, Destination::ByHand)
             && !needs_new_key(visit, name)
             && (recorded.has_reusable_key(contract, &owner.on(service)).await).map_err(failed)?;
         let data = recorded.granted.as_ref();

@@ -4,10 +4,10 @@ use askama::{Template, filters::Safe};
 use client::TermsStatus;
 use tasks::{
     TextKind,
-    data::{owner_store::ProfileStore, tables::TableState},
+    data::{owner_store::ProfileStore, provide::Destination, tables::TableState},
 };
 
-use super::{TableRow, carry_over, delivery::Destination, owner_view::is_undelivered, tables_url, usage::OpenedFiles};
+use super::{TableRow, carry_over, delivery, owner_view::is_undelivered, tables_url, usage::OpenedFiles};
 use crate::{
     context::PageContext,
     error_page::Result,
@@ -153,8 +153,8 @@ fn folder(visit: &PageContext) -> Option<String> {
     if agent.profile().is_none() || crate::user::current_user().is_some() {
         return None;
     }
-    match Destination::read(agent) {
-        Destination::Unset => Some(String::new()),
+    match delivery::for_profile(visit) {
+        Destination::ByHand => Some(String::new()),
         Destination::Store(ProfileStore::Folder(folder)) => Some(folder.display().to_string()),
         _ => None,
     }

@@ -10,17 +10,14 @@ use client::Precondition;
 use tabular::Table;
 use tasks::{
     data::{
-        provide::{self, Content, KnownExclusions, RecordedData, Request},
+        provide::{self, Content, Destination, KnownExclusions, RecordedData, Request},
         services::KeyChoices,
         table::CheckedTable,
     },
     error::{TaskError, usage},
 };
 
-use super::{
-    delivery::{Destination, UPLOAD_FAILED},
-    problem::Problem,
-};
+use super::{delivery::UPLOAD_FAILED, problem::Problem};
 use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
@@ -35,6 +32,8 @@ pub(super) struct NewVersion<'a> {
     pub(super) name: &'a str,
     /// The destination that the page showed, even if the setting has changed since.
     pub(super) destination: &'a Destination,
+    /// Whether the upload form agreed to delivery through the service's machine.
+    pub(super) delivers: bool,
     pub(super) allows_trusted_host: bool,
     /// Whether the owner has agreed that the service holds the key instead of its key service.
     pub(super) moves_key: bool,
@@ -48,14 +47,14 @@ impl NewVersion<'_> {
     /// # Errors
     /// Returns [`UPLOAD_FAILED`], or the error of a request to the service.
     pub(super) async fn sign(&self, table: CheckedTable, visit: &PageContext) -> Result<(), Failure> {
-        let agent = &visit.site.agent;
-        let store = &self.destination.store(agent)?;
+        let store = crate::provide::delivery::store(self.destination, &visit.site.agent);
+        let store = &store.map_err(|why| to_client_error(why, UPLOAD_FAILED))?;
         let request = Request {
             contract: self.contract,
             name: self.name,
             is_named: true,
             store: store.clone(),
-
+            delivers: (self.delivers && self.destination.is_service()).then_some(true),
             key: KeyChoices { trusted_host: Some(self.allows_trusted_host), in_service: self.moves_key, kek: None },
             job_outputs: None,
             is_replacing: false,
@@ -69,7 +68,7 @@ impl NewVersion<'_> {
             ),
             why => why,
         };
-        let owner = &AgentOwner::new(agent);
+        let owner = &AgentOwner::reporting(&visit.site);
         let signing = visit.session.signed(|service| async move {
             let provided = provide::provide(request, Content::Table(Box::new(table)), &owner.on(&service)).await;
             provided.map(drop).map_err(|why| to_client_error(explain(why), UPLOAD_FAILED))

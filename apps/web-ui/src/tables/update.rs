@@ -12,15 +12,15 @@ use http::request::Parts;
 use serde::Deserialize;
 use tasks::{
     data::{
-        provide::{Deleted, delete_withdrawn},
+        provide::{Deleted, Destination, delete_withdrawn},
+        table::report_undescribed,
         tables::{TableState, data_name, withdrawals},
     },
     error::TaskError,
 };
 
 use super::{
-    LoadedTable,
-    delivery::Destination,
+    LoadedTable, delivery,
     owner_view::needs_new_key,
     problem::Problem,
     sign::{NewVersion, check_file, recall_encoding, recall_hidden},
@@ -98,8 +98,8 @@ async fn use_file(
         Ok(table) => table,
         Err(problem) => return reject(problem).await,
     };
-    let destination = Destination::for_table(visit, contract, name).await?;
-    let is_by_hand = matches!(destination, Destination::Unset);
+    let destination = delivery::for_table(visit, contract, name).await?;
+    let is_by_hand = matches!(destination, Destination::ByHand);
     table.keeps_key =
         is_by_hand && !file.fields.rotates_key && found.0.state == TableState::Available && !needs_new_key(visit, name);
     // Giving consent requires a different role and possibly a second approver, so the portal has a separate form for it.
@@ -107,7 +107,7 @@ async fn use_file(
     let report = table.report.clone();
     crate::user::describe_signature(&format!(
         "replace the file of the table {name} in {contract}{}{}{}",
-        destination.intent_suffix(),
+        delivery::intent_suffix(&destination),
         host.intent_suffix(),
         file.intent_suffix()
     ));
@@ -116,6 +116,7 @@ async fn use_file(
         contract,
         name,
         destination: &destination,
+        delivers: false,
         allows_trusted_host: host.is_allowed,
         moves_key: file.fields.moves_key,
         is_countersigned: file.fields.is_countersigned,
@@ -125,6 +126,7 @@ async fn use_file(
     let problem = failure.as_ref().map(user_message);
     if problem.is_none() {
         files.remove_replacements(contract, name);
+        report_undescribed(&found.0.table, &file.original(), &visit.site.notices.reporter()).await;
     }
     attempt.end(problem.clone());
     drop(changing);
@@ -138,7 +140,7 @@ async fn use_file(
 
 #[derive(Debug, Deserialize)]
 pub(super) struct WithdrawalFields {
-    /// The name of the table's key, unless it could not be read before the pause.
+    /// The name of the table's key, as the table's page has read it.
     key: Option<String>,
 }
 
@@ -153,13 +155,13 @@ pub(super) async fn take_back(
     // The withdrawal must wait neither for a read, which the host could block, nor for an upload in progress, whose
     // precondition it invalidates.
     let key = fields.key.as_deref().unwrap_or(&name);
-    site.withdraw(&withdrawals(&contract, &name, key)).await?;
+    site.withdraw(&contract, &withdrawals(&contract, &name, key)).await?;
     files.remove_replacements(&contract, &name);
     let visit = PageContext::from_request_parts(&mut request, &site).await?;
     let found = LoadedTable::read(&visit, &contract, &name).await?;
     let data = data_name(&found.0.table);
     if data != key {
-        site.withdraw(&withdrawals(&contract, &name, data)).await?;
+        site.withdraw(&contract, &withdrawals(&contract, &name, data)).await?;
     }
     let _one = files.changing.lock().await;
     let owner = AgentOwner::new(&site.agent);

@@ -10,11 +10,10 @@ use axum::{
 use client::Precondition;
 use futures_util::future::join;
 use tabular::Table;
-use tasks::data::table::Publication;
+use tasks::data::{provide::Destination, table::Publication};
 
 use super::{
-    LoadedTable,
-    delivery::Destination,
+    LoadedTable, delivery,
     describe::{DescriptionPreview, dry_run_conversion},
     problem::Problem,
     sign::{NewVersion, check_file, recall_encoding, recall_hidden},
@@ -68,7 +67,7 @@ impl ApprovalPage for WiderPage<'_> {
             "publish a wider description of the table {} in {}{}{}",
             self.fields.name,
             self.contract,
-            self.destination.intent_suffix(),
+            delivery::intent_suffix(self.destination),
             self.host.intent_suffix()
         );
         let action = |sheet: &DescriptionPreview| {
@@ -157,7 +156,7 @@ impl<'a> WiderDraft<'a> {
             fields: WiderFields::new(name, &found.0.table, &proposed, form),
             read_at,
             file,
-            destination: Destination::for_table(visit, contract, name).await?,
+            destination: delivery::for_table(visit, contract, name).await?,
             host,
             host_problem,
         })
@@ -251,6 +250,7 @@ pub(super) async fn sign(
         contract,
         name,
         destination: &draft.destination,
+        delivers: false,
         allows_trusted_host: draft.host.is_allowed,
         moves_key: false,
         is_countersigned: draft.file.fields.is_countersigned,

@@ -14,7 +14,6 @@ use tasks::{
     },
     error::{Exit, Result, TaskError},
     files, format_minute,
-    hint::Note,
     voting::decisions::{ProposedText, describe_changes},
 };
 
@@ -260,7 +259,7 @@ impl ConsortiumPlan {
         }
         for finding in &entry.findings {
             if finding.is_error() {
-                let text = hints::note(&Note { text: finding.text.clone(), hints: finding.hints.clone() });
+                let text = hints::note(&finding.to_note());
                 line(&format!("error: {}", self.people.replace_ids_with_names(&text)));
             } else {
                 line(&hints::note(&finding.note_for_signer()));

@@ -17,9 +17,8 @@ use super::write::{self, ExtendArgs};
 use crate::{
     context::{Context, Session},
     output::one_line,
-    support::draft::confirm_new_readers,
     support::{
-        draft::{TextTarget, read_source},
+        draft::{TextTarget, confirm_new_readers, read_source},
         gate::AcceptArgs,
         voting,
     },

@@ -3,13 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use client::{Action, Member, RecoveryRole, SealedText};
+use hosting::rooms::operator_key::OperatorKey;
 use protocol::terms::{Terms, key};
 use serde_json::{Value, json};
 use tasks::{
     DraftDetails, TextKind,
     agreement::terms::{
         args::{ExpiryAndLimitArgs, TermsArgs},
-        extension::{ContractExtension, LargerBudget, NewPartyId},
+        extension::{ContractExtension, NewPartyId},
     },
     error::{Result, argument, bail, usage},
     files,
@@ -26,7 +27,6 @@ use crate::{
         deployment_check,
         draft::{AtVersion, TextTarget},
         gate::AcceptArgs,
-        operator_key::OperatorKey,
         voting::{self, ProposeOptions},
     },
 };
@@ -94,7 +94,7 @@ async fn policy_actions(args: &ProposeArgs, session: &Session, context: &Context
         _ if args.host_here => {
             let people = session.people().await?;
             let name = people.name(session.require_me()?);
-            OperatorKey::find_or_create(&session.profile, context)?.operator(name)
+            OperatorKey::find_or_create(&context.active_profile_named(session.profile.clone())?)?.operator(name)
         }
         _ => return Ok(policy),
     };
@@ -149,28 +149,18 @@ pub(crate) struct ExtendArgs {
 pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Context) -> Result {
     args.ends.check_not_expired()?;
     session.require_accepted(&args.id).await?;
-    let people = session.people().await?;
+    let (status, people) = tokio::try_join!(session.contract_terms(&args.id), session.people())?;
     let mut more = Terms::default();
     args.ends.add_to(&mut more, &people, session.me())?;
-    if !more.budgets.is_empty() {
-        // State each budget's unit even if the option omits it, so that voters see what the new total means.
-        let in_force = tasks::agreement::terms::in_force(&session.contract_terms(&args.id).await?);
-        for budget in more.budgets.iter_mut().filter(|budget| budget.unit.is_none()) {
-            budget.unit = in_force.budget(&budget.name).and_then(|known| known.unit.clone());
-        }
-    }
+    let in_force = tasks::agreement::terms::in_force(&status);
     context.note_each(args.ends.remark());
     let parties = args.parties.iter().map(|change| successor(change, &people));
     let extension = ContractExtension {
-        contract_id: &args.id,
-        valid_until: more.valid_until,
-        limits: more.limits,
-        budgets: more.budgets.iter().map(LargerBudget::from).collect(),
         parties: parties.collect::<Result<_, _>>()?,
         first_reviewers: people.ids(&args.first)?,
+        ..ContractExtension::new(&args.id, more, &in_force)
     };
-    let action = extension.to_action();
-    if action.args == Some(json!({ "contractId": args.id })) {
+    if extension.is_empty() {
         return Err(argument!(
             "nothing to change: specify a later expiry date (--until), a higher limit (--limit), a larger budget \
              (--budget), a party's new ID (--new-id) or a first reviewer (--first-reviewer)",
@@ -183,7 +173,7 @@ pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Conte
             context.command("constitution propose FILE")
         );
     }
-    voting::propose(session, context, &[action], args.proposing).await
+    voting::propose(session, context, &[extension.to_action()], args.proposing).await
 }
 
 /// Parses `OLD=NEW`, where each side is a member's name or ID.

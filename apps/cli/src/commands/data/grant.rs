@@ -88,7 +88,7 @@ async fn grant(args: &GrantArgs, session: &Session, context: &Context) -> Result
     let choices = args.services.choices(contract, session, context).await?;
     let GrantedKey { secret_id: id, files: granted, services, missing } =
         Box::pin(key_file::grant(request, choices, &context.owner(session)?)).await?;
-    crate::support::guarantee::note_deposit(contract, session, context).await;
+    tasks::data::guarantee::report_deposit(contract, session, context.reporter()).await;
     let missing = missing.iter().map(hints::note).collect::<Vec<_>>().join("\n  ");
     let file = args.key.key.display();
     let described = describe_files(&granted);

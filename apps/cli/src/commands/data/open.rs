@@ -7,7 +7,7 @@ use std::{
 
 use client::ClientError;
 use crypto::Zeroizing;
-use hosting::local_api;
+use hosting::{local_api, rooms::WORK_DIR_VARIABLE};
 use process::environment::variable;
 use protocol::owner_access::code::NEEDS_KEY_SERVICE;
 use serde_json::json;
@@ -21,10 +21,7 @@ use tasks::{
     new_file::{InterruptibleWork, directory, is_in_memory, refuse_existing},
 };
 
-use crate::{
-    commands::{result::ask_sidecar, room::WORK_DIR_VARIABLE},
-    context::Context,
-};
+use crate::{commands::result::ask_sidecar, context::Context};
 
 /// Number of leading decrypted bytes needed to distinguish a folder archive from a file.
 const SNIFF_BYTES: u64 = 1024;

@@ -16,10 +16,11 @@ use tasks::{
     data::{
         Original, column_check,
         owner_store::ProfileStore,
-        provide::{self, Content, CurrentData, Delivery, Handling, Provided, Request, Source, Wish, read_ahead},
+        provide::{
+            self, Content, CurrentData, Destination, Handling, Provided, Relocation, Request, Source, Wish, read_ahead,
+        },
         risks::RiskQuestion,
         services::KeyChoices,
-        setups,
         tables::data_name,
         trusted_hosts::TrustedHosts,
     },
@@ -345,18 +346,6 @@ fn warn_of_countersigning(contract: &str, session: &Session, context: &Context) 
     Ok(is_new)
 }
 
-async fn warn_of_missing_setup(store: &ProfileStore, contract: &str, session: &Session, context: &Context) -> Result {
-    if let ProfileStore::Remote(store) = store
-        && !setups::includes(store, contract, &context.owner(session)?).await?
-    {
-        context.remark(&format!(
-            "warning: this profile has not set up {store} for {contract}, so clean rooms may be unable to sign in \
-             there. To fix this, run: cgs data setup {contract}"
-        ));
-    }
-    Ok(())
-}
-
 async fn send(
     args: &ProvideArgs,
     current: &CurrentData,
@@ -380,30 +369,28 @@ async fn send(
     if is_asked && confirmation::ask(question.unwrap_or(CONFIRMATION))? == Some(false) {
         bail!("nothing was provided");
     }
-    let (offer, quote, ()) = tokio::join!(
+    let (offer, ()) = tokio::join!(
         Box::pin(args.delivery.offer(contract, &content, args.to.is_some(), &owner)),
-        Box::pin(session.quote()),
         Box::pin(read_ahead::before_grant(contract, name, &owner))
     );
     let mut offer = offer?;
-    let answer = args.delivery.answer(offer.as_mut())?;
-    let outbox = offer.and_then(Delivery::into_store);
-    let is_delivered = outbox.is_some();
+    let delivers = args.delivery.answer(offer.as_mut())?;
     let (table, summary) = describe_table(&content);
-    let folder = |path: &Path| std::path::absolute(path).map(ProfileStore::Folder).map_err(TaskError::file(path));
-    let store = match (&args.to, outbox) {
-        (Some(to), _) => folder(to)?,
-        (None, Some(outbox)) => outbox,
-        (None, None) => provide::default_store(contract, name, args.replace, &owner)
-            .await?
-            .map_or_else(|| folder(Path::new(".")), Ok)?,
+    let absolute = |path: &Path| std::path::absolute(path).map_err(TaskError::file(path));
+    let relocation = if args.replace { Relocation::Always } else { Relocation::Never };
+    let destination = match &args.to {
+        Some(to) => Destination::Store(ProfileStore::Folder(absolute(to)?)),
+        None => Box::pin(Destination::plan((contract, name), offer, relocation, &owner)).await?,
     };
+    let store = destination.store(|| absolute(Path::new(".")))?;
+    let is_delivered = destination.is_service();
     let people = session.people().await?;
     let request = Request {
         contract,
         name,
         is_named,
         store: store.clone(),
+        delivers,
         key,
         job_outputs: args.outputs.choice(),
         is_replacing: args.replace,
@@ -414,10 +401,6 @@ async fn send(
         provided = provide::provide(request, content, &owner) => provided,
         () = interrupted() => Err(TaskError::Interrupted),
     };
-    // A command that has provided nothing asks again.
-    if let (Some(agrees), Ok(_) | Err(TaskError::Done { .. })) = (answer, provided.as_ref().map_err(TaskError::kind)) {
-        Delivery::choose(contract, agrees, &owner)?;
-    }
     let provided = provided.map_err(|why| match why {
         why if why.code() == Some(provide::NAME_TAKEN) => TaskError::Conflict(format!(
             "you already have other data or a secret named {name} in {contract}. Pass --name or --replace"
@@ -427,11 +410,6 @@ async fn send(
         }
         why => why,
     })?;
-    warn_of_missing_setup(&store, contract, session, context).await?;
-    // Without a TEE, the note would only cost a round trip.
-    if !quote.is_ok_and(|quote| quote.is_virtual()) {
-        crate::support::guarantee::note_deposit(contract, session, context).await;
-    }
     if session.countersigns(contract).unwrap_or(true) {
         context.note(format!(
             "note: clean rooms wait for this profile's countersignature. Keep `{}` or the web UI running, or run `{}` \

@@ -40,7 +40,7 @@ pub(super) async fn run(args: &RemoveArgs, context: &Context) -> Result {
         let owner = context.owner(session)?;
         let removal = Removal::plan(&args.contract, name, &owner).await?;
         if decision.confirm(&removal.contract, &removal.key, name, session).await? {
-            remove(&removal, name, session, context).await?;
+            remove(&removal, name, context).await?;
         }
         Ok(())
     };
@@ -82,15 +82,14 @@ async fn remove_unasked(args: &RemoveArgs, context: &Context) -> Result {
             }
         }
         context.confirm_restart(session).await?;
-        remove(&removal, name, session, context).await
+        remove(&removal, name, context).await
     };
     context.withdrawing(&assumed, work).await
 }
 
-async fn remove(removal: &Removal<'_>, name: &str, session: &Session, context: &Context) -> Result {
+async fn remove(removal: &Removal<'_>, name: &str, context: &Context) -> Result {
     let contract = &removal.contract;
     let deleted = removal.run().await?;
-    crate::support::guarantee::note_withdrawals(contract, &removal.withdrawals, session, context).await;
     show_removal(contract, name, removal.is_table, deleted, context)?;
     context.note(format!("note: {}", tables::REMOVAL_EFFECT));
     Ok(())

@@ -20,10 +20,9 @@ use client::custody::Risk;
 use owner_services::{Kek, Store};
 use serde_json::json;
 use tasks::{
-    data::owner_store::list_steps,
     data::{
         key_services,
-        owner_store::{OwnerTokenError, ProfileStore, owner_tokens},
+        owner_store::{OwnerTokenError, ProfileStore, list_steps, owner_tokens},
         setups::SetupRecord,
     },
     error::{Result, argument},

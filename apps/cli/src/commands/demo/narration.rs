@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use hosting::demo::Line;
 use serde_json::json;
 use tasks::error::Result;
 
@@ -18,52 +19,48 @@ const WIDTH: usize = 17;
 /// Prints the demo's progress: a short summary by default, or every step with its time and actor for `--verbose` and
 /// JSON output.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Timeline {
+pub(super) struct Narrator {
     output: Printer,
     verbose: bool,
     started: Instant,
-    pause: Option<Duration>,
+    pause: Duration,
 }
 
-impl Timeline {
+impl Narrator {
     pub(super) fn start(context: &Context, fast: bool) -> Self {
         let output = context.output;
         let watched = !fast && !output.is_json() && std::io::stdout().is_terminal();
-        Self { output, verbose: context.verbose, started: Instant::now(), pause: watched.then_some(PAUSE) }
-    }
-
-    pub(super) fn heading(self, title: &str) -> Result {
-        self.print_text(format!("\n{title}"))
-    }
-
-    /// Prints one sentence of the short summary. Call this after the steps that it summarises have succeeded.
-    pub(super) async fn summarise(self, text: impl std::fmt::Display) -> Result {
-        if self.verbose || self.output.is_json() {
-            return Ok(());
-        }
-        self.print_text(format!("   {text}"))?;
-        self.pause().await;
-        Ok(())
-    }
-
-    async fn pause(self) {
-        if let Some(pause) = self.pause {
-            tokio::time::sleep(pause).await;
+        Self {
+            output,
+            verbose: context.verbose,
+            started: Instant::now(),
+            pause: if watched { PAUSE } else { Duration::ZERO },
         }
     }
 
-    /// Prints a step in verbose or JSON mode. Continuation lines of `what` are indented.
-    pub(super) async fn print_step(self, who: &str, what: impl Into<String>) -> Result {
+    /// Prints a line if this output includes it, and returns the pause that follows.
+    pub(super) fn print(self, line: Line) -> Result<Duration> {
+        let is_detailed = self.verbose || self.output.is_json();
+        match line {
+            Line::Text(text) => return self.print_text(text).map(|()| Duration::ZERO),
+            Line::Summary(text) if !is_detailed => self.print_text(format!("   {text}"))?,
+            Line::Step { who, what } if is_detailed => self.print_step(&who, &what)?,
+            Line::OfflineCheck { command, outcome } if is_detailed => {
+                self.print_step("anybody, offline", &format!("runs `cgs {command}`: {outcome}"))?;
+            }
+            _ => return Ok(Duration::ZERO),
+        }
+        Ok(self.pause)
+    }
+
+    /// Prints a step with its time and actor. Continuation lines of `what` are indented.
+    fn print_step(self, who: &str, what: &str) -> Result {
         let seconds = self.started.elapsed().as_secs_f64();
-        let what = what.into();
         if self.output.is_json() {
-            self.output.line(json!({ "seconds": seconds, "who": who, "what": what }))?;
-        } else if self.verbose {
-            let indent = format!("\n{:1$}", "", WIDTH + 12);
-            self.output.line(format!("{seconds:6.2} s  {who:WIDTH$}  {}", what.trim_end().replace('\n', &indent)))?;
-            self.pause().await;
+            return Ok(self.output.line(json!({ "seconds": seconds, "who": who, "what": what }))?);
         }
-        Ok(())
+        let indent = format!("\n{:1$}", "", WIDTH + 12);
+        Ok(self.output.line(format!("{seconds:6.2} s  {who:WIDTH$}  {}", what.trim_end().replace('\n', &indent)))?)
     }
 
     /// Prints a line of text, unless the output is JSON.

@@ -6,13 +6,15 @@ use std::{
 };
 
 use crypto::shell_path;
-use hosting::local_api;
+use hosting::{
+    dev::{OwnedArgument, SAMPLE_TITLE},
+    local_api,
+};
 use protocol::without_nulls;
 use serde_json::{Value, json};
-use tasks::error::Result;
-use web_ui::SampleQuery;
+use tasks::{error::Result, queries::SampleQuery};
 
-use super::{jobs, options::OwnedArgument, sample};
+use super::job_steps;
 use crate::context::Context;
 
 pub(super) const WARNING: &str =
@@ -79,7 +81,7 @@ impl Instructions<'_> {
                  The contract {contract} is empty, for your own test tables. Each party has its own web UI:\n\n{}\n\
                  Encrypted tables are stored in {}\n",
                 sample.contract,
-                sample::TITLE,
+                SAMPLE_TITLE,
                 sample.asker,
                 sample.reviewer,
                 self.links(""),
@@ -90,7 +92,7 @@ impl Instructions<'_> {
             return format!(
                 "{}Each party can also do all of this in its own web UI:\n\n{}\n\
                  Jobs with `--store host` write their encrypted outputs to {}\n",
-                jobs::first_steps(contract, setup.inputs, self.profiles),
+                job_steps::first_steps(contract, setup.inputs, self.profiles),
                 self.links("/analyses"),
                 shell_path(setup.outputs)
             );
@@ -123,6 +125,6 @@ impl Instructions<'_> {
     fn sample_with_url(&self) -> Option<(&SampleQuery, String)> {
         let sample = self.sample?;
         let (_, address) = self.agents.iter().find(|(party, _)| *party == sample.asker)?;
-        Some((sample, format!("http://{address}{}", sample.path())))
+        Some((sample, format!("http://{address}{}", web_ui::sample_path(sample))))
     }
 }

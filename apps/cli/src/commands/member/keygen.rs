@@ -2,20 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use crypto::{
-    Certificate, Curve, SigningKey,
-    issue::{Validity, self_signed},
-    shell_path, shell_word,
-};
-use hosting::local_service::MemberFiles;
+use crypto::{shell_path, shell_word};
 use serde_json::json;
 use tasks::{
     error::{Result, bail, usage},
-    members::key_files::{self, PlacedKey, has_passphrase},
-    new_file::make_directory,
+    members::{
+        key_files::{self, has_passphrase},
+        new_keys::KeyRequest,
+    },
 };
 
-use super::files::MemberKeyFiles;
 use crate::{context::Context, output::Table, passphrase};
 
 const DEFAULT_DAYS: u32 = 365;
@@ -72,21 +68,14 @@ pub(crate) struct MemberKeygenArgs {
     days: u32,
 }
 
-#[derive(Debug)]
-struct KeyRequest {
-    files: MemberKeyFiles,
-    encryption_key: bool,
-    days: u32,
-}
-
 pub(crate) fn run(args: &MemberKeygenArgs, context: &Context) -> Result {
     let encryption_key = args.encryption_key || (args.key.is_none() && !args.no_encryption_key);
     let mut request = KeyRequest::new(&args.name, &args.dir, encryption_key, args.days)?;
     let has_share_key = request.encryption_key && request.has_share_key()?;
     if request.encryption_key && !has_share_key && request.files.file("cert").exists() {
-        return request.add_share_key(args.passphrase, context);
+        return add_share_key(request, args.passphrase, context);
     }
-    request.check()?;
+    require_new(&request)?;
     let kept = request.existing_key().filter(|_| args.key.is_none());
     let is_encrypted = args.passphrase || kept.as_deref().and_then(has_passphrase) == Some(true);
     let writes_key = args.key.is_none() && kept.is_none();
@@ -103,7 +92,7 @@ pub(crate) fn run(args: &MemberKeygenArgs, context: &Context) -> Result {
     }
     let decryption_key = request.files.file("enc_privk");
     let made = match &args.key {
-        Some(key) => request.certify(key, context)?,
+        Some(key) => request.certify(key, context.reporter())?,
         None => request.generate()?,
     };
     let value = json!({
@@ -129,14 +118,45 @@ pub(crate) fn run(args: &MemberKeygenArgs, context: &Context) -> Result {
     })
 }
 
-/// Generates a member's key files. Existing files are not overwritten.
-pub(crate) fn generate_files(name: &str, directory: &Path, encryption_key: bool, days: u32) -> Result<MemberFiles> {
-    let request = KeyRequest::new(name, directory, encryption_key, days)?;
-    if encryption_key {
-        request.has_share_key()?;
+/// Generates a recovery share key pair for a member that already has a signing key. The new private key gets a
+/// passphrase if requested or if the signing key has one.
+fn add_share_key(mut request: KeyRequest, with_passphrase: bool, context: &Context) -> Result {
+    if with_passphrase || has_passphrase(&request.files.file("privk")) == Some(true) {
+        request.files.passphrase = Some(passphrase::new_passphrase(&request.files.file("enc_privk"))?);
     }
-    request.check()?;
-    request.generate()
+    let certificate = key_files::read_member_certificate(&request.files.file("cert"), context.reporter())?;
+    request.files.write_share_key()?;
+    let public = request.files.file("enc_pubk");
+    let value =
+        json!({ "memberId": certificate.id(), "certificate": request.files.file("cert"), "encryptionKey": public });
+    let name = shell_word(&request.files.name);
+    let file = request.files.file("cert");
+    context.show(&value, || {
+        format!(
+            "kept the existing {}, and generated a recovery key pair: {} (keep this \
+                 secret) and {} (send this to the other members)\nnext, if {name} is already a member: cgs member \
+                 add {name} --cert {} --vote\nOnce all members have agreed, {name} must run `cgs service verify` and \
+                 `cgs member activate` again",
+            file.display(),
+            request.files.file("enc_privk").display(),
+            public.display(),
+            shell_path(&file),
+        )
+    })
+}
+
+/// Fails if the certificate file already exists. This is checked up front because generating a key in a hardware
+/// token cannot be undone.
+fn require_new(request: &KeyRequest) -> Result {
+    let certificate = request.files.file("cert");
+    if !certificate.exists() {
+        return Ok(());
+    }
+    Err(usage!(
+        "{} already exists, so nothing was written. To renew a certificate, run `cgs member renew`. To create a \
+             different member, choose another name or use --dir",
+        certificate.display()
+    ))
 }
 
 /// Generates whichever of a member's two key pairs is missing.
@@ -160,141 +180,24 @@ pub(super) fn complete_files(name: &str, directory: &Path, with_passphrase: bool
     if has_certificate { request.files.write_share_key().map(drop) } else { request.generate().map(drop) }
 }
 
-impl KeyRequest {
-    fn new(name: &str, directory: &Path, encryption_key: bool, days: u32) -> Result<Self> {
-        check_name(name)?;
-        Ok(Self { files: MemberKeyFiles::new(directory.to_owned(), name.to_owned()), encryption_key, days })
-    }
-
-    /// Returns whether the recovery share's key pair exists. Fails if only one of its two files exists.
-    fn has_share_key(&self) -> Result<bool> {
-        let [private, public] = ["enc_privk", "enc_pubk"].map(|suffix| self.files.file(suffix));
-        let way_out = match (private.exists(), public.exists()) {
-            (has_private, has_public) if has_private == has_public => return Ok(has_private),
-            (true, _) => format!(
-                "{} is missing. To recreate it, run `openssl pkey -in {} -pubout -out {}`",
-                public.display(),
-                shell_path(&private),
-                shell_path(&public)
-            ),
-            (false, _) => format!(
-                "{} is missing. Restore it, or move {} elsewhere to generate a new key pair",
-                private.display(),
-                shell_path(&public)
-            ),
-        };
-        let found = if private.exists() { private } else { public };
-        Err(usage!("nothing was written: {} exists, but {way_out}", found.display()))
-    }
-
-    /// Returns the path of the member's signing key file, if it exists.
-    fn existing_key(&self) -> Option<PathBuf> {
-        Some(self.files.file("privk")).filter(|file| file.exists())
-    }
-
-    /// Generates a recovery share key pair for a member that already has a signing key. The new private key gets a
-    /// passphrase if requested or if the signing key has one.
-    fn add_share_key(mut self, with_passphrase: bool, context: &Context) -> Result {
-        if with_passphrase || has_passphrase(&self.files.file("privk")) == Some(true) {
-            self.files.passphrase = Some(passphrase::new_passphrase(&self.files.file("enc_privk"))?);
-        }
-        let certificate = key_files::read_member_certificate(&self.files.file("cert"), context.reporter())?;
-        self.files.write_share_key()?;
-        let public = self.files.file("enc_pubk");
-        let value =
-            json!({ "memberId": certificate.id(), "certificate": self.files.file("cert"), "encryptionKey": public });
-        let name = shell_word(&self.files.name);
-        let file = self.files.file("cert");
-        context.show(&value, || {
-            format!(
-                "kept the existing {}, and generated a recovery key pair: {} (keep this \
-                 secret) and {} (send this to the other members)\nnext, if {name} is already a member: cgs member \
-                 add {name} --cert {} --vote\nOnce all members have agreed, {name} must run `cgs service verify` and \
-                 `cgs member activate` again",
-                file.display(),
-                self.files.file("enc_privk").display(),
-                public.display(),
-                shell_path(&file),
-            )
-        })
-    }
-
-    /// Fails if the certificate file already exists. This is checked up front because generating a key in a hardware
-    /// token cannot be undone.
-    fn check(&self) -> Result {
-        let certificate = self.files.file("cert");
-        if !certificate.exists() {
-            return Ok(());
-        }
-        Err(usage!(
-            "{} already exists, so nothing was written. To renew a certificate, run `cgs member renew`. To create a \
-             different member, choose another name or use --dir",
-            certificate.display()
-        ))
-    }
-
-    /// Returns a validity period that starts an hour ago, so that machines whose clocks are behind accept the
-    /// certificate.
-    fn validity(&self) -> Validity {
-        Validity { from: client::now() - 3600, days: self.days }
-    }
-
-    fn generate(mut self) -> Result<MemberFiles> {
-        let kept = self.existing_key();
-        let key = match &kept {
-            Some(file) => key_files::read_signing_key(file)?,
-            None => SigningKey::generate(Curve::P384)?,
-        };
-        let certificate = self_signed(&key, &self.files.name, &[], self.validity())?;
-        make_directory(&self.files.directory)?;
-        if kept.is_none() {
-            self.files.write_private("privk", &key.to_pem()?)?;
-        }
-        let file = self.files.file("privk");
-        self.finish(&certificate, file)
-    }
-
-    /// Creates a certificate for a key in a hardware token or vault, generating the key if it does not exist.
-    fn certify(self, place: &Path, context: &Context) -> Result<MemberFiles> {
-        let key = PlacedKey::open_or_generate(place)?;
-        if !key.is_new {
-            context.note("the key already exists, so the new certificate will use it");
-        }
-        let certificate = key.certify(&self.files.name, None, self.validity())?;
-        make_directory(&self.files.directory)?;
-        self.finish(&certificate, key.place)
-    }
-
-    /// Writes the certificate and, if requested, the recovery share's key pair.
-    fn finish(mut self, certificate: &Certificate, key: PathBuf) -> Result<MemberFiles> {
-        self.files.write_public("cert", &certificate.to_pem())?;
-        if self.encryption_key && !self.has_share_key()? {
-            self.files.write_share_key()?;
-        }
-        Ok(MemberFiles {
-            id: certificate.id(),
-            certificate: self.files.file("cert"),
-            key,
-            encryption_certificate: self.encryption_key.then(|| self.files.file("enc_pubk")),
-        })
-    }
-}
-
-pub(crate) fn check_name(name: &str) -> Result {
-    let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(allowed) {
-        bail!("{name:?} is not a valid file name. Use at most 64 characters from A-Z a-z 0-9 . _ -");
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use crypto::wrap;
 
+    use tasks::members::new_keys::MemberFiles;
+
     use super::*;
+
+    fn generate_files(name: &str, directory: &Path, encryption_key: bool, days: u32) -> Result<MemberFiles> {
+        let request = KeyRequest::new(name, directory, encryption_key, days)?;
+        if encryption_key {
+            request.has_share_key()?;
+        }
+        require_new(&request)?;
+        request.generate()
+    }
 
     #[test]
     fn private_keys_are_owner_only_and_not_overwritten() {

@@ -16,16 +16,17 @@ use tasks::{
     data::risks::RiskQuestion,
     error::{Result, TaskError, argument, usage},
     files,
-    members::join_request::RequestCode,
+    members::{
+        join_request::RequestCode,
+        key_store,
+        new_keys::{MemberKeyFiles, check_name},
+    },
 };
 
-use super::{files::MemberKeyFiles, keygen};
+use super::keygen;
 use crate::{
     context::Context,
-    support::{
-        gate::{self, StandingRisks},
-        operator_key::keys_directory,
-    },
+    support::gate::{self, StandingRisks},
 };
 
 /// A member whose keys are kept beside the profiles, away from the files that it sends to others.
@@ -51,20 +52,20 @@ impl Newcomer {
     }
 
     fn with_keys(name: &str, context: &Context) -> Result<Self> {
-        keygen::check_name(name)?;
+        check_name(name)?;
         Ok(Self {
-            files: MemberKeyFiles::new(keys_directory(context)?, name.to_owned()),
+            files: MemberKeyFiles::new(key_store::directory(context.profiles()?)?, name.to_owned()),
             profile: context.chosen_profile().unwrap_or(name).to_owned(),
         })
     }
 
     /// Finds the keys of the member with this ID.
     pub(crate) fn find(member_id: &str, context: &Context) -> Result<Option<Self>> {
-        let mut entries = fs::read_dir(keys_directory(context)?).into_iter().flatten().flatten();
-        let name = entries.find_map(|entry| {
-            let name = entry.file_name().to_str()?.strip_suffix("_cert.pem")?.to_owned();
-            let certificate = Certificate::from_pem(&files::text(&entry.path()).ok()?).ok()?;
-            (certificate.member_id() == member_id).then_some(name)
+        let directory = key_store::directory(context.profiles()?)?;
+        let name = key_store::names(&directory).into_iter().find(|name| {
+            let [certificate, _] = key_store::credentials(&directory, name);
+            let certificate = files::text(&certificate).ok().and_then(|pem| Certificate::from_pem(&pem).ok());
+            certificate.is_some_and(|certificate| certificate.member_id() == member_id)
         });
         name.map(|name| Self::with_keys(&name, context)).transpose()
     }
@@ -75,7 +76,7 @@ impl Newcomer {
 
     /// Returns the paths of the certificate and the signing key.
     pub(crate) fn credentials(&self) -> [PathBuf; 2] {
-        ["cert", "privk"].map(|ending| self.files.file(ending))
+        key_store::credentials(&self.files.directory, &self.files.name)
     }
 
     /// Generates the keys that do not exist yet.
@@ -137,7 +138,7 @@ impl Newcomer {
 /// Parses a member's name. Like the web UI, it joins several words into one that commands accept.
 pub(crate) fn parse_name(name: &str) -> Result<String> {
     let name = if name.contains(' ') { name.split_whitespace().join("-").to_lowercase() } else { name.to_owned() };
-    keygen::check_name(&name).map(|()| name)
+    check_name(&name).map(|()| name)
 }
 
 /// Fails unless the caller trusts the host of a node without a TEE (D69). Returns the accepted risks, with that one.

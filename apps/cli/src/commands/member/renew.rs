@@ -12,14 +12,12 @@ use tasks::{
     members::{
         directory::file_name,
         key_files::{self, PlacedKey, has_passphrase},
+        new_keys::MemberKeyFiles,
     },
     new_file::make_directory,
 };
 
-use super::{
-    files::MemberKeyFiles,
-    spare::{find_change, find_owner, read_spare},
-};
+use super::spare::{find_change, find_owner, read_spare};
 use crate::{
     context::{Context, Session},
     output::{Table, date},

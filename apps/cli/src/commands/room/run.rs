@@ -13,7 +13,17 @@ use std::{
 use cgs_sidecar::{EvidenceArgs, LocalApi, LocalApiArgs};
 use client::{ClientError, PinPolicy, ProfileWatch, Profiles, Service, pin::Pin};
 use crypto::shell_word;
-use hosting::rooms::{exchange::Exchange, execution::Execution, signals::Signals, work_directory};
+use hosting::{
+    ActiveProfile,
+    rooms::{
+        exchange::Exchange,
+        execution::Execution,
+        operator_key::OperatorKey,
+        signals::Signals,
+        work_directory,
+        workload::{Workload, WorkloadArgs},
+    },
+};
 use process::{
     environment::unless_empty,
     logging::{self, LogFormat},
@@ -22,14 +32,11 @@ use sidecar::{CleanRoom, Link, Trust};
 use tasks::error::{Exit, Result};
 use tokio::sync::oneshot;
 
-use super::{
-    checks::Checks,
-    workload::{Workload, WorkloadArgs},
-};
+use super::checks::Checks;
 use crate::{
     context::{Context, Session},
     output::one_line,
-    support::{hosted_rooms::HostedRooms, operator_key::OperatorKey, sidecar::sidecar_error},
+    support::{hosted_rooms, sidecar::sidecar_error},
 };
 
 /// Interval at which the pinned receipt is saved while the workload runs, in case this process is killed.
@@ -105,14 +112,14 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
     };
     logging::start(format, logging::from_environment_or(LOG_FILTER));
     work_directory::sweep(None);
-    let own_key = OperatorKey::find(&context.profile()?, context)?;
+    let profile = &context.active_profile()?;
+    let own_key = OperatorKey::find(profile)?;
     // Without a key of the profile's, nothing depends on the service, so a mistake is reported before it is contacted.
     let credentials = own_key.is_none().then(|| args.evidence.credentials()).transpose().map_err(sidecar_error)?;
     let mut api_args = args.api.clone();
     if args.workload.is_implied() {
         api_args.data_dir.get_or_insert_with(|| ".".into());
     }
-    let profile = &context.active_profile()?;
     let mut room = None;
     let checked = context.online(async |session| {
         let mut operator_key = args.evidence.trusted_host_key.clone();
@@ -131,7 +138,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
         // Handle signals only from here on, so that Ctrl-C still ends the prompt for the member's passphrase. An
         // installation replaces the default handlers, so a signal just after it would otherwise be lost.
         let mut signals = Signals::install()?;
-        let preparing = Workload::prepare(&selected, &args.contract, api_args.data_dir.as_deref(), session, context);
+        let preparing = Workload::prepare(&selected, &args.contract, api_args.data_dir.as_deref(), session, profile);
         let workload = signals.unless_interrupted(Box::pin(preparing)).await?;
         let room = room.insert(CleanRoom::new(link(session, context)?, credentials).of_contract(&args.contract)?);
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, args.port.unwrap_or_default()));
@@ -179,7 +186,7 @@ pub(super) async fn run(args: &RunArgs, context: &Context) -> Result {
                 std::future::pending().await
             };
             let outcome = tokio::select! {
-                outcome = serve(api, &workload, signals, (&room, &mut pin), context) => outcome,
+                outcome = serve(api, &workload, signals, (&room, &mut pin), profile) => outcome,
                 never = watching => never,
             };
             execution.record_end(&room, &outcome, context.reporter()).await;
@@ -213,7 +220,7 @@ async fn wait_for_replacement(contract: &str, mut service: Arc<Service>, context
             service = Arc::new(reopened);
         }
         if let Some(next) = terms.ok().and_then(|terms| terms.replaced_by) {
-            let step = if HostedRooms::read(context).is_some_and(|all| all.running && !all.skipped.contains(&next)) {
+            let step = if hosted_rooms::read(context).is_some_and(|all| all.running && !all.skipped.contains(&next)) {
                 format!(" by {next}")
             } else {
                 format!(". To continue, run: {}", context.command(&format!("room run {}", shell_word(&next))))
@@ -243,7 +250,7 @@ async fn serve(
     workload: &Workload,
     signals: Signals,
     (room, pin): (&CleanRoom, &mut PinStore<'_>),
-    context: &Context,
+    profile: &ActiveProfile<'_>,
 ) -> Result {
     let address = api.address();
     let (stop, stopped) = oneshot::channel::<()>();
@@ -255,7 +262,7 @@ async fn serve(
         }
     };
     let outcome = tokio::select! {
-        outcome = workload.run(address.port(), signals, context) => outcome,
+        outcome = workload.run(address.port(), signals, profile) => outcome,
         // The workload receives SIGTERM when this process exits.
         failed = &mut serving => return failed.map_err(sidecar_error),
         () = saving => Ok(()),

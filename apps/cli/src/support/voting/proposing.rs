@@ -5,10 +5,10 @@ use tasks::{
     error::{Exit, Result, TaskError},
     members::directory::MemberDirectory,
     policies::change::as_whole_policy,
-    voting::proposing::{OwnVote, ProposalPlan, Proposed},
     voting::{
         check::check_actions,
         decisions::{VoteOutcome, departures::decided_removals, failure_reason, is_majority_enough},
+        proposing::{OwnVote, ProposalPlan, Proposed},
         service_keys::KeyGeneration,
     },
 };

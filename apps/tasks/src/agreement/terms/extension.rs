@@ -1,7 +1,7 @@
 //! Changes that the parties can make to the terms of an accepted contract.
 
 use client::Action;
-use protocol::terms::{Budget, Limit, Moment};
+use protocol::terms::{Budget, Limit, Moment, Terms};
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
@@ -28,7 +28,23 @@ pub struct ContractExtension<'a> {
     pub first_reviewers: Vec<String>,
 }
 
-impl ContractExtension<'_> {
+impl<'a> ContractExtension<'a> {
+    /// Extends the terms `in_force` to the end, limits and budgets in `more`. Each budget states its unit, so that voters
+    /// see what the new total means.
+    pub fn new(contract_id: &'a str, more: Terms, in_force: &Terms) -> Self {
+        let with_unit = |budget: Budget| {
+            let unit = budget.unit.clone().or_else(|| in_force.budget(&budget.name)?.unit.clone());
+            LargerBudget::from(&Budget { unit, ..budget })
+        };
+        let budgets = more.budgets.into_iter().map(with_unit).collect();
+        Self { contract_id, valid_until: more.valid_until, limits: more.limits, budgets, ..Self::default() }
+    }
+
+    /// Returns whether it changes nothing.
+    pub fn is_empty(&self) -> bool {
+        json!(self) == json!({ "contractId": self.contract_id })
+    }
+
     pub fn to_action(&self) -> Action {
         Action::new("extend_contract", json!(self))
     }

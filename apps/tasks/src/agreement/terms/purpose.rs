@@ -1,15 +1,12 @@
 //! The option `--for`, and the terms that each purpose needs.
 
 use client::Names;
-use protocol::{
-    JsonFields as _,
-    terms::{Terms, key},
-};
+use protocol::terms::{Terms, key};
 use serde_json::{Value, json};
 
 use crate::{
     agreement::{
-        purpose::{MissingTerm, Purpose},
+        purpose::{Purpose, TermsMismatch},
         terms::{budget_option, default_budget},
     },
     error::{Result, argument},
@@ -60,18 +57,16 @@ impl PurposeChoice {
 /// is not in rho.
 pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>) -> Result<Option<String>> {
     match purpose.check_terms(terms.as_ref()) {
-        Ok(()) if purpose == Purpose::Jobs && terms.iter().any(|terms| !terms.list(key::BUDGETS).is_empty()) => {
-            Err(argument!(
-                "a contract for jobs cannot have a budget, which its jobs would bypass. To drop the budget \
- of a replaced contract, give the other terms with --terms FILE"
-            ))
-        }
+        Err(TermsMismatch::BypassedBudget) => Err(argument!(
+            "a contract for jobs cannot have a budget, which its jobs would bypass. To drop the budget of a replaced \
+             contract, give the other terms with --terms FILE"
+        )),
         Ok(()) => Ok(None),
-        Err(MissingTerm::Results) => Err(argument!(
+        Err(TermsMismatch::NoResults) => Err(argument!(
             "a contract for {purpose} must say who approves results and who receives them. Add --party, --reviewer \
              and --recipient, or pass --for none if the contract is not for {purpose}"
         )),
-        Err(MissingTerm::Unit) => {
+        Err(TermsMismatch::Unit) => {
             let is_replacement = terms.iter().any(|terms| Terms::from_json_lossy(terms).replaces.is_some());
             let advice =
                 if is_replacement { ". To move a replaced contract's budget to rho, keep its name" } else { "" };
@@ -80,7 +75,7 @@ pub fn complete_terms(purpose: Purpose, terms: &mut Option<Value>) -> Result<Opt
                  must have it, as in --budget \"privacy of people: rho 1\"{advice}"
             ))
         }
-        Err(MissingTerm::Budget) => {
+        Err(TermsMismatch::NoBudget) => {
             let budget = default_budget::with_total(default_budget::TOTAL);
             let (Some(Value::Object(terms)), Some(budget)) = (terms, budget) else {
                 return Err(argument!("a contract for queries needs a privacy budget. Add --budget"));

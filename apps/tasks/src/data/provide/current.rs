@@ -14,11 +14,11 @@ use super::{
 };
 use crate::{
     agreement::purpose::Purpose,
-    data::services::KeyChoices,
     data::{
         Original, TableEncoding,
         import::{ImportedTable, columns_of, schema_of},
         owner::Owner,
+        services::KeyChoices,
         table::{described_headers, latest_description, own_table},
         tables::PublishedTable,
     },

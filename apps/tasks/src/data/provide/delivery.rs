@@ -16,8 +16,7 @@ use crate::{
     data::{deliveries::unstored_files, owner::Owner, owner_store::ProfileStore, trusted_hosts::TrustedHosts},
     error::{Result, TaskError, usage},
     format_size,
-    hint::Hint,
-    hint::Note,
+    hint::{Hint, Note},
     new_file::InterruptibleWork,
     progress::ProgressLine,
     voting::check::unless_refused,
@@ -74,7 +73,7 @@ impl Delivery {
     }
 
     /// Returns the store with which [`super::provide`] delivers a single file, if the owner has agreed.
-    pub fn into_store(self) -> Option<ProfileStore> {
+    pub(super) fn into_store(self) -> Option<ProfileStore> {
         (self.choice == Some(true)).then_some(ProfileStore::Folder(self.outbox))
     }
 }

@@ -9,6 +9,7 @@ use super::{journal::Journal, lineage::Lineage, provided};
 use crate::{
     agreement::versions::Versions,
     data::{
+        guarantee,
         owner::Owner,
         services::forget_location,
         table::own_table,
@@ -103,7 +104,9 @@ impl<'a> Removal<'a> {
             let Self { name, owner, .. } = *self;
             // The withdrawals come first, so that they wait neither for the store nor for an upload.
             owner.service.withdraw_access(&self.withdrawals).await?;
-            delete_objects(&self.lineage, name, self.is_table, owner).await
+            let deleted = delete_objects(&self.lineage, name, self.is_table, owner).await?;
+            guarantee::report_withdrawals(&self.contract, &self.withdrawals, owner.service, owner.reporter).await;
+            Ok(deleted)
         })
     }
 }

@@ -210,9 +210,7 @@ impl JobFields {
             };
             list.push(key.parse::<InputName>()?);
         }
-        if options.inputs.is_empty() && options.later_versions.is_empty() && options.code_inputs.is_empty() {
-            return Err("choose at least one input".into());
-        }
+
         Ok(options)
     }
 

@@ -5,8 +5,10 @@ use crypto::Certificate;
 use serde_json::json;
 use tasks::{
     agreement::versions::Versions,
-    voting::delegations::DELEGATIONS,
-    voting::service_keys::{KeyChange, SharedKey},
+    voting::{
+        delegations::DELEGATIONS,
+        service_keys::{KeyChange, SharedKey},
+    },
 };
 
 use super::{ProposeError, fields::ProposalFields};

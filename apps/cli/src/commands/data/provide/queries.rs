@@ -8,9 +8,9 @@ use tasks::{
         Original,
         provide::CurrentData,
         table::{self, CheckedTable, Publication, ReadOptions},
-        tables::{TableState, inherited_table},
+        tables::TableState,
     },
-    error::{Result, argument, bail, usage},
+    error::{Result, TaskError, argument, bail, usage},
 };
 
 use super::{
@@ -101,14 +101,8 @@ pub(super) async fn check(
     let offers_widening = published.is_some() && args.queries.description.is_none() && !args.queries.widen;
     let mut checked = convert(description, offers_widening, args.queries.leave_out, &original, context).await?;
     print_report(&checked.report.clone().with_warnings(warnings), context);
-    // The first description has warned about these, but a later file can have new columns. The file is valid without them.
-    if published.is_some()
-        && let Ok(omitted) = table::undescribed_columns(checked.description(), &original).await
-        && !omitted.is_empty()
-    {
-        context.note(format!(
-            "note: the description leaves out the columns {omitted:?}. To add one, pass a wider --description"
-        ));
+    if published.is_some() {
+        table::report_undescribed(checked.description(), &original, context.reporter()).await;
     }
     let lists_values = published != Some(checked.description())
         && announce((checked.description(), published), args.queries.publish_values, contract, session, context)
@@ -173,12 +167,10 @@ async fn suggest(
     context: &Context,
 ) -> Result<(Table, Vec<TableWarning>)> {
     let CurrentData { contract, name, .. } = current;
-    let me = session.me().unwrap_or_default();
-    if args.queries.person.is_none() && inherited_table(session, contract, name, me).await?.is_some() {
-        bail!(
-            "{name} is a table of the contract that {contract} has replaced. To keep its description and its analyses, \
-             first run `cgs review {contract}`. To describe it anew, pass --person COLUMN"
-        );
+    if args.queries.person.is_none()
+        && let Some(note) = table::inherited_note(contract, name, session).await?
+    {
+        return Err(TaskError::noted(TaskError::Usage, note));
     }
     let options =
         ReadOptions { person: args.queries.person.clone(), sheet: args.sheet.clone(), encoding: args.encoding.clone() };

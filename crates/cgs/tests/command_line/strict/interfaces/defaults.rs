@@ -62,17 +62,79 @@ fn new_column_names_are_not_shared_by_default() {
 
 #[test]
 #[ignore = "slow"]
-fn withdrawal_of_a_table_names_the_key_that_the_pause_has_found() {
+fn withdrawal_of_a_table_names_the_key_that_its_page_has_read() {
     let (site, server) = site();
     let browser = server.client("lea");
     assert_eq!(publish(&site, &browser).status, 303);
-    let form = browser.get("/ui/contracts/lab/data");
+    let form = browser.get("/ui/contracts/study/tables/patients");
     let token = ("form_token", form.field("form_token"));
-    let paused = browser.post("/ui/contracts/study/tables/patients/pause-table", &[token]);
+    let paused = browser.post("/ui/contracts/study/tables/patients/pause-table", &[token, ("key", form.field("key"))]);
     assert_eq!(paused.field("key"), "patients");
     let removed = browser.post("/ui/contracts/study/tables/patients/take-back", &[token, ("key", "patients")]);
     assert_eq!(removed.status, 303);
     assert!(site.owner.online("me", async |service| service.secrets("study").await).is_empty());
+}
+
+#[test]
+#[ignore = "slow"]
+fn refresh_keeps_the_permission_for_a_trusted_host_unless_the_owner_answers() {
+    let (site, server) = site();
+    let browser = server.client("lea");
+    site.owner.decide(&format!("policy propose lab --host-data {}", "ab".repeat(32)));
+    site.write("notes.bin", "\0rows");
+    site.owner.run_json("data provide lab notes.bin --raw --allow-trusted-host");
+    let form = browser.get("/ui/contracts/lab/data");
+    let file = format!("@{}", site.path("notes.bin").display());
+    for (answer, allowed) in [("", 1), ("no", 0), ("", 0)] {
+        let fields = [("form_token", form.field("form_token")), ("allow-trusted-host", answer), ("file", &file)];
+        let response = browser.upload("/ui/contracts/lab/data", &fields);
+        assert_eq!(response.status, 303, "{response:#?}");
+        assert_eq!(site.owner.online("me", async |service| service.trusted_host_secrets("lab").await).len(), allowed);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn both_interfaces_report_the_columns_that_a_refresh_leaves_out() {
+    const NOTE: &str = "the description leaves out the columns";
+    let (site, server) = site();
+    let browser = server.client("lea");
+    assert_eq!(publish(&site, &browser).status, 303);
+    let rows: Vec<String> = (0..120).map(|number| format!("p{number}@mail.example,heart,7\n")).collect();
+    site.write("patients.csv", &format!("email,ward,floor\n{}", rows.concat()));
+    let table = "/ui/contracts/study/tables/patients";
+    let form = browser.get(table);
+    let [token, host] = ["form_token", "allow-trusted-host"].map(|name| (name, form.field(name)));
+    let file = format!("@{}", site.path("patients.csv").display());
+    let page = browser.upload(&format!("{table}/newer"), &[token, host, ("file", &file)]);
+    assert!(page.text.contains(NOTE) && !page.text.contains("--description"), "{page:#?}");
+    assert!(!browser.get(table).text.contains(NOTE));
+    let said = site.owner.run_line("data provide study patients.csv").err;
+    assert!(said.contains(NOTE) && said.contains("--description"), "{said}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn both_interfaces_propose_the_same_extension() {
+    let site = Site::new(&[&format!("study --for queries {ROLES} --until 2090-01-01")]);
+    let server = Server::start(Interface::WebUi, &site.owner, "me");
+    let browser = server.client("lea");
+    let form = browser.get("/ui/extend?of=study");
+    let extend = |budget| {
+        let token = ("form_token", form.field("form_token"));
+        browser.post("/ui/propose/extension", &[token, ("of", "study"), ("until", "2090-06-30"), ("budget-0", budget)])
+    };
+    let refused = extend("0.5");
+    assert_eq!((refused.status, refused.field("until"), refused.field("budget-0")), (400, "2090-06-30", "0.5"));
+    let shown: serde_json::Value = serde_json::from_str(&extend("2").field("actions").replace("&#34;", "\"")).unwrap();
+
+    let amend = ["contract", "amend", "study", "--until", "2090-07-01", "--budget", "privacy of people: 2"];
+    site.owner.cgs(&amend).expect_exit(0);
+    let proposed = site.owner.online("me", async |service| {
+        let open = service.open_proposals().await?;
+        service.proposal_actions(&open[0].id).await
+    });
+    assert_eq!(shown[0], serde_json::json!(proposed.iter().find(|action| action.name == "extend_contract")));
 }
 
 #[test]
@@ -99,7 +161,7 @@ fn operator_gets_no_recovery_share_from_its_request() {
 fn command_deletes_a_draft_with_its_comments() {
     let site = Site::new(&[]);
     site.owner.run_json(&format!("contract create draft --file text.json {ROLES}"));
-    let comment = tasks::agreement::comments::prefix_of("draft") + "0123456789ab";
+    let comment = client::comment_prefix("draft") + "0123456789ab";
     site.owner.run_json(&format!("document create {comment} --contract draft --file text.json"));
     site.owner.run_json("contract delete draft");
     assert!(site.owner.online("me", async |service| service.contracts(None).await).is_empty());

@@ -12,9 +12,9 @@ use tabular::Table;
 use tasks::{
     data::tables::{NewTable, write_and_propose},
     error::{Result, TaskError},
+    queries::SampleQuery,
     voting::decisions::DocumentBallot,
 };
-use web_ui::SampleQuery;
 
 use super::consortium::Party;
 use tables::{Owner, SampleTable};
@@ -23,7 +23,7 @@ pub(super) const CONTRACT: &str = "sample";
 pub(super) const BUDGET: &str = "privacy of people: rho 1; only approved analyses";
 const BUDGET_NAME: &str = "privacy of people";
 const QUERY: &str = "sample.spending";
-pub(super) const TITLE: &str = "Insurance claims by ward";
+pub const TITLE: &str = "Insurance claims by ward";
 
 /// A sample table that its owner has described and encrypted.
 pub(super) struct EncryptedTable {

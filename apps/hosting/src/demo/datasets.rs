@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{AesKey, Zeroizing, random_bytes};
-use hosting::local_service::write;
 use tasks::error::{Result, TaskError};
+
+use crate::local_service::write;
 
 #[derive(Debug)]
 pub(super) struct DataSet {

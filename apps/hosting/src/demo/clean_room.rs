@@ -10,16 +10,12 @@ use crypto::{
     Certificate, Curve, PeerPublicKey, Scheme, SigningKey, Zeroizing, sha256_hex,
     streaming_aead::{self, Plaintext},
 };
-use hosting::{
-    address::free_port,
-    local_api::SidecarResponse,
-    local_service::{Sidecar, SidecarSetup, write},
-};
 use hyper::Method;
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use tasks::{
     error::{Result, TaskError},
+    files,
     results::ResultVerdict,
 };
 
@@ -32,7 +28,11 @@ use super::{
     state::Scenario,
     training::{self, ModelMetrics},
 };
-use crate::commands::receipt;
+use crate::{
+    address::free_port,
+    local_api::SidecarResponse,
+    local_service::{Sidecar, SidecarSetup, write},
+};
 
 /// The ID token's audience, which is a fictitious cloud provider.
 const AUDIENCE: &str = "api%3A%2F%2Fcloud.example";
@@ -50,7 +50,7 @@ pub(super) struct ProtectedInput {
 /// Encrypts the inputs and stores their keys in the service.
 pub(super) async fn protect_inputs(scenario: &Scenario<'_>) -> Result<[ProtectedInput; 2]> {
     let directory = scenario.environment.folder("data")?;
-    let protect = async |party: &Party, name: &'static str, data: &str, content: &str| {
+    let protect = async |party: &Party<'_>, name: &'static str, data: &str, content: &str| {
         let (data, key) = DataSet::protect(name, data, &directory)?;
         let secret = party.put_secret(CONTRACT, name, &key).await?;
         party
@@ -99,7 +99,7 @@ pub(super) async fn run(scenario: &Scenario<'_>, [vitals, model]: &[ProtectedInp
 }
 
 /// Requests an ID token and a certificate, and saves them along with the keys needed to verify them.
-async fn request_credentials(scenario: &Scenario<'_>, room: &CleanRoom) -> Result {
+async fn request_credentials(scenario: &Scenario<'_>, room: &CleanRoom<'_>) -> Result {
     let directory = scenario.environment.folder("issued")?;
     let keep = |name: &str, text: &str| write(&directory.join(name), text);
     let token = format!("/oauth/token?sub={CONTRACT}&tenantId=helio&aud={AUDIENCE}");
@@ -137,7 +137,7 @@ fn check_token(token: &str, keys: &Value) -> Result {
 
 /// Encrypts and announces a result, obtains approval from the data owner and the model owner, and decrypts it as a
 /// recipient.
-async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Result {
+async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom<'_>, result: &[u8]) -> Result {
     let plain = Plaintext::of(result)?;
     let description = json!({
         "name": RESULT, "digest": hex::encode(plain.digest), "size": plain.size, "summary": "adapter weights",
@@ -159,7 +159,7 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
     expect(code, "ResultNotApproved", "the response to a recipient before approval")?;
     helio.print_step(format!("requests the result key before approval and is refused: {code}")).await?;
     // Decrypts the result file as a reviewer or recipient, and checks that it matches the announced result.
-    let open = async |party: &Party| {
+    let open = async |party: &Party<'_>| {
         let announced = party.result(CONTRACT, id).await?;
         let key = party.result_key(CONTRACT, &announced).await?;
         let mut opened = Zeroizing::new(Vec::new());
@@ -183,15 +183,15 @@ async fn release_result(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]
 // The sidecar process and requests to its local API.
 
 #[derive(Debug)]
-pub(super) struct CleanRoom {
+pub(super) struct CleanRoom<'a> {
     sidecar: Sidecar,
-    timeline: Timeline,
+    timeline: Timeline<'a>,
 }
 
-impl CleanRoom {
+impl<'a> CleanRoom<'a> {
     /// Starts a clean room and waits until it is ready. The sidecar loads the previous clean room's pinned receipt, and
     /// saves its own on exit.
-    pub(super) async fn start(scenario: &Scenario<'_>) -> Result<Self> {
+    pub(super) async fn start(scenario: &Scenario<'a>) -> Result<Self> {
         let room = SidecarSetup {
             directory: &scenario.environment.directory().join("clean-room"),
             node: scenario.environment.node()?,
@@ -292,7 +292,7 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
         if claims.is_some() && claimed != claims.as_ref() {
             return Err(TaskError::Demo(format!("the receipt for {transaction} does not match the record")));
         }
-        receipt::save(&directory.join(format!("{transaction}.json")), &proof)?;
+        files::save_receipt(&directory.join(format!("{transaction}.json")), &proof)?;
         text += &format!("\n{:<12} {what}", transaction.to_string());
     }
     birch.print_step(text).await

@@ -2,13 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use hosting::{child_process::Process, local_service::log_tail};
 use serde_json::{Value, json};
 use tasks::{
     error::{Result, TaskError},
     new_file::make_directory,
     python::PythonWorkload,
 };
+
+use crate::{child_process::Process, local_service::log_tail};
 
 /// Default parties, added if fewer than two are specified, so that one party can ask about another party's rows.
 const DEFAULT_PARTIES: [&str; 2] = ["ada", "birch"];

@@ -12,11 +12,7 @@ use std::{
     time::Duration,
 };
 
-use hosting::rooms::{
-    on_demand::Installer,
-    signals::Signals,
-    work_directory::{self, WorkDirectory},
-};
+use client::Service;
 use protocol::jobs::ScriptKind;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tasks::{
@@ -30,7 +26,14 @@ use tasks::{
 };
 
 use super::WORK_DIR_VARIABLE;
-use crate::context::{Context, Session};
+use crate::{
+    ActiveProfile,
+    rooms::{
+        on_demand::Installer,
+        signals::Signals,
+        work_directory::{self, WorkDirectory},
+    },
+};
 
 /// Time allowed for the workload to exit after a signal, which is also the default in Kubernetes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -72,7 +75,7 @@ const WITHHELD_PREFIXES: [&str; 20] = [
 /// Options that select the workload.
 #[derive(Debug, Clone, clap::Args)]
 #[command(group = clap::ArgGroup::new("workload").args(["answers", "jobs", "program"]))]
-pub(super) struct WorkloadArgs {
+pub struct WorkloadArgs {
     /// Run the built-in query engine, as under a contract for queries
     #[arg(long)]
     answers: bool,
@@ -108,17 +111,17 @@ pub(super) struct WorkloadArgs {
 
 impl WorkloadArgs {
     /// Returns whether the options leave the choice of the workload to the contract.
-    pub(super) fn is_implied(&self) -> bool {
+    pub fn is_implied(&self) -> bool {
         !self.answers && !self.jobs && self.program.is_empty()
     }
 
     /// Returns these options with the workload that the contract's purpose implies, unless they select one.
-    pub(super) async fn for_contract(&self, contract: &str, session: &Session) -> Result<Self> {
+    pub async fn for_contract(&self, contract: &str, service: &Service) -> Result<Self> {
         if !self.is_implied() {
             return Ok(self.clone());
         }
         let is_for_runner = self.environment.is_some() || self.group_address.is_some() || self.output_dir.is_some();
-        match Purpose::read(session, contract).await? {
+        match Purpose::read(service, contract).await? {
             Some(Purpose::Jobs) => Ok(Self { jobs: true, ..self.clone() }),
             Some(Purpose::Queries) if !is_for_runner => Ok(Self { answers: true, ..self.clone() }),
             Some(Purpose::Queries) => {
@@ -131,7 +134,7 @@ impl WorkloadArgs {
     }
 
     /// Gives a job runner this directory for its outputs, unless the options specify one.
-    pub(super) fn with_default_output_dir(mut self, directory: Option<PathBuf>) -> Self {
+    pub fn with_default_output_dir(mut self, directory: Option<PathBuf>) -> Self {
         self.output_dir = self.output_dir.or(directory.filter(|_| self.jobs));
         self
     }
@@ -147,7 +150,9 @@ impl WorkloadArgs {
 }
 
 /// A workload that is ready to start.
-pub(super) struct Workload {
+#[derive(derive_more::Debug)]
+#[debug("Workload")]
+pub struct Workload {
     kind: WorkloadKind,
     directory: WorkDirectory,
     /// Variables that the workload inherits despite [`WITHHELD_PREFIXES`].
@@ -168,22 +173,22 @@ enum WorkloadKind {
 impl Workload {
     /// Finds the command, or installs and tests the built-in workload. This precedes the checks, which can use up key
     /// releases.
-    pub(super) async fn prepare(
+    pub async fn prepare(
         args: &WorkloadArgs,
         contract: &str,
         data_dir: Option<&Path>,
-        session: &Session,
-        context: &Context,
+        service: &Service,
+        profile: &ActiveProfile<'_>,
     ) -> Result<Self> {
         let layout = match (args.jobs, args.answers) {
             (true, _) => work_directory::JOBS,
             (_, true) => work_directory::QUERIES,
             _ => work_directory::PROGRAM,
         };
-        let url = context.profiles()?.load(&session.profile)?.url;
+        let url = profile.profiles.load(&profile.name)?.url;
         let directory = WorkDirectory::open(args.work_dir.as_deref(), &format!("{url} {contract}"), layout)?;
         let kind = if args.answers || args.jobs {
-            WorkloadKind::built_in(args, contract, &directory, session, context).await?
+            WorkloadKind::built_in(args, contract, &directory, service, profile).await?
         } else {
             program::require_runnable(&args.program)?;
             work_directory::create(&directory.rows())?;
@@ -193,7 +198,7 @@ impl Workload {
     }
 
     /// Returns the workload's name for the ledger. It omits the directory and the arguments, which can be confidential.
-    pub(super) fn public_name(&self) -> String {
+    pub fn public_name(&self) -> String {
         match &self.kind {
             WorkloadKind::Command(words) => {
                 let name = words.first().and_then(|program| Path::new(program).file_name());
@@ -204,7 +209,7 @@ impl Workload {
     }
 
     /// Runs the workload until it exits. The first signal asks it to stop, and the second signal kills it.
-    pub(super) async fn run(&self, port: u16, mut signals: Signals, context: &Context) -> Result {
+    pub async fn run(&self, port: u16, mut signals: Signals, profile: &ActiveProfile<'_>) -> Result {
         let is_built_in = matches!(self.kind, WorkloadKind::BuiltIn { .. });
         // Only the foreground process group can read from a terminal. Any other workload gets its own group, so that
         // signals also reach the processes that it starts.
@@ -219,7 +224,7 @@ impl Workload {
         };
         let install = async {
             if let Some(installer) = installer {
-                installer.serve(context.reporter()).await;
+                installer.serve(profile.reporter).await;
             }
             std::future::pending().await
         };
@@ -249,7 +254,7 @@ impl Workload {
                 Signal::INT if shares_terminal => {}
                 signal => send(signal),
             }
-            context.note(format!(
+            profile.reporter.note(format!(
                 "waiting up to {} seconds for the workload to stop. Press Ctrl-C to kill it",
                 STOP_TIMEOUT.as_secs()
             ));
@@ -297,12 +302,12 @@ impl WorkloadKind {
         args: &WorkloadArgs,
         contract: &str,
         directory: &WorkDirectory,
-        session: &Session,
-        context: &Context,
+        service: &Service,
+        profile: &ActiveProfile<'_>,
     ) -> Result<Self> {
         let purpose = match args.jobs && args.environment.is_none() {
             // The checks explain why a contract cannot be read, and `standard` suits any contract.
-            true => Purpose::read(session, contract).await.unwrap_or_default(),
+            true => Purpose::read(service, contract).await.unwrap_or_default(),
             false => None,
         };
         let environment = args.lock(purpose)?;
@@ -324,8 +329,8 @@ impl WorkloadKind {
             arguments.extend(["--on-demand".into(), file.into()]);
         }
         let workload = match args.jobs {
-            true => runner::install(&environment, &sources, context.reporter()).await?,
-            false => QUERY_ENGINE.install(&sources, context.reporter()).await?,
+            true => runner::install(&environment, &sources, profile.reporter).await?,
+            false => QUERY_ENGINE.install(&sources, profile.reporter).await?,
         };
         if args.jobs {
             runner::require_sandbox(&workload, &directory.path).await?;

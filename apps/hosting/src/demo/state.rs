@@ -5,8 +5,8 @@ use super::{Timeline, environment::Environment, parties::Party};
 /// The state of a running demo: its environment and the three logged-in parties.
 pub(super) struct Scenario<'a> {
     pub(super) environment: &'a mut Environment,
-    pub(super) timeline: Timeline,
-    pub(super) helio: Party,
-    pub(super) ada: Party,
-    pub(super) birch: Party,
+    pub(super) timeline: Timeline<'a>,
+    pub(super) helio: Party<'a>,
+    pub(super) ada: Party<'a>,
+    pub(super) birch: Party<'a>,
 }

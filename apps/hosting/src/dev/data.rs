@@ -5,7 +5,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use hosting::local_service::{run_cgs, utf8};
 use tabular::typed::{Input, is_table};
 use tasks::{
     data::{
@@ -16,10 +15,11 @@ use tasks::{
     new_file::{InterruptibleWork, temporary_directory},
 };
 
-use super::{CONTRACT, DevArgs, options::OwnedArgument};
+use super::{CONTRACT, DevOptions, options::OwnedArgument};
+use crate::local_service::{run_cgs, utf8};
 
 /// Runs `cgs data provide` with the owner's profile below `place`, which writes the encrypted files to `store`.
-pub(super) fn provide(data: &OwnedArgument<PathBuf>, args: &DevArgs, place: &Path, store: &Path) -> Result {
+pub(super) fn provide(data: &OwnedArgument<PathBuf>, args: &DevOptions, place: &Path, store: &Path) -> Result {
     let is_imported = args.jobs && is_table(&Input::path(&data.value, false));
     let profiles = place.join("profiles");
     let owner = ["--profile-dir", utf8(&profiles)?, "--profile", &data.owner];

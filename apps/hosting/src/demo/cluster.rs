@@ -3,13 +3,15 @@
 use std::time::{Duration, Instant};
 
 use client::{Action, ClientError, NodeRole};
-use hosting::nodes::{lookup::addresses, validity::ValidityArgs};
 use itertools::Itertools;
 use protocol::nodes::NodeStatus;
-use tasks::error::{Result, TaskError};
+use tasks::{
+    error::{Result, TaskError},
+    short,
+};
 
 use super::state::Scenario;
-use crate::output::short;
+use crate::nodes::{lookup::addresses, validity::ValidityArgs};
 
 /// Number of nodes to start in addition to the first.
 const EXTRA_NODES: usize = 2;

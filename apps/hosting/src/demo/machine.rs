@@ -9,21 +9,16 @@ use attestation::{
     EvidenceKind, ParsedEvidence, Trail, Verifier, quote_nonce_of, report_data_of,
     simulated::{self, Gpu, SimulationError, TdxMachine},
 };
-use clap::Parser;
 use client::now;
 use crypto::{Certificate, RsaKey, sha256_hex};
-use hosting::{child_process, local_service};
 use serde_json::{Value, json};
-use tasks::error::{Result, TaskError, usage};
+use tasks::error::{Result, TaskError};
 
-use crate::{
-    commands::node,
-    context::{Context, Global},
-};
+use crate::{child_process, local_service};
 
 /// Kinds of machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum MachineKind {
+pub enum MachineKind {
     /// Recorded evidence from an AMD SEV-SNP machine
     Snp,
     /// A simulated Intel TDX machine with a GPU
@@ -42,20 +37,6 @@ pub(super) struct Machine {
     pub(super) description: &'static str,
     /// SHA-256 hashes of a simulated machine's root certificates.
     roots: Vec<String>,
-}
-
-/// How the demonstration runs its nodes.
-#[derive(Debug, clap::Args)]
-pub(super) struct NodeArgs {
-    /// Run a demo node with this configuration file
-    #[arg(long, hide = true, value_name = "FILE")]
-    pub(super) node: Option<String>,
-    /// Root certificate to trust for simulated machines
-    #[arg(long, hide = true, requires = "node", value_name = "SHA256")]
-    accept_root: Vec<String>,
-    /// Exit when the parent process exits
-    #[arg(long, hide = true, requires = "node")]
-    stop_with_parent: bool,
 }
 
 impl Machine {
@@ -122,28 +103,6 @@ fn policy(attestation: &Value) -> Result<Value> {
     let proven = evidence.verify(&mut Verifier::new(0), &mut Trail::new()).map_err(refused)?;
     let kind = proven.platform.kind();
     Ok(json!({ "policyType": kind.name, "claims": kind.admitting(&proven.claims) }))
-}
-
-/// The arguments of `cgs node`, without the other commands.
-#[derive(Debug, Parser)]
-struct NodeCommandLine {
-    #[command(flatten)]
-    global: Global,
-    #[command(flatten)]
-    node: node::NodeArgs,
-}
-
-/// Runs a node that trusts the demo's simulated machines. The node starts its own async runtime, so it needs a separate
-/// thread.
-pub(super) fn run_node(file: &str, args: &NodeArgs) -> Result {
-    args.accept_root.iter().for_each(|root| simulated::accept_root(root));
-    let mut line = vec!["cgs", "--config", file];
-    if args.stop_with_parent {
-        line.push("--stop-with-parent");
-    }
-    let cli = NodeCommandLine::try_parse_from(line).map_err(|why| usage!("{why}"))?;
-    let node = std::thread::spawn(move || node::run(&cli.node, &Context::new(cli.global, Vec::new)));
-    node.join().map_err(|_| TaskError::Demo("the node panicked".into()))?
 }
 
 #[cfg(test)]

@@ -1,28 +1,10 @@
-//! `cgs dev --jobs`: the contract that jobs need, and the steps to a first job.
+//! The commands that lead to a first job under `cgs dev --jobs`.
 
 use std::path::{Path, PathBuf};
 
 use crypto::shell_path;
+use hosting::dev::OwnedArgument;
 use itertools::Itertools;
-use serde_json::{Value, json};
-
-use super::options::OwnedArgument;
-
-const CONTRACT_TEXT: &str = "\
-A clean room runs scripts on the parties' raw data. Each owner of an input must approve a script before it can run.
-
-Every party reviews each output before it is released to all parties.
-
-This contract is for testing on a single machine.
-";
-
-/// Returns the contract's text and its terms for results: all parties must approve a result.
-pub(super) fn contract(recipients: &[Value], parties: &[&str], first_reviewers: &[&str]) -> (Value, Value) {
-    let results = json!({
-        "reviewers": parties, "needs": parties.len(), "recipients": recipients, "firstReviewers": first_reviewers,
-    });
-    (CONTRACT_TEXT.into(), results)
-}
 
 /// Returns the commands that lead to a first result for a script that reads all of `data`.
 pub(super) fn first_steps(contract: &str, data: &[OwnedArgument<PathBuf>], profiles: &Path) -> String {

@@ -6,30 +6,30 @@ use std::{
 };
 
 use client::Profiles;
-use hosting::{
-    local_service::{Founder, LocalNode, WorkingDirectory},
-    nodes::node_config::make_strict,
-};
 use tasks::{
     error::{Result, TaskError},
     new_file::make_directory,
 };
 
 use super::machine::{self, Machine};
+use crate::{
+    local_service::{Founder, LocalNode, WorkingDirectory},
+    nodes::node_config::make_strict,
+};
 
 #[derive(Debug)]
-pub(super) struct Environment {
+pub struct Environment {
     place: WorkingDirectory,
     /// Whether the nodes keep running after the demo.
     pub(super) stays: bool,
     /// The node that the demo currently uses, followed by the nodes that can replace it.
     nodes: Vec<LocalNode>,
-    pub(super) profiles: Profiles,
+    pub profiles: Profiles,
     pub(super) machine: Machine,
 }
 
 impl Environment {
-    pub(super) fn set_up(directory: Option<&Path>, stays: bool, machine: machine::MachineKind) -> Result<Self> {
+    pub fn set_up(directory: Option<&Path>, stays: bool, machine: machine::MachineKind) -> Result<Self> {
         let machine = Machine::new(machine)?;
         let place = WorkingDirectory::new(directory, "cgs-demo-")?;
         Ok(Self {
@@ -41,7 +41,7 @@ impl Environment {
         })
     }
 
-    pub(super) fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         &self.place.path
     }
 
@@ -52,12 +52,12 @@ impl Environment {
         Ok(folder)
     }
 
-    pub(super) fn keeps_files(&self) -> bool {
+    pub fn keeps_files(&self) -> bool {
         self.place.temporary.is_none()
     }
 
     /// Returns the node that the demo currently uses.
-    pub(super) fn node(&self) -> Result<&LocalNode> {
+    pub fn node(&self) -> Result<&LocalNode> {
         self.nodes.first().ok_or_else(no_node)
     }
 
@@ -89,14 +89,14 @@ impl Environment {
         Ok(())
     }
 
-    pub(super) async fn stop(&mut self) {
+    pub async fn stop(&mut self) {
         for node in self.nodes.iter_mut().rev() {
             node.process.stop().await;
         }
     }
 
     /// Leaves the nodes running, keeps the files, and returns the process ID of the node that the demo uses.
-    pub(super) fn leave_running(&mut self) -> u32 {
+    pub fn leave_running(&mut self) -> u32 {
         if let Some(temporary) = self.place.temporary.take() {
             self.place.path = temporary.keep();
         }
@@ -105,7 +105,7 @@ impl Environment {
     }
 
     /// Adds the last lines of the node's log to an error.
-    pub(super) fn with_node_log(&self, error: TaskError) -> TaskError {
+    pub fn with_node_log(&self, error: TaskError) -> TaskError {
         let last = self.nodes.first().map(LocalNode::log_tail).unwrap_or_default();
         if matches!(error, TaskError::Interrupted) || last.is_empty() {
             return error;

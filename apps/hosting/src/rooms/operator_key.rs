@@ -8,23 +8,21 @@ use crypto::{Curve, PublicKey, SigningKey};
 use tasks::{
     error::{Result, TaskError},
     files,
-    members::key_files,
+    members::{key_files, key_store},
 };
 
-use crate::context::Context;
+use crate::ActiveProfile;
 
-/// The directory among the profiles in which the web UI also keeps keys.
-const KEYS_DIR: &str = ".keys";
-
-pub(crate) struct OperatorKey {
-    pub(crate) file: PathBuf,
+#[derive(Debug)]
+pub struct OperatorKey {
+    pub file: PathBuf,
     public: PublicKey,
 }
 
 impl OperatorKey {
     /// Returns the profile's key, if it has one.
-    pub(crate) fn find(profile: &str, context: &Context) -> Result<Option<Self>> {
-        let file = file_of(profile, context)?;
+    pub fn find(profile: &ActiveProfile<'_>) -> Result<Option<Self>> {
+        let file = file_of(profile)?;
         if !file.exists() {
             return Ok(None);
         }
@@ -33,26 +31,26 @@ impl OperatorKey {
         Ok(Some(Self { file, public }))
     }
 
-    pub(crate) fn find_or_create(profile: &str, context: &Context) -> Result<Self> {
-        if let Some(found) = Self::find(profile, context)? {
+    pub fn find_or_create(profile: &ActiveProfile<'_>) -> Result<Self> {
+        if let Some(found) = Self::find(profile)? {
             return Ok(found);
         }
-        let directory = keys_directory(context)?;
+        let directory = key_store::directory(profile.profiles)?;
         let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory);
         created.map_err(TaskError::file(&directory))?;
         let key = SigningKey::generate(Curve::P256)?;
-        let file = file_of(profile, context)?;
+        let file = file_of(profile)?;
         key_files::write_private(&file, &key.to_pem()?, None)?;
         Ok(Self { file, public: key.public().clone() })
     }
 
-    pub(crate) fn operator(&self, name: &str) -> TrustedOperator {
+    pub fn operator(&self, name: &str) -> TrustedOperator {
         TrustedOperator::new(&self.public, name)
     }
 
     /// Returns whether the contract admits this key, and nothing but trusted hosts. A machine must otherwise present its
     /// hardware evidence, unless its operator asks for the key.
-    pub(crate) async fn is_needed(&self, contract: &str, service: &Service) -> client::Result<bool> {
+    pub async fn is_needed(&self, contract: &str, service: &Service) -> client::Result<bool> {
         let claims = service.policy(contract).await?.claims;
         let is_listed =
             TrustedOperator::listed_in(&claims).iter().any(|operator| *operator == self.operator(&operator.name));
@@ -60,11 +58,6 @@ impl OperatorKey {
     }
 }
 
-pub(crate) fn keys_directory(context: &Context) -> Result<PathBuf> {
-    let directory = context.profiles()?.directory().join(KEYS_DIR);
-    std::path::absolute(&directory).map_err(TaskError::file(&directory))
-}
-
-fn file_of(profile: &str, context: &Context) -> Result<PathBuf> {
-    Ok(keys_directory(context)?.join(format!("{profile}_operator.key")))
+fn file_of(profile: &ActiveProfile<'_>) -> Result<PathBuf> {
+    Ok(key_store::directory(profile.profiles)?.join(format!("{}_operator.key", profile.name)))
 }

@@ -7,7 +7,6 @@ use deployment::{
     GenerateInput, INFRASTRUCTURE_VERSION, Level,
     standalone::{self, Images},
 };
-use hosting::local_service::{self, ISSUER};
 use protocol::{
     Principal, ResultTerms,
     terms::{Moment, Terms},
@@ -16,12 +15,13 @@ use serde_json::{Value, json};
 use tasks::{
     error::{Result, TaskError},
     files::extend,
+    short,
 };
 
 use super::{environment::expect, state::Scenario};
-use crate::output::short;
+use crate::local_service::{self, ISSUER};
 
-pub(super) const CONTRACT: &str = "sepsis-early-warning";
+pub const CONTRACT: &str = "sepsis-early-warning";
 
 /// Name and version of the workload that the parties agree on.
 const PROGRAM: [&str; 2] = ["sepsis-trainer", "1.4"];

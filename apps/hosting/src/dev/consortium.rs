@@ -4,7 +4,6 @@ use client::{
     Action, Profiles, ProposalState, Service,
     custody::{Acceptance, Risk},
 };
-use hosting::local_service::{self, ISSUER};
 use serde_json::{Map, Value, json};
 use tasks::{
     agreement::terms::parse,
@@ -13,6 +12,7 @@ use tasks::{
 };
 
 use super::{jobs, room};
+use crate::local_service::{self, ISSUER};
 
 /// A contract that all parties accept at startup.
 pub(super) struct DevContract<'a> {

@@ -3,16 +3,19 @@
 use std::time::Duration;
 
 use client::{
-    Action, ClientError, Contract, ContractState, Invitation, Proposal, ProposalState, Service, Switch, TxId,
+    Action, ClientError, Contract, ContractState, Invitation, Proposal, ProposalState, Service, SpareKey, Switch, TxId,
     assessment::{Assessment, Expectations, Level, Verdict, assess},
     custody::{Acknowledge, Risk},
     protection::TrustedPrograms,
 };
-use hosting::local_service::{Founder, MemberFiles, run_cgs, vote_for, wait_until_open};
+use crypto::{Curve, SigningKey};
 use protocol::{JsonFields as _, terms::key};
 use serde_json::{Value, json};
 use tasks::{
     error::{Result, TaskError},
+    files,
+    members::{directory::file_name, key_files, new_keys::MemberFiles},
+    short,
     voting::decisions::ProposalBallot,
 };
 
@@ -25,14 +28,11 @@ use super::{
     parties::{ADA, BIRCH, HELIO, Organisation, Party},
     state::Scenario,
 };
-use crate::{
-    commands::{member::spare, receipt, service::verify},
-    output::short,
-};
+use crate::local_service::{Founder, run_cgs, vote_for, wait_until_open};
 
 /// Runs every step of the demo. If the service is to keep running, also leaves proposals for the other parties to vote
 /// on. With several nodes, one node is killed along the way.
-pub(super) async fn play(environment: &mut Environment, timeline: Timeline, has_several_nodes: bool) -> Result {
+pub async fn play(environment: &mut Environment, timeline: Timeline<'_>, has_several_nodes: bool) -> Result {
     introduce(timeline)?;
     timeline.heading("1. Set up the service")?;
     let mut scenario = Scenario::begin(environment, timeline).await?;
@@ -65,7 +65,7 @@ pub(super) async fn play(environment: &mut Environment, timeline: Timeline, has_
     Ok(())
 }
 
-fn introduce(timeline: Timeline) -> Result {
+fn introduce(timeline: Timeline<'_>) -> Result {
     timeline
         .print_text("Three organisations want to train a sepsis early-warning model, but do not trust each other:\n")?;
     for party in [HELIO, ADA, BIRCH] {
@@ -79,7 +79,7 @@ fn introduce(timeline: Timeline) -> Result {
 
 impl<'a> Scenario<'a> {
     /// Creates the service and has the other parties join it.
-    async fn begin(environment: &'a mut Environment, timeline: Timeline) -> Result<Self> {
+    async fn begin(environment: &'a mut Environment, timeline: Timeline<'a>) -> Result<Self> {
         let keys = environment.directory().join("keys");
         let of_helio = HELIO.generate_keys(&keys)?;
         let of_ada = ADA.generate_keys(&keys)?;
@@ -104,7 +104,7 @@ impl<'a> Scenario<'a> {
         Ok(Self { environment, timeline, helio, ada, birch })
     }
 
-    pub(super) fn parties(&self) -> [&Party; 3] {
+    pub(super) fn parties(&self) -> [&Party<'a>; 3] {
         [&self.helio, &self.ada, &self.birch]
     }
 
@@ -130,7 +130,7 @@ impl<'a> Scenario<'a> {
         let terms = self.terms();
         let expiry = terms.valid_until.unwrap_or_default();
         let terms = Value::from(terms.to_json());
-        let put = async |party: &Party, data: &Value, base: Option<&str>| {
+        let put = async |party: &Party<'_>, data: &Value, base: Option<&str>| {
             party.put_contract_with_terms(CONTRACT, data, Some(&terms), base).await
         };
         let first = put(helio, &contract::draft()?, None).await?;
@@ -172,7 +172,7 @@ impl<'a> Scenario<'a> {
         let action = Action::set_contract(CONTRACT, &contract);
         let proposal = self.helio.propose(&[action]).await?;
         self.helio.print_step(format!("proposes the contract (proposal {})", short(&proposal.id))).await?;
-        let vote = async |party: &Party| {
+        let vote = async |party: &Party<'_>| {
             let read = party.contract(CONTRACT).await?;
             let after = ProposalBallot::for_own_actions(&read.proposal_id, &[], None).sign(party).await?.proposal;
             party.print_step(format!("reads the proposed contract and votes yes: {}", after.state)).await
@@ -232,7 +232,7 @@ impl<'a> Scenario<'a> {
     async fn verify_offline(&self, accepted: &Contract) -> Result {
         let transaction = parse_transaction_id(&accepted.version)?;
         let file = self.environment.directory().join("receipt.json");
-        receipt::save(&file, &client::receipts::fetch(&self.ada, transaction).await?)?;
+        files::save_receipt(&file, &client::receipts::fetch(&self.ada, transaction).await?)?;
         self.ada.print_step(format!("fetches and verifies the receipt for transaction {transaction}")).await?;
         let node = self.environment.node()?;
         let service = node.certificate();
@@ -240,11 +240,8 @@ impl<'a> Scenario<'a> {
 
         let report = run_cgs(&["receipt", "verify", "--service-cert"], &[&service, &file])?;
         expect(&text(&report, "transactionId"), &accepted.version, "the receipt's transaction ID")?;
-        let said = format!(
-            "runs `cgs receipt verify`: the contract is in the ledger under signed root {}…",
-            short(&text(&report, "root"))
-        );
-        self.timeline.print_step("anybody, offline", said).await?;
+        let said = format!("the contract is in the ledger under signed root {}…", short(&text(&report, "root")));
+        self.timeline.print_offline_check("receipt verify", said).await?;
         self.timeline.summarise("A signed receipt proves that the contract was accepted.").await?;
 
         let ledger = node.directory.join("ledger");
@@ -254,11 +251,11 @@ impl<'a> Scenario<'a> {
             return Err(TaskError::Demo(format!("the ledger could only be verified up to {verified}")));
         }
         let said = format!(
-            "runs `cgs ledger verify`: all {} transactions and {} signatures are valid",
+            "all {} transactions and {} signatures are valid",
             verified.seqno,
             report.number("signatures").unwrap_or_default()
         );
-        self.timeline.print_step("anybody, offline", said).await?;
+        self.timeline.print_offline_check("ledger verify", said).await?;
         let count = verified.seqno;
         self.timeline
             .summarise(format!(
@@ -306,13 +303,13 @@ fn parse_transaction_id(id: &str) -> Result<TxId> {
 // Assessment of the service before a party becomes an active member.
 
 /// Logs in an invited party, assesses the service against its invitation and activates its membership.
-async fn join(
+async fn join<'a>(
     party: &Organisation,
     files: &MemberFiles,
     helio: &Service,
     environment: &Environment,
-    timeline: Timeline,
-) -> Result<Party> {
+    timeline: Timeline<'a>,
+) -> Result<Party<'a>> {
     let file = environment.directory().join(format!("{}-invitation.json", party.login));
     Invitation::of(helio, &files.id).await?.write(&file)?;
     let invitation = Invitation::read(&file)?;
@@ -344,9 +341,9 @@ async fn assess_service(service: &Service, invitation: Option<&Invitation>) -> R
 
 /// Summarises an assessment, one line per topic.
 fn findings(assessment: &Assessment) -> String {
-    let rules = match verify::constitution_difference(assessment) {
-        same if same.is_empty() => "identical to the default constitution".into(),
-        difference => difference,
+    let rules = match assessment.constitution == sandbox::DEFAULT_CONSTITUTION {
+        true => "identical to the default constitution",
+        false => "differs from the default constitution",
     };
     let is_kept =
         |finding: &&client::assessment::Finding| finding.what.starts_with("invitation") && finding.level == Level::Good;
@@ -360,16 +357,20 @@ fn findings(assessment: &Assessment) -> String {
         let what = power.what.split(['(', ';']).next().unwrap_or_default().trim_end();
         lines.push(format!("{label:12} {}: {what}", power.who));
     }
-    lines.push(format!("result       {}", verify::verdict(assessment.verdict())));
+    // Any other verdict has ended the demo.
+    lines.push("result       verified".into());
     lines.join("\n")
 }
 
 /// Activates a member and registers its spare key, like `cgs member activate`. Returns the acknowledged state's digest.
-async fn accept_state(service: &Service, files: &MemberFiles, assessment: &Assessment) -> Result<String> {
+async fn accept_state(service: &Party<'_>, files: &MemberFiles, assessment: &Assessment) -> Result<String> {
     let activated = service.activate_with(&assessment.judged, &Acknowledge::default()).await?;
     let acknowledged = activated.map_err(|changes| {
         TaskError::Demo(format!("the service state changed after it was verified: {}", changes.join("; ")))
     })?;
-    spare::create_and_register(&spare::MemberSpareArgs::beside(Some(&files.key)), None, service).await?;
+    let spare = SigningKey::generate(Curve::P384)?;
+    let file = files.key.with_file_name(format!("{}_spare_privk.pem", file_name(service.name)));
+    key_files::write_private(&file, &spare.to_pem()?, None)?;
+    service.name_spare_key(&files.id, &SpareKey::new(spare), None).await?;
     Ok(acknowledged.state_digest)
 }

@@ -8,7 +8,6 @@ use std::{
 };
 
 use client::{RunStatus, Service};
-use hosting::local_api;
 use hyper::Method;
 use protocol::jobs::{Job, SPARK_LANGUAGE};
 use serde_json::{Value, json};
@@ -20,6 +19,7 @@ use tasks::{
 };
 
 use super::room::RunningWorkload;
+use crate::local_api;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which an obstacle, such as a missing Java runtime, is checked again.
@@ -106,8 +106,8 @@ impl SparkPool {
         };
         if run.job.environment.as_ref() != Some(self.lock.environment()) {
             bail!(
-                "this `cgs dev` runs Spark only in the environment {}. Propose the job with that environment, or \
-                 restart `cgs dev` with the job's --environment",
+                "this simulation runs Spark only in the environment {}. Propose the job with that environment, or \
+                 restart the simulation with the job's environment",
                 environment_label(self.lock.environment())
             );
         }
@@ -148,7 +148,8 @@ impl SparkPool {
         let sources = self.directory.join("python");
         runner::require_java(&sources).await?;
         if !runner::is_installed(&self.lock)? {
-            let message = "Installing Spark, which can take several minutes. `cgs dev` prints the progress.";
+            let message =
+                "Installing Spark, which can take several minutes. The simulation's terminal shows the progress.";
             self.report(run, RUNNERS_STARTING, message.into(), reporter).await;
         }
         let workload = runner::set_up(&self.lock, &sources, reporter).await;

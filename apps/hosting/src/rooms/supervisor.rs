@@ -4,35 +4,40 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     io,
+    path::{self, PathBuf},
+    process::Command,
     time::Duration,
 };
 
 use client::{ContractState, LiveService, PinPolicy, ProfileSource, Service};
+use crypto::{Zeroizing, shell_path};
 use futures_util::future::join_all;
-use hosting::{background::Background, child_process::Process, local_service::log_tail, rooms::work_directory::sweep};
 use itertools::Itertools as _;
 use process::{logging, signals::stop_requested};
 use tasks::{
     agreement::{purpose::Purpose, versions::has_voted_for},
     error::{Result, TaskError, bail, usage},
-    format_now, new_file,
+    format_now,
+    hint::Hint,
+    new_file,
     program::{self, THIS_PROGRAM},
+    short,
     voting::check::unless_refused,
 };
+use text_diff::one_line;
 use tokio::signal::unix::{self, SignalKind};
 
-use super::lifecycle::StartArgs;
+use super::{
+    hosted::{HostedRooms, STATE_FILE},
+    operator_key::OperatorKey,
+};
 use crate::{
-    context::Context,
-    output::{one_line, short},
-    support::{
-        hosted_rooms::{HostedRooms, STATE_FILE},
-        operator_key::OperatorKey,
-    },
+    ActiveProfile, background::Background, child_process::Process, local_service::log_tail,
+    rooms::work_directory::sweep,
 };
 
 /// Time in which a clean room stops its workload, and records the end of its execution.
-pub(super) const ROOM_STOP_TIMEOUT: Duration = Duration::from_secs(50);
+pub const ROOM_STOP_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// Interval at which the supervisor looks for exits and new contracts.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -48,21 +53,63 @@ const MAX_DELAY_SECONDS: i64 = 300;
 /// Number of lines at the end of a log that are kept as the clean room's error.
 const ERROR_LINES: usize = 4;
 
-pub(super) struct Supervisor<'a> {
-    args: &'a StartArgs,
+/// The options that every clean room gets.
+#[derive(Debug)]
+pub struct RoomOptions {
+    pub data_dir: Option<PathBuf>,
+    pub work_dir: Option<PathBuf>,
+    /// Returns the passphrase that the member has typed, because a clean room cannot ask for it.
+    pub passphrase: fn() -> Option<Zeroizing<String>>,
+}
+
+impl RoomOptions {
+    /// Returns the options as shell text, each after a space.
+    fn as_shell_text(&self) -> Result<String> {
+        let mut text = String::new();
+        for (option, directory) in [("--data-dir", &self.data_dir), ("--work-dir", &self.work_dir)] {
+            if let Some(directory) = directory {
+                text += &format!(" {option} {}", shell_path(&path::absolute(directory)?));
+            }
+        }
+        Ok(text)
+    }
+
+    /// Passes these options and the profile to a command of cgs that runs without a terminal. The command gets the
+    /// subdirectory `name` of the work directory.
+    pub fn pass_to(&self, command: &mut Command, name: &str, profile: &ActiveProfile<'_>) -> Result {
+        let work_dir = self.work_dir.as_ref().map(|directory| directory.join(name));
+        for (option, directory) in [("--data-dir", &self.data_dir), ("--work-dir", &work_dir)] {
+            if let Some(directory) = directory {
+                command.arg(option).arg(path::absolute(directory)?);
+            }
+        }
+        command.env("CGS_PROFILE", &profile.name).env("CGS_PROFILE_DIR", profile.profiles.directory());
+        if let Some(passphrase) = (self.passphrase)() {
+            command.env(client::PASSPHRASE, passphrase.as_str());
+        }
+        // Each sidecar needs its own port, and relative paths in the environment must keep their meaning.
+        command.env_remove("GOVERNANCE_PORT").current_dir(".");
+        Ok(())
+    }
+}
+
+#[derive(derive_more::Debug)]
+#[debug("Supervisor")]
+pub struct Supervisor<'a> {
+    args: &'a RoomOptions,
     background: &'a Background,
-    context: &'a Context,
+    profile: &'a ActiveProfile<'a>,
     state: HostedRooms,
     processes: BTreeMap<String, Process>,
 }
 
 impl<'a> Supervisor<'a> {
     /// Runs the clean rooms until a signal arrives.
-    pub(super) async fn run(args: &'a StartArgs, background: &'a Background, context: &'a Context) -> Result {
+    pub async fn run(args: &'a RoomOptions, background: &'a Background, profile: &'a ActiveProfile<'a>) -> Result {
         logging::detach();
         let exclusive = File::open(&background.directory)?;
         if exclusive.try_lock().is_err() {
-            bail!("this profile's clean rooms are already started. To stop them, run `cgs room stop`");
+            return Err(usage!("this profile's clean rooms are already started").then(Hint::StopRooms));
         }
         // Other commands trust the state and signal the recorded process as soon as the PID file is locked.
         let retries = unix::signal(SignalKind::user_defined1())?;
@@ -71,9 +118,9 @@ impl<'a> Supervisor<'a> {
         background.record(std::process::id())?;
         let alive = File::open(background.pid_file())?;
         alive.lock()?;
-        let work_dir = args.work_dir.as_deref().map(std::path::absolute).transpose()?;
-        let state = HostedRooms { options: args.options()?, work_dir, ..HostedRooms::default() };
-        let mut supervisor = Self { args, background, context, state, processes: BTreeMap::new() };
+        let work_dir = args.work_dir.as_deref().map(path::absolute).transpose()?;
+        let state = HostedRooms { options: args.as_shell_text()?, work_dir, ..HostedRooms::default() };
+        let mut supervisor = Self { args, background, profile, state, processes: BTreeMap::new() };
         let outcome = tokio::select! {
             stopped = stop_requested() => stopped.map_err(TaskError::from),
             failed = supervisor.supervise(retries) => failed,
@@ -85,7 +132,7 @@ impl<'a> Supervisor<'a> {
 
     /// Returns only if the supervisor cannot continue. Each of the `retries` ends all delays.
     async fn supervise(&mut self, mut retries: unix::Signal) -> Result {
-        let source = ProfileSource::new(self.context.profiles()?, &self.context.profile()?, PinPolicy::Enforce);
+        let source = ProfileSource::new(self.profile.profiles, &self.profile.name, PinPolicy::Enforce);
         let live = LiveService::new(source);
         let mut saved = None;
         for interval in (0..SKIPPED_INTERVALS).cycle() {
@@ -113,7 +160,10 @@ impl<'a> Supervisor<'a> {
                 self.state.rooms.values_mut().for_each(|room| room.retry_at = room.retry_at.map(|_| client::now()));
             }
         }
-        bail!("{} was deleted, so `cgs room stop` could not find the clean rooms", self.background.pid_file().display())
+        bail!(
+            "{} was deleted, so nothing could find the clean rooms to stop them",
+            self.background.pid_file().display()
+        )
     }
 
     fn note_exits(&mut self) -> Result {
@@ -139,7 +189,7 @@ impl<'a> Supervisor<'a> {
     async fn start_rooms(&mut self, live: &LiveService<ProfileSource>, rechecks: bool) -> Result {
         let service = live.service().await?;
         let contracts = service.contracts(Some(ContractState::Accepted)).await?;
-        let key = OperatorKey::find(&self.context.profile()?, self.context)?;
+        let key = OperatorKey::find(self.profile)?;
         // A rollback can remove a contract.
         self.state.rooms.retain(|contract, room| room.retry_at.is_none() || contracts.contains(contract));
         let mut outcome = Ok(());
@@ -173,11 +223,11 @@ impl<'a> Supervisor<'a> {
 
     fn start_room(&mut self, contract: String) -> Result {
         let name = file_name(&contract);
-        let log = std::path::absolute(self.background.directory.join(format!("{name}.log")))?;
+        let log = path::absolute(self.background.directory.join(format!("{name}.log")))?;
         // Only two starts keep their logs, so that endless restarts cannot fill the disk.
         let _ = fs::rename(&log, log.with_extension("log.1"));
         let mut command = program::command(&[THIS_PROGRAM, "room", "run", contract.as_str()]);
-        self.args.pass_to(&mut command, &name, self.context)?;
+        self.args.pass_to(&mut command, &name, self.profile)?;
         self.processes.insert(contract.clone(), Process::start(command, &log, None)?);
         self.log(&format!("started the clean room for {contract}. Its log is {}", log.display()));
         let room = self.state.rooms.entry(contract).or_default();
@@ -186,7 +236,7 @@ impl<'a> Supervisor<'a> {
     }
 
     fn log(&self, text: &str) {
-        self.context.note(format!("{} {}", format_now(), one_line(text)));
+        self.profile.reporter.note(format!("{} {}", format_now(), one_line(text)));
     }
 }
 

@@ -2,18 +2,19 @@
 
 use std::{collections::BTreeSet, path::PathBuf, str::FromStr};
 
-use tasks::error::{Result, argument, bail};
-
-use crate::commands::secret::SecretArgument;
+use tasks::{
+    data::secret::SecretArgument,
+    error::{Result, argument, bail},
+};
 
 const MAX_NAME_LEN: usize = 64;
 
 /// A parsed `OWNER/NAME=VALUE` argument.
 #[derive(Debug, Clone)]
-pub(super) struct OwnedArgument<T> {
-    pub(super) owner: String,
-    pub(super) name: String,
-    pub(super) value: T,
+pub struct OwnedArgument<T> {
+    pub owner: String,
+    pub name: String,
+    pub value: T,
 }
 
 impl<T: From<String>> FromStr for OwnedArgument<T> {

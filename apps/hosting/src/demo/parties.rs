@@ -3,39 +3,38 @@
 use std::{ops::Deref, path::Path};
 
 use client::{Action, PinPolicy, Profiles, Service};
-use hosting::local_service::{self, MemberFiles};
 use serde_json::json;
-use tasks::error::{Result, TaskError};
+use tasks::{
+    error::{Result, TaskError},
+    members::new_keys::{self, MemberFiles},
+};
 
 use super::Timeline;
-use crate::commands::member::generate_files;
-
-const CERTIFICATE_VALIDITY_DAYS: u32 = 30;
+use crate::local_service;
 
 /// One of the three organisations in the demo.
 #[derive(Debug)]
-pub(super) struct Organisation {
+pub struct Organisation {
     /// Name used for the organisation's profile and key files.
-    pub(super) login: &'static str,
+    pub login: &'static str,
     /// Name in the organisation's member record.
-    pub(super) name: &'static str,
+    pub name: &'static str,
     /// Description of the organisation's role in the contract.
     pub(super) role: &'static str,
 }
 
-pub(super) const HELIO: Organisation = Organisation {
+pub const HELIO: Organisation = Organisation {
     login: "helio",
     name: "Helio Insights",
     role: "provides the training workload and sets up the service",
 };
-pub(super) const ADA: Organisation =
+pub const ADA: Organisation =
     Organisation { login: "ada-hospital", name: "Ada Hospital", role: "provides the patient records (synthetic)" };
-pub(super) const BIRCH: Organisation =
-    Organisation { login: "birch", name: "Birch Models", role: "provides the base model" };
+pub const BIRCH: Organisation = Organisation { login: "birch", name: "Birch Models", role: "provides the base model" };
 
 impl Organisation {
     pub(super) fn generate_keys(&self, directory: &Path) -> Result<MemberFiles> {
-        generate_files(self.login, directory, true, CERTIFICATE_VALIDITY_DAYS)
+        new_keys::for_simulation(self.login, directory, true)
     }
 
     /// Returns the action that adds this organisation as a member, as `cgs member add` would write it.
@@ -47,28 +46,28 @@ impl Organisation {
     }
 
     /// Saves the organisation's profile and connects to the service, as `cgs login` does.
-    pub(super) async fn log_in(
+    pub(super) async fn log_in<'a>(
         &self,
         files: &MemberFiles,
         service: (&str, &str),
         profiles: &Profiles,
-        timeline: Timeline,
-    ) -> Result<Party> {
+        timeline: Timeline<'a>,
+    ) -> Result<Party<'a>> {
         let service = local_service::log_in(self.login, files, service, profiles).await?;
         Ok(Party { login: self.login, name: self.name, id: files.id.clone(), service, timeline })
     }
 }
 
 /// An organisation that is logged in to the demo service. Dereferences to its service connection.
-pub(super) struct Party {
+pub(super) struct Party<'a> {
     pub(super) login: &'static str,
     pub(super) name: &'static str,
     pub(super) id: String,
     service: Service,
-    timeline: Timeline,
+    timeline: Timeline<'a>,
 }
 
-impl Deref for Party {
+impl Deref for Party<'_> {
     type Target = Service;
 
     fn deref(&self) -> &Service {
@@ -76,7 +75,7 @@ impl Deref for Party {
     }
 }
 
-impl Party {
+impl Party<'_> {
     /// Prints a step performed by this party.
     pub(super) async fn print_step(&self, what: impl Into<String>) -> Result {
         self.timeline.print_step(self.name, what).await
