@@ -23,7 +23,9 @@ use protocol::{
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::{AccessWithdrawal, Answer, Body, ClientError, Profiles, Result, Service, Switch, custody::Condition};
+use crate::{
+    AccessWithdrawal, Answer, Body, ClientError, Profiles, Result, Service, Switch, custody::Condition, pin::Pin,
+};
 pub use protocol::countersigning::{ChainStatus, CountersignerStatus};
 pub(crate) use standing::{Signer, Standing};
 use state::Divergence;
@@ -179,6 +181,7 @@ impl Service {
                 round.diverged.push(Divergence {
                     contract: chain.contract_id.clone(),
                     end: end.position.clone(),
+                    contracts: chain.contracts().cloned().collect(),
                     lost,
                     seqno: chains.seqno(),
                 });
@@ -208,10 +211,24 @@ impl Service {
             for (first, link) in chains.last_links.iter().flatten() {
                 has_adopted |= file.receive(first, link.successor.as_ref())?;
             }
-            if !has_adopted {
+            let kept = before.kept_pins(&chains.value, self.calling_member().unwrap_or_default());
+            if !has_adopted && kept.is_empty() {
                 return Ok((before, chains));
             }
+            Box::pin(self.adopt_pins(file, &kept)).await?;
         }
+    }
+
+    /// Checks that the service has the `kept` receipts' transactions, and makes the profile's own receipt cover them.
+    async fn adopt_pins(&self, file: &StateFile, kept: &[&Pin]) -> Result<()> {
+        let Some(latest) = kept.iter().map(|pin| pin.tx_id()).max() else { return Ok(()) };
+        for pin in kept {
+            self.check_pin(pin).await?;
+        }
+        if self.pin_all_seen().await?.tx_id() < latest {
+            return Err(ClientError::NotYet { what: "the latest receipt".into() });
+        }
+        file.drop_pins(|pin| kept.contains(&pin))
     }
 
     /// Returns whether this profile countersigns a contract, but appears to have been [restored](Verdict::Restored).

@@ -41,7 +41,7 @@ pub(crate) enum ProfileCommand {
     ///
     /// The pinned receipt is your proof of the service's history. Removing a profile does not delete your
     /// key or token files, and does not affect your membership. If the profile countersigns, its
-    /// countersigning keys and state are deleted only if you confirm that at a terminal.
+    /// countersigning keys, state and receipt are deleted only if you confirm that at a terminal.
     ///
     ///   cgs profile remove ada
     #[command(verbatim_doc_comment)]

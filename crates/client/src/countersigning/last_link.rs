@@ -30,8 +30,8 @@ impl Service {
         }
     }
 
-    /// Hands a contract's countersigning over to a [successor](Self::prepare_successor), with the position and the
-    /// withdrawals. After a failure, this can be repeated with the same successor only.
+    /// Hands a contract's countersigning over to a [successor](Self::prepare_successor), with the position, the
+    /// withdrawals and the pinned receipt. After a failure, this can be repeated with the same successor only.
     ///
     /// # Errors
     /// 400 `InvalidInput` if the code is wrong, a node is too old, or this profile does not sign for this copy.
@@ -45,7 +45,8 @@ impl Service {
         let known = file.read()?.lineage(&first).map(|own| own.contracts.clone()).unwrap_or_default();
         let versions = chain.into_iter().flat_map(ChainStatus::contracts).chain(&known);
         file.add_exposures(&first, self.exposures(versions)?)?;
-        let next = chain.map(|chain| file.hand_over(chain, member, successor)).transpose()?.flatten();
+        let pin = self.pins()?.pop();
+        let next = chain.map(|chain| file.hand_over(chain, member, successor, pin)).transpose()?.flatten();
         let next = next.ok_or_else(|| {
             refusal(
                 "This profile does not countersign for this service, or no longer does. Countersign once, then retry.",

@@ -1,31 +1,29 @@
-//! The file that decides what a profile's countersigning keys sign.
+//! The state that decides what a profile's countersigning keys sign.
 //!
 //! The positions are kept apart from the pinned receipt, which any command advances and `--accept-rollback` discards.
 
+mod file;
 mod keys;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
-    path::{Path, PathBuf},
 };
 
-use connection::files;
-use crypto::{PublicKey, hpke};
 use protocol::{
     consent::ConsentItem,
-    countersigning::{ChainStatus, Checkpoint, CountersignerStatus, Position, Successor, WithdrawnItem},
+    countersigning::{ChainStatus, CountersignerStatus, Position, WithdrawnItem},
 };
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::{
-    AccessWithdrawal, ClientError, Hint, Result,
+    AccessWithdrawal, Hint,
     custody::Condition,
-    file_identity::{self, FileIdentity, SelfIdentifying},
+    file_identity::{FileIdentity, SelfIdentifying},
+    pin::Pin,
 };
 
-const STATE_FILE: &str = "countersigning.json";
+pub(crate) use file::StateFile;
 
 /// How far the node's clock may be ahead of this machine's, in seconds.
 const MAX_CLOCK_LEAD: i64 = 300;
@@ -49,10 +47,10 @@ pub enum Verdict {
     /// The node's clock is ahead of this machine's, so a token or certificate could outlast a later withdrawal.
     #[display("not countersigned yet, because a request is dated more than five minutes ahead of this machine's clock")]
     Postdated,
-    /// The service lacks disclosures that this profile has signed, so it is another copy or was rolled back.
+    /// The service lacks disclosures that this profile has signed or a replacement that it has seen, so it is another copy or was rolled back.
     #[display(
         "not countersigned, because the service is a copy or was rolled back. It may have lost up to {lost} of the key \
-         releases, charges and results that you countersigned, and withdrawals from your other machines. {}",
+         releases, charges and results that you countersigned, amendments, and withdrawals from your other machines. {}",
         Hint::AcceptLoss
     )]
     Diverged {
@@ -138,6 +136,11 @@ pub(crate) struct Lineage {
     shown_loss: u64,
     /// After accepted losses, the counts that both an abandoned history and a later one may have.
     ambiguous: Option<RangeInclusive<u64>>,
+    /// The replacements whose loss the owner has accepted. They stay in `contracts`, so that its withdrawals still apply.
+    lost_contracts: BTreeSet<String>,
+    /// The pinned receipt of a predecessor or a removed profile, until this profile's own covers it. Votes add no link to
+    /// the chain, so only a receipt reveals a copy that lacks them.
+    pin: Option<Pin>,
 }
 
 impl Lineage {
@@ -145,10 +148,11 @@ impl Lineage {
         self.role == Role::Countersigner && !self.is_restored
     }
 
-    /// Returns whether a copy lists this key for `member`, and contains everything that the profile has signed.
+    /// Returns whether a copy lists this key for `member`, and has every link and replacement that the profile knows.
     pub(crate) fn follows(&self, chain: &ChainStatus, member: &str) -> bool {
         self.entry_in(chain, member).is_some_and(|own| own.count <= self.count())
             && self.position.as_ref().is_none_or(|pinned| contains(chain, pinned))
+            && self.contracts.difference(&self.lost_contracts).all(|known| chain.contracts().any(|id| id == known))
     }
 
     pub(super) fn entry_in<'a>(&self, chain: &'a ChainStatus, member: &str) -> Option<&'a CountersignerStatus> {
@@ -166,6 +170,11 @@ impl Lineage {
         self.count().saturating_sub(shared).max(1)
     }
 
+    fn learn_contracts(&mut self, chain: &ChainStatus) {
+        self.contracts.extend(chain.contracts().cloned());
+        self.lost_contracts.retain(|lost| chain.contracts().all(|id| id != lost));
+    }
+
     fn count(&self) -> u64 {
         self.position.as_ref().map_or(0, |position| position.count)
     }
@@ -175,10 +184,16 @@ impl Lineage {
         if let Some(earlier) = &self.ambiguous {
             (first, last) = (first.min(*earlier.start()), last.max(*earlier.end()));
         }
-        self.continue_from(copy.end.clone(), copy.seqno, first..=last);
+        self.continue_from((copy.end.clone(), &copy.contracts), copy.seqno, first..=last);
     }
 
-    fn continue_from(&mut self, end: Position, seqno: u64, ambiguous: RangeInclusive<u64>) {
+    fn continue_from(
+        &mut self,
+        (end, contracts): (Position, &BTreeSet<String>),
+        seqno: u64,
+        ambiguous: RangeInclusive<u64>,
+    ) {
+        self.lost_contracts = &self.contracts - contracts;
         self.ambiguous = Some(ambiguous);
         self.position = Some(end);
         self.shown_loss = 0;
@@ -190,12 +205,14 @@ fn contains(chain: &ChainStatus, position: &Position) -> bool {
     chain.links.iter().any(|link| link.position == *position)
 }
 
-/// A copy that lacks signed disclosures.
+/// A copy that lacks signed disclosures or a replacement.
 #[derive(Debug, Clone)]
-pub(super) struct Divergence {
+pub(crate) struct Divergence {
     /// The ID of the lineage's first contract.
     pub(super) contract: String,
     pub(super) end: Position,
+    /// The lineage's contracts in the copy.
+    pub(super) contracts: BTreeSet<String>,
     pub(super) lost: u64,
     /// The sequence number at which the copy was read.
     pub(super) seqno: u64,
@@ -226,6 +243,15 @@ impl State {
 
     pub(crate) fn lineage(&self, contract: &str) -> Option<&Lineage> {
         self.lineages.values().find(|lineage| lineage.contracts.contains(contract))
+    }
+
+    /// Returns the kept receipts of the lineages for which a copy lists this profile's key.
+    pub(super) fn kept_pins(&self, chains: &[ChainStatus], member: &str) -> Vec<&Pin> {
+        let kept = |chain: &ChainStatus| {
+            let own = self.lineages.get(&chain.contract_id)?;
+            own.entry_in(chain, member).and(own.pin.as_ref())
+        };
+        chains.iter().filter_map(kept).collect()
     }
 
     pub(crate) fn enforces(&self, withdrawal: &AccessWithdrawal) -> bool {
@@ -320,7 +346,11 @@ impl State {
         let lineage =
             self.lineages.get_mut(&chain.contract_id).filter(|lineage| lineage.role == Role::Countersigner)?;
         let own = lineage.entry_in(chain, member)?;
-        if is_outdated || lineage.position != before.lineages.get(&chain.contract_id)?.position {
+        let earlier = before.lineages.get(&chain.contract_id)?;
+        if is_outdated
+            || lineage.pin.is_some()
+            || (&lineage.position, &lineage.contracts) != (&earlier.position, &earlier.contracts)
+        {
             return None;
         }
         let end = chain.links.last()?.position.clone();
@@ -335,7 +365,7 @@ impl State {
             return Some((Verdict::Diverged { lost }, end));
         }
         lineage.shown_loss = 0;
-        lineage.contracts.extend(chain.contracts().cloned());
+        lineage.learn_contracts(chain);
         let unsigned = || chain.unsigned_links(&own.member_id);
         unsigned().next()?;
         let latest = u64::try_from(now + MAX_CLOCK_LEAD).unwrap_or_default() * 1000;
@@ -351,227 +381,6 @@ impl State {
             Verdict::Signed
         };
         Some((verdict, end))
-    }
-}
-
-#[derive(Debug)]
-pub(crate) struct StateFile {
-    path: PathBuf,
-    /// The file whose passphrase also protects the countersigning keys.
-    pub(super) member_key: Option<PathBuf>,
-}
-
-impl StateFile {
-    pub(crate) fn in_directory(profile: &Path) -> Self {
-        Self { path: profile.join(STATE_FILE), member_key: None }
-    }
-
-    pub(crate) fn read(&self) -> Result<State> {
-        let Some((mut state, is_copy)) = file_identity::read::<State>(&self.path)? else {
-            return Ok(State::default());
-        };
-        state.file.take_if(|_| is_copy);
-        for lineage in state.lineages.values_mut() {
-            lineage.is_restored |= is_copy;
-            if lineage.key_id.is_empty() {
-                lineage.key_id = self.key("")?.public().id();
-            }
-        }
-        Ok(state)
-    }
-
-    /// Gives the profile a role in a lineage, unless it has one. Returns its role and its key.
-    pub(super) fn add_lineage(&self, first: &str, contracts: &[String], role: Role) -> Result<(Role, PublicKey)> {
-        self.update(|state| {
-            let key_id =
-                state.lineages.get(first).map_or_else(|| self.generate_key(), |known| Ok(known.key_id.clone()))?;
-            let key = self.key(&key_id)?.public().clone();
-            let lineage = state.lineages.entry(first.to_owned()).or_default();
-            if lineage.contracts.is_empty() {
-                (lineage.key_id, lineage.role, lineage.has_ended) = (key_id, role, false);
-            }
-            lineage.contracts.extend(contracts.iter().cloned());
-            Ok((lineage.role.clone(), key))
-        })?
-    }
-
-    /// Keeps the key, because an earlier attempt may have nominated it.
-    pub(super) fn forget_unused(&self, first: &str) -> Result<()> {
-        self.change(first, |lineage| lineage.contracts.retain(|_| lineage.position.is_some()))
-    }
-
-    /// Makes a restored profile follow a copy that was read at `seqno`.
-    pub(super) fn resume(&self, chain: &ChainStatus, seqno: u64) -> Result<()> {
-        self.change(&chain.contract_id, |lineage| {
-            if let Some(end) = chain.links.last().filter(|_| lineage.is_restored) {
-                // The forgotten history can have any count.
-                lineage.continue_from(end.position.clone(), seqno, 0..=u64::MAX);
-                lineage.is_restored = false;
-            }
-        })
-    }
-
-    /// Durably stops signing in favour of the key `to`, if the profile follows `chain` or has already done so.
-    pub(super) fn hand_over(&self, chain: &ChainStatus, member: &str, to: &PublicKey) -> Result<Option<Successor>> {
-        let first = &chain.contract_id;
-        let public_key = to.to_pem();
-        let moved = Role::Moved(public_key.clone());
-        let inheritance = self.update(|state| {
-            let lineage = state.lineages.get_mut(first)?;
-            if lineage.is_active() && lineage.follows(chain, member) {
-                lineage.position.get_or_insert(chain.links.last()?.position.clone());
-                lineage.contracts.extend(chain.contracts().cloned());
-                lineage.role = moved.clone();
-            }
-            let lineage = Some(lineage.clone()).filter(|lineage| lineage.role == moved)?;
-            Some((lineage.position.clone()?, json!([lineage, Vec::from_iter(state.in_force())]).to_string()))
-        })?;
-        let seal = |(position, plain): (Position, String)| {
-            let state = hex::encode(hpke::seal(to, first.as_bytes(), plain.as_bytes())?);
-            Ok(Successor { position, state, public_key })
-        };
-        inheritance.map(seal).transpose()
-    }
-
-    /// Adds to what a successor inherits.
-    pub(super) fn add_exposures(&self, first: &str, exposures: BTreeSet<Condition>) -> Result<()> {
-        self.change(first, |own| own.exposures.extend(exposures))
-    }
-
-    /// Applies a last link that the service has recorded. Returns whether the profile has now taken over, which it does once.
-    pub(super) fn receive(&self, first: &str, successor: Option<&Successor>) -> Result<bool> {
-        self.change(first, |own| match successor {
-            Some(next) => own.has_ended |= own.role == Role::Moved(next.public_key.clone()),
-            None => (own.role, own.has_ended) = (Role::Left, true),
-        })?;
-        let Some(next) = successor.filter(|_| self.path.exists()) else {
-            return Ok(false);
-        };
-        self.update(|state| {
-            let Some(own) = state.lineages.get_mut(first).filter(|lineage| lineage.role == Role::Successor) else {
-                return Ok(false);
-            };
-            let key = self.key(&own.key_id)?;
-            if key.public().to_pem() != next.public_key {
-                return Ok(false);
-            }
-            let plain = hpke::open(&key, first.as_bytes(), &hex::decode(&next.state).unwrap_or_default())?;
-            let (inherited, withdrawals): (Lineage, Vec<AccessWithdrawal>) =
-                serde_json::from_slice(&plain).map_err(|why| ClientError::malformed("the last link", why))?;
-            let key_id = own.key_id.clone();
-            let is_restored = own.is_restored;
-            *own = Lineage { key_id, is_restored, role: Role::Countersigner, has_ended: false, ..inherited };
-            for withdrawal in &withdrawals {
-                state.change_kept(withdrawal, |kept| (kept.decisions, kept.process) = (kept.decisions + 1, 0));
-            }
-            Ok(true)
-        })?
-    }
-
-    /// Durably stops signing for a lineage that the profile has a role in.
-    pub(super) fn leave(&self, first: &str) -> Result<()> {
-        self.change(first, |lineage| lineage.role = Role::Left)
-    }
-
-    /// Signs a text with a lineage's key, if the profile has one.
-    pub(super) fn sign_text(&self, first: &str, text: &str) -> Result<Option<Vec<u8>>> {
-        let lineage = self.read()?.lineages.remove(first);
-        lineage.map(|lineage| Ok(self.key(&lineage.key_id)?.sign(text.as_bytes())?)).transpose()
-    }
-
-    /// Follows the copies if the owner `accepts` and was shown their losses. Otherwise, records the losses as shown.
-    pub(super) fn review(&self, copies: &[Divergence], accepts: bool) -> Result<bool> {
-        self.update(|state| {
-            let was_shown = |copy: &Divergence| {
-                let lineage = state.lineages.get(&copy.contract);
-                lineage.is_some_and(|lineage| lineage.is_active() && copy.lost <= lineage.shown_loss)
-            };
-            let follows = accepts && copies.iter().all(was_shown);
-            for copy in copies {
-                match state.lineages.get_mut(&copy.contract) {
-                    Some(lineage) if follows => lineage.abandon_for(copy),
-                    Some(lineage) => lineage.shown_loss = copy.lost,
-                    None => {}
-                }
-            }
-            follows
-        })
-    }
-
-    /// Keeps a withdrawal, if the profile countersigns anything.
-    pub(crate) fn withdraw(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
-        self.update_if_present(|state| {
-            state.change_kept(withdrawal, |kept| {
-                kept.decisions += 1;
-                kept.process = std::process::id();
-            });
-        })
-    }
-
-    /// Takes back this process's decision to withdraw, which has turned out to be invalid.
-    pub(crate) fn discard(&self, withdrawal: &AccessWithdrawal) -> Result<()> {
-        self.update_if_present(|state| {
-            state.change_kept(withdrawal, |kept| {
-                if kept.process == std::process::id() {
-                    kept.undone = kept.decisions.min(kept.undone + 1);
-                }
-            });
-        })
-    }
-
-    /// Takes back the [`State::decisions`] that preceded a grant. Other copies still have the secret that a deposit has
-    /// replaced, so a deposit counts only if the profile can follow its link in `chains`.
-    pub(super) fn grant(
-        &self,
-        withdrawal: &AccessWithdrawal,
-        decisions: u64,
-        deposit: Option<(&Position, &[ChainStatus])>,
-    ) -> Result<()> {
-        self.update_if_present(|state| {
-            if deposit.is_none_or(|(link, chains)| state.follow(link, chains)) {
-                state.change_kept(withdrawal, |kept| kept.undone = kept.undone.max(decisions));
-            }
-        })
-    }
-
-    /// Decides on each chain. The new positions are durable before anything is signed.
-    pub(super) fn sign<'a>(
-        &self,
-        before: &State,
-        chains: &'a [ChainStatus],
-        member: &str,
-        now: i64,
-    ) -> Result<Vec<(&'a ChainStatus, Verdict, Option<Checkpoint>)>> {
-        let decided: Vec<_> = self.update(|state| {
-            let decide = |chain| Some((chain, state.decide(before, chain, member, now)?));
-            chains.iter().filter_map(decide).collect()
-        })?;
-        let mut signed = Vec::new();
-        for (chain, (verdict, end)) in decided {
-            let lineage = before.lineages.get(&chain.contract_id).filter(|_| verdict == Verdict::Signed);
-            let key = lineage.map(|lineage| self.key(&lineage.key_id)).transpose()?;
-            signed.push((chain, verdict, key.map(|key| Checkpoint::sign(&key, &chain.contract_id, end)).transpose()?));
-        }
-        Ok(signed)
-    }
-
-    fn change(&self, first: &str, change: impl FnOnce(&mut Lineage)) -> Result<()> {
-        self.update_if_present(|state| state.lineages.get_mut(first).map_or((), change))
-    }
-
-    fn update_if_present(&self, change: impl FnOnce(&mut State)) -> Result<()> {
-        if self.path.exists() { self.update(change) } else { Ok(()) }
-    }
-
-    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> Result<T> {
-        let _lock = files::lock(&self.path.with_extension("lock"))?;
-        let before = self.read()?;
-        let mut state = before.clone();
-        let outcome = change(&mut state);
-        if state != before || state.file.is_none() {
-            file_identity::write(&self.path, state)?;
-        }
-        Ok(outcome)
     }
 }
 

@@ -1,7 +1,8 @@
 mod moving;
 mod restores;
 
-use protocol::countersigning::Link;
+use crypto::PublicKey;
+use protocol::countersigning::{Link, Successor};
 
 use super::*;
 
@@ -50,6 +51,11 @@ impl Profile {
             links,
             lacks_withdrawal: false,
         }
+    }
+
+    /// Like [`Self::copy`], after the contract `d` has replaced `c`.
+    fn replaced(&self, events: &str, signed: u64) -> ChainStatus {
+        ChainStatus { successors: vec!["d".into()], ..self.copy(events, signed) }
     }
 
     fn answer(&self, before: &State, copy: ChainStatus, now: i64) -> Option<Verdict> {
@@ -102,7 +108,7 @@ fn d153_copy_that_lacks_a_signed_link_is_refused_until_the_loss_is_accepted() {
     }
     let copy = |events, lost| {
         let end = profile.copy(events, 1).links.pop().unwrap().position;
-        [Divergence { contract: "c".into(), end, lost, seqno: 7 }]
+        [Divergence { contract: "c".into(), end, contracts: ["c".into()].into(), lost, seqno: 7 }]
     };
     // The host shows a small loss, and then has an older copy answer the acceptance.
     assert!(!profile.file.review(&copy("na", 1), false).unwrap());
@@ -116,19 +122,18 @@ fn d153_copy_that_lacks_a_signed_link_is_refused_until_the_loss_is_accepted() {
 #[test]
 fn d153_local_withdrawal_stops_every_copy_that_lacks_it() {
     let profile = Profile::new();
-    let replaced = ChainStatus { successors: vec!["d".into()], ..profile.copy("n", 0) };
-    profile.poll(replaced);
+    profile.poll(profile.replaced("n", 0));
     let before = profile.file.read().unwrap();
     let withdrawal = AccessWithdrawal::secret("d", "key");
     profile.file.withdraw(&withdrawal).unwrap();
-    assert_eq!(profile.answer(&before, profile.copy("na", 1), 0), None);
+    assert_eq!(profile.answer(&before, profile.replaced("na", 1), 0), None);
 
     let state = profile.file.read().unwrap();
     assert!(state.enforces(&withdrawal) && !state.enforces(&AccessWithdrawal::contract("d")));
     assert_eq!(state.withdrawn_items()[0].contract_id, "c");
-    let ignoring = ChainStatus { lacks_withdrawal: true, ..profile.copy("na", 1) };
+    let ignoring = ChainStatus { lacks_withdrawal: true, ..profile.replaced("na", 1) };
     assert_eq!(profile.poll(ignoring), Some(Verdict::Withdrawn));
-    assert_eq!(profile.poll(profile.copy("nw", 1)), Some(Verdict::Signed));
+    assert_eq!(profile.poll(profile.replaced("nw", 1)), Some(Verdict::Signed));
     assert!(profile.file.read().unwrap().enforces(&withdrawal));
     // A grant that was sent before the second decision undoes only the first.
     let same = AccessWithdrawal::secret("c", "key");
@@ -182,12 +187,17 @@ impl Profile {
     /// Polls a diverged copy and reviews its loss. Returns the loss, and whether the profile follows the copy.
     fn review(&self, events: &str, signed: u64, accepts: bool) -> (u64, bool) {
         let copy = self.copy(events, signed);
+        self.review_copy(copy, accepts)
+    }
+
+    fn review_copy(&self, copy: ChainStatus, accepts: bool) -> (u64, bool) {
         let end = copy.links.last().unwrap().position.clone();
+        let contracts = copy.contracts().cloned().collect();
         let Some(Verdict::Diverged { lost }) = self.poll(copy) else {
-            panic!("{events} has not diverged");
+            panic!("the copy has not diverged");
         };
         let contract = "c".into();
-        (lost, self.file.review(&[Divergence { contract, end, lost, seqno: 7 }], accepts).unwrap())
+        (lost, self.file.review(&[Divergence { contract, end, contracts, lost, seqno: 7 }], accepts).unwrap())
     }
 }
 
@@ -220,4 +230,24 @@ fn d153_grant_does_not_count_a_withdrawal_that_was_decided_after_it_began() {
     profile.file.add_lineage("c", &["next".into()], Role::Countersigner).unwrap();
     let later = profile.file.read().unwrap();
     assert_eq!(began.decisions_with_lineages_of(later, &withdrawal("next")), 1);
+}
+
+#[test]
+fn d241_copy_that_lacks_a_known_replacement_has_diverged() {
+    let profile = Profile::new();
+    let before = profile.file.read().unwrap();
+    assert_eq!(profile.poll(profile.replaced("n", 0)), Some(Verdict::Signed));
+    assert_eq!(profile.answer(&before, profile.copy("na", 1), 0), None);
+    let withdrawal = AccessWithdrawal::secret("d", "key");
+    profile.file.withdraw(&withdrawal).unwrap();
+    assert!(!profile.lineage().follows(&profile.copy("na", 1), "me"));
+    assert_eq!(profile.review("na", 1, false), (1, false));
+    assert_eq!(profile.review("na", 1, true), (1, true));
+
+    // The accepted copy continues, without the limits but with the withdrawals of the lost replacement.
+    assert_eq!(profile.poll(profile.copy("nab", 1)), Some(Verdict::Signed));
+    assert_eq!(profile.lineage().limits_lost_until, Some(7));
+    assert_eq!(profile.file.read().unwrap().withdrawn_items()[0].contract_id, "c");
+    assert_eq!(profile.poll(profile.replaced("nabc", 3)), Some(Verdict::Signed));
+    assert!(matches!(profile.poll(profile.copy("nabcd", 4)), Some(Verdict::Diverged { .. })));
 }

@@ -65,6 +65,62 @@ async fn d176_successor_signs_in_place_of_the_old_profile_and_keeps_its_withdraw
     study.assert_audits_pass(0)
 }
 
+/// Starts a service with a hidden copy, which lacks a transaction that the countersigning profile has pinned. That
+/// transaction adds no link, like a vote.
+async fn with_outdated_copy(name: &str) -> Result<Study> {
+    let mut study = Study::start(name).await?;
+    study.fork(0).await?;
+    study.json_of("server", &["member", "spare-key", "--dir", &study.directory.display().to_string()])?;
+    Ok(study)
+}
+
+/// Checks that a machine without a receipt of its own signs for the real service, and not for the hidden copy.
+async fn assert_only_the_original_is_signed(study: &Study, machine: &str) -> Result<()> {
+    let request = study.room.full_request(&json!({}))?;
+    for copy in 0..2 {
+        assert_eq!(study.refusal(copy, &study.key_path(), &request).await?, "AwaitingOwner");
+    }
+    let copy = study.connect_from(machine, 1).await?;
+    let round = copy.countersign(None).await;
+    assert!(matches!(round, Err(client::ClientError::Forked { .. })), "{round:?}");
+    assert!(copy.guarantee(CONTRACT).await.is_err());
+    assert_eq!(study.refusal(1, &study.key_path(), &request).await?, "AwaitingOwner");
+    study.connect_from(machine, 0).await?.countersign(None).await?;
+    study.post(0, None, &study.key_path(), &request).await?.expect_status(200).map(drop)
+}
+
+#[tokio::test]
+async fn d241_successor_signs_nothing_in_a_copy_that_lacks_its_predecessors_receipt() -> Result<()> {
+    let study = with_outdated_copy("countersigning-inherits").await?;
+    study.log_in("laptop")?;
+    let successor = study.json_of("laptop", &["consent", "successor", CONTRACT])?;
+    let key = study.directory.join("successor.pem").display().to_string();
+    std::fs::write(&key, successor["publicKey"].as_str().ok_or("no key")?)?;
+    let code = successor["code"].as_str().ok_or("no code")?;
+    study.cgs("server", &["consent", "move", CONTRACT, &key, "--code", code])?.expect_success("cgs consent move")?;
+
+    let chains = study.nodes[0].api(Some(study.owner()))?.post_json("/app/countersigners", &json!({})).await?.json()?;
+    assert!(study.post(1, None, "lastlinks", &chains["lastLinks"][CONTRACT]).await?.status < 300);
+    assert_only_the_original_is_signed(&study, "laptop").await
+}
+
+#[tokio::test]
+async fn d241_removed_profile_keeps_its_receipt_until_a_rollback_is_accepted() -> Result<()> {
+    for accepts in [false, true] {
+        let study = with_outdated_copy(&format!("countersigning-keeps-{accepts}")).await?;
+        study.cgs("server", &["profile", "remove", "owner"])?.expect_success("cgs profile remove")?;
+        let profiles = study.directory.join("server");
+        study.nodes[1].log_in(&profiles, "owner", study.owner(), &[])?.expect_success("cgs login")?;
+        if accepts {
+            let service = Service::open(&Profiles::in_directory(profiles), "owner", PinPolicy::Forget).await?;
+            service.countersign(None).await?;
+        } else {
+            assert_only_the_original_is_signed(&study, "server").await?;
+        }
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn d176_departure_delivers_nothing_that_waited_and_is_final() -> Result<()> {
     for is_lost in [false, true] {
