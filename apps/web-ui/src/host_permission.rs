@@ -109,9 +109,23 @@ impl HostPermission {
         if self.is_allowed || self.is_refused || submitted.is_empty() { Ok(()) } else { Err(OPERATORS_CHANGED) }
     }
 
-    /// Returns the owner's answer. Without one, a new version keeps the permission of the previous one.
+    /// Without an answer, takes over the permission of the member's data `name`, so that the signature states it.
+    pub(crate) async fn keep_earlier(&mut self, service: &Service, contract: &str, name: &str) -> client::Result<()> {
+        if self.is_offered() && !self.is_allowed && !self.is_refused {
+            let secret = format!("{}_{name}", service.connection().identity()?.id());
+            self.is_allowed = service.trusted_host_secrets(contract).await?.contains(&secret);
+        }
+        Ok(())
+    }
+
+    /// Returns the answer, or `None` if the contract admits no trusted host and so nothing was asked.
     pub(crate) fn choice(&self) -> Option<bool> {
-        (self.is_allowed || self.is_refused).then_some(self.is_allowed)
+        self.is_offered().then_some(self.is_allowed)
+    }
+
+    /// Returns whether a form can be sent without an answer.
+    pub(crate) fn is_optional(&self) -> bool {
+        self.is_offered() && !self.is_needed
     }
 
     /// Tells a portal if the next signature gives the permission to the member's secret `name`, which needs more than
@@ -171,9 +185,7 @@ impl HostPermission {
         );
         let (required, refusal) = match self.is_needed {
             true => (required, " The contract admits no other clean room, so nothing can use the data."),
-            false => {
-                ("", " Without an answer, new data is withheld from them, and a new version keeps your earlier answer.")
-            }
+            false => ("", ""),
         };
         Safe(format!(
             "<fieldset class=\"whole choice\"><legend>May clean rooms on {host} receive the key?</legend>\
@@ -225,8 +237,8 @@ pub(crate) mod tests {
         let ticked = host.digest();
         assert!(host.fields().0.contains(&ticked));
         assert_eq!((host.choose(&ticked), host.is_allowed), (Ok(()), true));
-        assert_eq!((host.choose(""), host.choice()), (Ok(()), None));
-        assert_eq!((host.choose(REFUSED), host.choice()), (Ok(()), Some(false)));
+        assert_eq!((host.choose(""), host.choice()), (Ok(()), Some(false)));
+        assert_eq!(HostPermission::default().choice(), None);
         for mut changed in [trusted_host_of("Birch"), HostPermission::default()] {
             assert_eq!((changed.choose(&ticked), changed.is_allowed), (Err(OPERATORS_CHANGED), false));
         }

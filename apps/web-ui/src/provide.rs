@@ -171,6 +171,9 @@ async fn receive(
         Ok(()) => read_current(&visit, &file).await,
         Err(why) => Err(TaskError::usage(why)),
     };
+    if let Ok((current, _)) = &prepared {
+        host.keep_earlier(visit.service(), &contract, &current.name).await?;
+    }
     match prepared.as_ref().map(|(_, handling)| *handling) {
         Ok(Handling::Table(Purpose::Jobs)) => return Ok(redirect_to(&import::url(&contract, &file.id))),
         Ok(Handling::Table(Purpose::Queries)) => prepared = Err(TaskError::usage(FOR_QUERIES)),

@@ -128,12 +128,15 @@ impl Site {
     /// Sends withdrawals for the current user. They are kept even if the service is unreachable.
     pub(crate) async fn withdraw(&self, contract: &str, withdrawals: &[AccessWithdrawal]) -> Result<(), Failure> {
         self.agent.withdraw(withdrawals, self.signing_guard()).await?;
+        let reporter = self.notices.reporter();
         let reporting = async {
-            if let Ok(session) = self.session().await {
-                guarantee::report_copies(contract, withdrawals, session.service(), &self.notices.reporter()).await;
-            }
+            let session = self.session().await.ok()?;
+            guarantee::report_copies(contract, withdrawals, session.service(), &reporter).await;
+            Some(())
         };
-        let _ = tokio::time::timeout(WITHDRAWAL_NOTES_TIMEOUT, Box::pin(reporting)).await;
+        if !matches!(tokio::time::timeout(WITHDRAWAL_NOTES_TIMEOUT, Box::pin(reporting)).await, Ok(Some(()))) {
+            reporter.note(guarantee::UNCHECKED_WITHDRAWAL);
+        }
         Ok(())
     }
 

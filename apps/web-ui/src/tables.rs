@@ -206,11 +206,6 @@ impl LoadedTable {
         Err(Refusal::new(StatusCode::FORBIDDEN, "No changes were made.", why))
     }
 
-    /// Returns the ID of the secret that holds the table's key.
-    fn secret_id(&self) -> String {
-        format!("{}_{}", self.0.owner, self.0.name)
-    }
-
     async fn page(
         &self,
         visit: &PageContext,
@@ -223,7 +218,7 @@ impl LoadedTable {
         let successor = visit.service().contract_terms(contract).await?.replaced_by;
         let earlier = self.0.versions.iter().filter(|version| version.document != self.0.document);
         let own = if row.is_mine && successor.is_none() {
-            Some(OwnerView::read(visit, contract, &row.name, &self.secret_id()).await?)
+            Some(OwnerView::read(visit, contract, &row.name).await?)
         } else {
             None
         };

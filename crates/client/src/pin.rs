@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Result,
-    countersigning::StateFile,
     file_identity::{self, FileIdentity, SelfIdentifying},
 };
 pub use connection::pin::{Fork, Pin};
@@ -160,14 +159,12 @@ impl PinFile {
         self.write(PinFileContents { earlier: Vec::new(), notes: RestartNotes::default(), ..kept })
     }
 
-    /// Removes the stored pin, and the custody head and the countersigner's receipts that pin the same history.
+    /// Removes the stored pin, and the custody head that pins the same history.
     pub(crate) fn forget(&self) -> Result<()> {
         // A copy must still lose its profile ID, but an unreadable pin must not prevent its own removal.
         let _lock = self.lock();
         files::remove(&self.path.with_file_name(CUSTODY_HEAD_FILE))?;
         files::remove(&self.path)?;
-        // An unreadable state signs nothing.
-        let _ = self.path.parent().map(|profile| StateFile::in_directory(profile).drop_pins(|_| true));
         let resets = self.resets().unwrap_or_default().wrapping_add(1);
         files::replace(&self.path.with_extension("resets"), resets.to_string().as_bytes())
     }

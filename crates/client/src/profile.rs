@@ -206,8 +206,7 @@ impl Profiles {
     }
 
     /// Removes a profile and its pinned receipt, but not its key or token files. If it was the default profile, there
-    /// is no default afterwards. A countersigner's keys and state stay, with the receipt, so that a new profile of that name
-    /// continues in the same history.
+    /// is no default afterwards. A countersigner's keys and state stay, so that a new profile of that name continues.
     ///
     /// # Errors
     /// [`ClientError::NoProfile`], [`ClientError::Name`] or [`ClientError::File`].
@@ -221,10 +220,6 @@ impl Profiles {
         }
         if self.countersigned_contracts(name).is_ok_and(|contracts| contracts.is_empty()) {
             return std::fs::remove_dir_all(&directory).map_err(files::io_error(&directory));
-        }
-        // An unreadable receipt or state must not prevent the removal.
-        if let (Ok(Some(pin)), Ok(_)) = (self.pin(name), self.countersigned_contracts(name)) {
-            self.countersigning_file(name)?.keep_pin(&pin)?;
         }
         for entry in std::fs::read_dir(&directory).map_err(files::io_error(&directory))?.flatten() {
             if !entry.file_name().as_encoded_bytes().starts_with(b"countersigning") {

@@ -13,6 +13,10 @@ use crate::{hint::Note, reporter::Reporter};
 const HIDDEN_COPY: &str =
     "note: a host that controls most nodes can keep a hidden copy of the service, which ignores this withdrawal";
 
+/// What an owner is told if the service does not respond after a withdrawal.
+pub const UNCHECKED_WITHDRAWAL: &str = "warning: the service has stopped responding. Unless this profile countersigns, \
+    a host that controls most nodes can keep a hidden copy of the service, which ignores this withdrawal";
+
 /// Returns `None` if the caller has no data in the contract. A failure is only a warning.
 pub async fn read(contract: &str, service: &Service, reporter: &Reporter) -> Option<Guarantee> {
     match Box::pin(service.guarantee(contract)).await {

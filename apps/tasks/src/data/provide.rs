@@ -168,7 +168,9 @@ pub fn provide<'a>(
         if gives_consent && next.kept_key.is_none() {
             crate::data::tables::allow(contract, name, &service.unchanged_since(request.read_at)).await?;
         }
-        request.delivers.map(|agrees| Delivery::choose(contract, agrees, owner)).transpose()?;
+        if let Some(Err(why)) = request.delivers.map(|agrees| Delivery::choose(contract, agrees, owner)) {
+            owner.reporter.note(format!("warning: your answer about delivery was not saved: {why}"));
+        }
         if let Some(route) = &granted.route {
             route.follow(contract, owner).await?;
         }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use client::Profiles;
+use crypto::Certificate;
 
 use crate::error::{Result, TaskError};
 
@@ -32,15 +33,20 @@ pub fn names(directory: &Path) -> Vec<String> {
     names
 }
 
-/// Returns the names of the keys that no profile uses, such as those of a request that awaits its invitation.
+/// Returns the ID of the member whose certificate is in `file`. A renewed certificate keeps the ID.
+pub fn member_id(file: &Path) -> Option<String> {
+    Some(Certificate::from_pem(&fs::read_to_string(file).ok()?).ok()?.member_id())
+}
+
+/// Returns the names of the keys whose member has no profile, such as those of a request that awaits its invitation.
 pub fn unused(profiles: &Profiles) -> Result<Vec<String>> {
     let directory = directory(profiles)?;
-    let used: Vec<PathBuf> =
-        profiles.names()?.iter().filter_map(|name| profiles.load(name).ok()?.member_key_file).collect();
+    let member_of = |name: &String| member_id(&profiles.load(name).ok()?.member_certificate_file?);
+    let members: Vec<String> = profiles.names()?.iter().filter_map(member_of).collect();
     let mut names = names(&directory);
     names.retain(|name| {
-        let [_, key] = credentials(&directory, name);
-        key.exists() && !used.contains(&key)
+        let [certificate, key] = credentials(&directory, name);
+        key.exists() && member_id(&certificate).is_some_and(|id| !members.contains(&id))
     });
     Ok(names)
 }

@@ -169,12 +169,10 @@ impl TermFields {
     }
 
     /// Fills the form fields for a contract that replaces the accepted contract `earlier`. An expiry date in the past
-    /// is dropped.
+    /// stays, so that the replacement cannot lose its end by omission.
     pub(super) fn for_replacement(earlier: &CurrentText) -> Self {
         let mut fields = Self::from_draft("", earlier.terms.as_ref(), earlier.purpose);
-        if earlier.known_terms().valid_until.is_some_and(|end| end.0 <= client::now()) {
-            fields.until.clear();
-        }
+
         fields.replaces.clone_from(&earlier.id);
         fields
     }

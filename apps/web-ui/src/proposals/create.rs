@@ -399,8 +399,17 @@ pub(crate) async fn submit(
     if let Some(why) = &proposed.vote_failure {
         // The proposal's page asks for the vote.
         tracing::warn!(%why, "the proposer's vote on a new proposal was refused");
-    } else if reason.is_some() && !chosen.is_empty() {
-        Box::pin(super::carry_over::sign(&proposed.outcome.proposal.id, chosen, visit)).await?;
+    }
+    if reason.is_some() && !chosen.is_empty() {
+        let reporter = visit.site.notices.reporter();
+        if proposed.vote_failure.is_some() {
+            reporter.note("warning: your vote was not cast, so choose again what it carries over");
+        } else if let Err(why) = Box::pin(super::carry_over::sign(&proposed.outcome.proposal.id, chosen, visit)).await {
+            reporter.note(format!(
+                "warning: could not carry over what you chose: {}",
+                crate::error_page::user_message(&why)
+            ));
+        }
     }
     Ok(proposed.outcome.proposal.id)
 }

@@ -193,6 +193,7 @@ impl<'a> ImportDraft<'a> {
         }
         let mut host = HostPermission::read(visit.service(), contract).await?;
         host.choose_for_upload(&file.fields.host_choice).map_err(refuse)?;
+        host.keep_earlier(visit.service(), contract, &current.name).await?;
         let mut draft = Self {
             visit,
             fields: ImportFields::new(form, &file),

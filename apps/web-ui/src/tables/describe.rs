@@ -407,7 +407,7 @@ pub(super) async fn sign_for(
         name: &name,
         destination: &described.destination,
         delivers: described.file.fields.delivers,
-        allows_trusted_host: described.host.is_allowed,
+        trusted_host: described.host.choice(),
         moves_key: false,
         is_countersigned: described.file.fields.is_countersigned,
         read_at,

@@ -45,8 +45,8 @@ pub(super) struct OwnerView {
 }
 
 impl OwnerView {
-    /// Reads the state of the table `name`, whose key has the ID `secret`.
-    pub(super) async fn read(visit: &PageContext, contract: &str, name: &str, secret: &str) -> Result<Self> {
+    /// Reads the state of the table `name`.
+    pub(super) async fn read(visit: &PageContext, contract: &str, name: &str) -> Result<Self> {
         let service = visit.service();
         let agent = &visit.site.agent;
         let (grant, host, opened, recorded) = tokio::join!(
@@ -58,10 +58,7 @@ impl OwnerView {
         let recorded = recorded?;
         let grant = grant?;
         let mut host = host?;
-        if host.is_offered() {
-            let allowed = service.trusted_host_secrets(contract).await?;
-            host.is_allowed = allowed.iter().any(|id| id == secret);
-        }
+        host.keep_earlier(service, contract, name).await?;
         // The same page must still let the owner withdraw the table.
         let destination =
             delivery::for_table(visit, contract, name).await.unwrap_or_else(|_| delivery::for_profile(visit));

@@ -34,7 +34,7 @@ pub(super) struct NewVersion<'a> {
     pub(super) destination: &'a Destination,
     /// Whether the upload form agreed to delivery through the service's machine.
     pub(super) delivers: bool,
-    pub(super) allows_trusted_host: bool,
+    pub(super) trusted_host: Option<bool>,
     /// Whether the owner has agreed that the service holds the key instead of its key service.
     pub(super) moves_key: bool,
     pub(super) is_countersigned: bool,
@@ -55,7 +55,7 @@ impl NewVersion<'_> {
             is_named: true,
             store: store.clone(),
             delivers: (self.delivers && self.destination.is_service()).then_some(true),
-            key: KeyChoices { trusted_host: Some(self.allows_trusted_host), in_service: self.moves_key, kek: None },
+            key: KeyChoices { trusted_host: self.trusted_host, in_service: self.moves_key, kek: None },
             job_outputs: None,
             is_replacing: false,
             is_countersigned: self.is_countersigned,

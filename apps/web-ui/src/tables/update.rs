@@ -91,6 +91,7 @@ async fn use_file(
         return reject(Problem::new(why)).await;
     }
 
+    host.keep_earlier(visit.service(), contract, name).await?;
     recall_hidden(visit, file, name).await?;
     recall_encoding(visit, file, name, &found.0.table).await.inspect_err(|_| files.remove(&file.id))?;
     let changing = files.changing.lock().await;
@@ -117,7 +118,7 @@ async fn use_file(
         name,
         destination: &destination,
         delivers: false,
-        allows_trusted_host: host.is_allowed,
+        trusted_host: host.choice(),
         moves_key: file.fields.moves_key,
         is_countersigned: file.fields.is_countersigned,
         read_at: read_at.unwrap_or(found.1),

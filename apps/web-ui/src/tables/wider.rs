@@ -147,9 +147,8 @@ impl<'a> WiderDraft<'a> {
         let mut host_problem = None;
         if !form.is_empty() {
             host_problem = host.choose(value_of(form, host_permission::FIELD).unwrap_or_default()).err();
-        } else if host.is_offered() {
-            host.is_allowed = service.trusted_host_secrets(contract).await?.contains(&found.secret_id());
         }
+        host.keep_earlier(service, contract, name).await?;
         Ok(Self {
             visit,
             contract,
@@ -251,7 +250,7 @@ pub(super) async fn sign(
         name,
         destination: &draft.destination,
         delivers: false,
-        allows_trusted_host: draft.host.is_allowed,
+        trusted_host: draft.host.choice(),
         moves_key: false,
         is_countersigned: draft.file.fields.is_countersigned,
         read_at: draft.read_at,

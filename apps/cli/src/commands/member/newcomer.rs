@@ -10,7 +10,6 @@ use client::{
     ClientError, Profile,
     custody::{RecoveryKey, Risk},
 };
-use crypto::Certificate;
 use itertools::Itertools as _;
 use tasks::{
     data::risks::RiskQuestion,
@@ -64,8 +63,7 @@ impl Newcomer {
         let directory = key_store::directory(context.profiles()?)?;
         let name = key_store::names(&directory).into_iter().find(|name| {
             let [certificate, _] = key_store::credentials(&directory, name);
-            let certificate = files::text(&certificate).ok().and_then(|pem| Certificate::from_pem(&pem).ok());
-            certificate.is_some_and(|certificate| certificate.member_id() == member_id)
+            key_store::member_id(&certificate).is_some_and(|id| id == member_id)
         });
         name.map(|name| Self::with_keys(&name, context)).transpose()
     }

@@ -29,8 +29,8 @@ pub enum Destination {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Relocation {
     Never,
-    /// Unless that would move it between remote stores. This suits an owner that sees the destination before it signs.
-    UnlessRemote,
+    /// Only from one folder to another. This suits an owner that chooses the folder on a page that shows the destination.
+    BetweenFolders,
     /// Whenever the profile has a store.
     Always,
 }
@@ -66,8 +66,11 @@ impl Destination {
             _ => return Ok(current),
         };
         let previous = Box::pin(RecordedData::read(contract, name, owner)).await?.granted.map(|data| data.store);
-        // Only the owner's current choice sends a file through the service.
-        let Some(previous) = previous.filter(|store| !is_outbox(store, owner.profile)) else {
+        // Only the owner's current choice sends a file through the service, or leaves it in the agent for downloading.
+        let downloads = owner.agent.map(|agent| ProfileStore::Folder(agent.own.clone()));
+        let Some(previous) =
+            previous.filter(|store| !is_outbox(store, owner.profile) && Some(store) != downloads.as_ref())
+        else {
             return Ok(current);
         };
         let moves = match (own, &previous) {
@@ -77,7 +80,8 @@ impl Destination {
                 own.has_same_location(previous)
                     && (own.has_same_identity(previous) || setups::includes(own, contract, owner).await?)
             }
-            _ => relocation == Relocation::UnlessRemote,
+            (Some(ProfileStore::Folder(_)), ProfileStore::Folder(_)) => relocation == Relocation::BetweenFolders,
+            _ => false,
         };
         Ok(if moves { current } else { Self::Store(previous) })
     }

@@ -88,10 +88,13 @@ impl ContainerPolicy {
     }
 }
 
-/// Builds the error message for a file with several policies, listing the `--host-data` option that selects each.
+/// Builds the error message for a file with several policies, listing the host data of each.
 fn multiple_policies_message(policies: impl IntoIterator<Item = ContainerPolicy>) -> String {
-    let digests: Vec<_> = policies.into_iter().map(|policy| format!("\n  --host-data {}", policy.host_data)).collect();
-    format!("it contains several container policies. Select one:{}", digests.concat())
+    let digests: Vec<_> = policies.into_iter().map(|policy| format!("\n  {}", policy.host_data)).collect();
+    format!(
+        "it contains several container policies. Supply only one, or select one by its host data:{}",
+        digests.concat()
+    )
 }
 
 /// Converts the printed output of `az confcom` back into the policies that machines receive.
@@ -353,7 +356,10 @@ mod tests {
             (json!({"ccePolicy": ""}).to_string(), "az confcom acipolicygen"),
             (json!({"ccePolicy": "[parameters('policy')]"}).to_string(), "parameters('policy')"),
             (json!({"ccePolicy": "aGVsbG8="}).to_string(), "not a base64-encoded"),
-            (json!([{"ccePolicy": STANDARD.encode(POLICY)}, {"ccePolicy": other}]).to_string(), "\n  --host-data "),
+            (
+                json!([{"ccePolicy": STANDARD.encode(POLICY)}, {"ccePolicy": other}]).to_string(),
+                "select one by its host data:\n  ",
+            ),
         ] {
             let error = host_data(&text).unwrap_err();
             assert!(error.contains(says), "{text}: {error}");

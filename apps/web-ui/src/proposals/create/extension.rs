@@ -41,7 +41,7 @@ pub(super) async fn form(visit: PageContext, Query(texts): Query<Vec<(String, St
 pub(super) async fn page(visit: &PageContext, fields: &ProposalFields, problem: Option<String>) -> Result {
     let contract = fields.text("of");
     let terms = current_terms(contract, visit).await?;
-    let limits = terms.limits.iter().enumerate();
+    let limits = release_limits(&terms);
     let limits = limits.map(|(at, limit)| (format!("limit-{at}"), limit_option(limit, &visit.names)));
     let budgets = terms.budgets.iter().enumerate();
     let budgets = budgets.map(|(at, budget)| (format!("budget-{at}"), budget_option(budget, &visit.names)));
@@ -79,6 +79,11 @@ async fn current_terms(contract: &str, visit: &PageContext) -> Result<Terms> {
     }
 }
 
+/// Returns the limits with their positions, apart from those that only name a countersigner.
+fn release_limits(terms: &Terms) -> impl Iterator<Item = (usize, &Limit)> {
+    terms.limits.iter().enumerate().filter(|(_, limit)| limit.countersigner().is_none())
+}
+
 /// Returns the terms that the fields raise. A blank field changes nothing.
 fn read(fields: &ProposalFields, terms: &Terms) -> Result<Terms, String> {
     let typed = |name: String| Some(fields.text(&name)).filter(|text| !text.is_empty());
@@ -88,7 +93,7 @@ fn read(fields: &ProposalFields, terms: &Terms) -> Result<Terms, String> {
         let end = end.filter(|end| end.0 > client::now() && terms.valid_until.is_some_and(|before| end.0 > before.0));
         more.valid_until = Some(end.ok_or("The last day must be a future date after the current one.")?);
     }
-    for (at, limit) in terms.limits.iter().enumerate() {
+    for (at, limit) in release_limits(terms) {
         let Some(text) = typed(format!("limit-{at}")) else { continue };
         let most = text.parse().ok().filter(|most| *most > limit.most && *most <= MAX_NUMBER);
         let most = most.ok_or_else(|| format!("The new limit must be a whole number above {}.", limit.most))?;
