@@ -15,6 +15,7 @@ use std::{
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use connection::{path, restart::SeenTransaction};
+use futures_util::future::try_join_all;
 use kv::TxId;
 use protocol::{
     codes,
@@ -24,7 +25,9 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::{
-    AccessWithdrawal, Answer, Body, ClientError, Profiles, Result, Service, Switch, custody::Condition, pin::Pin,
+    AccessWithdrawal, Answer, Body, ClientError, Profiles, Result, Service, Switch,
+    custody::Condition,
+    pin::{Fork, Pin},
 };
 pub use protocol::countersigning::{ChainStatus, CountersignerStatus};
 pub(crate) use standing::{Signer, Standing};
@@ -36,6 +39,10 @@ const STATUS_PATH: &str = "/app/countersigners";
 
 /// Maximum number of contracts in a lineage that a deposit follows.
 const MAX_LINEAGE: usize = 1024;
+
+/// How often the chains are read if copies with different pinned receipts disagree. Another process of the profile can
+/// have signed between two responses.
+const MAX_POLL_ATTEMPTS: usize = 3;
 
 /// How long a withdrawal from another profile waits for the countersigning profile.
 const WITHDRAWAL_WAIT: Duration = Duration::from_secs(10);
@@ -197,38 +204,59 @@ impl Service {
     }
 
     async fn poll_with(&self, file: &StateFile, mut query: ChainQuery) -> Result<(State, Chains)> {
-        loop {
+        let mut attempts = 0;
+        while attempts < MAX_POLL_ATTEMPTS {
             let before = file.read()?;
-            let pin = self.pins()?.pop();
+            let mut pins = self.pins()?;
             query.withdrawals = before.withdrawn_items();
-            query.seen = pin.as_ref().map(|pin| pin.transaction_id.clone());
-            let mut chains = self.chains(&query).await?;
+            let chains = self.chains_with(pins.pop().as_ref(), &query).await?;
             query.after = None;
-            if let Some(pin) = &pin {
-                self.check_seen_transaction(pin, chains.seen.take())?;
-            }
             let mut has_adopted = false;
             for (first, link) in chains.last_links.iter().flatten() {
                 has_adopted |= file.receive(first, link.successor.as_ref())?;
             }
-            let kept = before.kept_pins(&chains.value, self.calling_member().unwrap_or_default());
-            if !has_adopted && kept.is_empty() {
+            if has_adopted {
+                continue;
+            }
+            // An idle countersigner decides nothing, so it need not check its previous receipts.
+            let member = self.calling_member().unwrap_or_default();
+            let is_needed = |chain: &&ChainStatus| {
+                before.lineage(&chain.contract_id).is_some()
+                    && (query.keys.is_some() || chain.unsigned_links(member).next().is_some())
+            };
+            let needed: Vec<_> = chains.value.iter().filter(is_needed).collect();
+            if needed.is_empty() || Box::pin(self.share_history(&needed, &pins)).await? {
                 return Ok((before, chains));
             }
-            Box::pin(self.adopt_pins(file, &kept)).await?;
+            attempts += 1;
         }
+        Err(ClientError::Forked { fork: Fork::Alternates })
     }
 
-    /// Checks that the service has the `kept` receipts' transactions, and makes the profile's own receipt cover them.
-    async fn adopt_pins(&self, file: &StateFile, kept: &[&Pin]) -> Result<()> {
-        let Some(latest) = kept.iter().map(|pin| pin.tx_id()).max() else { return Ok(()) };
-        for pin in kept {
+    /// Returns whether, for each of the `pins`, a copy that has its transaction also has the end of each chain. That copy
+    /// has then admitted and counted whatever the profile signs, whichever copy reported the chains (D241).
+    async fn share_history(&self, chains: &[&ChainStatus], pins: &[Pin]) -> Result<bool> {
+        let query = ChainQuery::default();
+        let copies = try_join_all(pins.iter().map(|pin| self.chains_with(Some(pin), &query))).await?;
+        let has_end = |copy: &Chains, chain: &ChainStatus| {
+            let same = copy.value.iter().find(|other| other.contract_id == chain.contract_id);
+            chain.links.last().is_none_or(|end| same.is_some_and(|same| state::contains(same, &end.position)))
+        };
+        Ok(copies.iter().all(|copy| chains.iter().all(|chain| has_end(copy, chain))))
+    }
+
+    /// Reads the chains in one response with the proof that the copy has the pinned transaction.
+    async fn chains_with(&self, pin: Option<&Pin>, query: &ChainQuery) -> Result<Chains> {
+        let query = ChainQuery { seen: pin.map(|pin| pin.transaction_id.clone()), ..query.clone() };
+        let chains = self.chains(&query).await;
+        let Some(pin) = pin else { return chains };
+        if matches!(chains, Err(ClientError::Refused { status: 404, .. })) {
+            // This tells a lost transaction from a node that is behind.
             self.check_pin(pin).await?;
         }
-        if self.pin_all_seen().await?.tx_id() < latest {
-            return Err(ClientError::NotYet { what: "the latest receipt".into() });
-        }
-        file.drop_pins(|pin| kept.contains(&pin))
+        let mut chains = chains?;
+        self.check_seen_transaction(pin, chains.seen.take())?;
+        Ok(chains)
     }
 
     /// Returns whether this profile countersigns a contract, but appears to have been [restored](Verdict::Restored).

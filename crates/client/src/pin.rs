@@ -11,11 +11,13 @@ use crate::{
 };
 pub use connection::pin::{Fork, Pin};
 
+pub(crate) const PIN_FILE: &str = "pin.json";
+
 /// The file next to the pin that stores the head of the custody chain that the profile has verified.
 pub(crate) const CUSTODY_HEAD_FILE: &str = "custody.json";
 
 /// The file next to the pin that stores the ID with which the profile registers itself.
-const PROFILE_ID_FILE: &str = "profile-id.json";
+pub(crate) const PROFILE_ID_FILE: &str = "profile-id.json";
 
 const PIN_DESCRIPTION: &str = "a pinned receipt";
 
@@ -152,6 +154,19 @@ impl PinFile {
         }
     }
 
+    /// Adds another profile's `pins`, the latest of which is last. Each remains a previous pin whatever is pinned later,
+    /// because this profile's own may come from another copy.
+    pub(crate) fn inherit(&self, pins: &[Pin]) -> Result<()> {
+        let Some(latest) = pins.last() else { return Ok(()) };
+        self.advance(latest)?;
+        let (_lock, kept) = self.lock()?;
+        let Some(mut kept) = kept else { return Ok(()) };
+        kept.earlier.retain(|pin| !pins.contains(pin));
+        // The first pins are the last to be dropped.
+        kept.earlier.splice(0..0, pins.iter().rev().cloned());
+        self.write(kept)
+    }
+
     /// Keeps only the current pin, once the member has confirmed a restart and so vouches for everything before it.
     pub(crate) fn forget_earlier(&self) -> Result<()> {
         let (_lock, kept) = self.lock()?;
@@ -234,6 +249,19 @@ mod tests {
         file.forget_earlier().unwrap();
         assert_eq!(kept(), ["11.111"]);
         assert_eq!(serde_json::from_slice::<Pin>(&std::fs::read(&path).unwrap()).unwrap().transaction_id, "11.111");
+    }
+
+    #[test]
+    fn d241_inherited_pin_outlasts_later_pins_even_of_its_own_view() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = PinFile::new(directory.path().join(PIN_FILE));
+        file.advance(&Pin::new(TxId::new(3, 90), receipt("ce"))).unwrap();
+        for _ in 0..2 {
+            file.inherit(&[Pin::new(TxId::new(2, 7), receipt("ce")), pin()]).unwrap();
+        }
+        assert_eq!(file.all().unwrap().len(), 3);
+        (4..12).for_each(|view| file.advance(&Pin::new(TxId::new(view, 100 + view), receipt("ce"))).unwrap());
+        assert!(file.all().unwrap().contains(&pin()));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     ClientError, Connection, Identity, NodePolicy, Result, Token,
     known_service::KnownService,
-    pin::{Pin, PinFile},
+    pin::{PIN_FILE, PROFILE_ID_FILE, Pin, PinFile},
     rollback_file::RollbackFile,
 };
 pub use earlier::EarlierService;
@@ -22,8 +22,6 @@ pub use source::ProfileSource;
 pub use watch::ProfileWatch;
 
 const PROFILE_FILE: &str = "profile.json";
-
-const PIN_FILE: &str = "pin.json";
 
 const ROLLBACK_FILE: &str = "rollback.json";
 
@@ -206,7 +204,8 @@ impl Profiles {
     }
 
     /// Removes a profile and its pinned receipt, but not its key or token files. If it was the default profile, there
-    /// is no default afterwards. A countersigner's keys and state stay, so that a new profile of that name continues.
+    /// is no default afterwards. A countersigner's keys, state and receipt stay, so that a new profile of that name
+    /// continues in the same history.
     ///
     /// # Errors
     /// [`ClientError::NoProfile`], [`ClientError::Name`] or [`ClientError::File`].
@@ -222,7 +221,8 @@ impl Profiles {
             return std::fs::remove_dir_all(&directory).map_err(files::io_error(&directory));
         }
         for entry in std::fs::read_dir(&directory).map_err(files::io_error(&directory))?.flatten() {
-            if !entry.file_name().as_encoded_bytes().starts_with(b"countersigning") {
+            let file = entry.file_name();
+            if !file.as_encoded_bytes().starts_with(b"countersigning") && file != PIN_FILE && file != PROFILE_ID_FILE {
                 std::fs::remove_dir_all(entry.path()).or_else(|_| files::remove(&entry.path()))?;
             }
         }

@@ -49,7 +49,8 @@ pub(crate) async fn sign_waiting(session: &Session, context: &Context) -> Result
                 Verdict::Diverged { lost } if is_accepted => {
                     context.note(format!(
                         "warning: up to {lost} key releases, charges and results of {name} were lost, and no longer \
-                         count towards your limits and budgets. Repeat any withdrawal that you made on another machine"
+                         count towards your limits and budgets. Repeat any withdrawal that you made on another machine, and \
+                         check that no amendment is missing"
                     ));
                     last_signed = Some(Instant::now());
                     after = None;

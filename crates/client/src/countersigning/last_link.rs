@@ -45,8 +45,11 @@ impl Service {
         let known = file.read()?.lineage(&first).map(|own| own.contracts.clone()).unwrap_or_default();
         let versions = chain.into_iter().flat_map(ChainStatus::contracts).chain(&known);
         file.add_exposures(&first, self.exposures(versions)?)?;
-        let pin = self.pins()?.pop();
-        let next = chain.map(|chain| file.hand_over(chain, member, successor, pin)).transpose()?.flatten();
+        // The receipt of the profile's last vote may not have arrived.
+        if !self.pins()?.is_empty() {
+            Box::pin(self.pin_all_seen()).await?;
+        }
+        let next = chain.map(|chain| file.hand_over(chain, member, successor)).transpose()?.flatten();
         let next = next.ok_or_else(|| {
             refusal(
                 "This profile does not countersign for this service, or no longer does. Countersign once, then retry.",

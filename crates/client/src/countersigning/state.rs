@@ -20,7 +20,6 @@ use crate::{
     AccessWithdrawal, Hint,
     custody::Condition,
     file_identity::{FileIdentity, SelfIdentifying},
-    pin::Pin,
 };
 
 pub(crate) use file::StateFile;
@@ -137,10 +136,8 @@ pub(crate) struct Lineage {
     /// After accepted losses, the counts that both an abandoned history and a later one may have.
     ambiguous: Option<RangeInclusive<u64>>,
     /// The replacements whose loss the owner has accepted. They stay in `contracts`, so that its withdrawals still apply.
-    lost_contracts: BTreeSet<String>,
-    /// The pinned receipt of a predecessor or a removed profile, until this profile's own covers it. Votes add no link to
-    /// the chain, so only a receipt reveals a copy that lacks them.
-    pin: Option<Pin>,
+    /// `None` until they are first recorded, and an earlier accepted loss can then include any.
+    lost_contracts: Option<BTreeSet<String>>,
 }
 
 impl Lineage {
@@ -152,7 +149,7 @@ impl Lineage {
     pub(crate) fn follows(&self, chain: &ChainStatus, member: &str) -> bool {
         self.entry_in(chain, member).is_some_and(|own| own.count <= self.count())
             && self.position.as_ref().is_none_or(|pinned| contains(chain, pinned))
-            && self.contracts.difference(&self.lost_contracts).all(|known| chain.contracts().any(|id| id == known))
+            && self.has_contracts_in(chain)
     }
 
     pub(super) fn entry_in<'a>(&self, chain: &'a ChainStatus, member: &str) -> Option<&'a CountersignerStatus> {
@@ -170,9 +167,21 @@ impl Lineage {
         self.count().saturating_sub(shared).max(1)
     }
 
+    fn missing_from(&self, chain: &ChainStatus) -> BTreeSet<String> {
+        &self.contracts - &chain.contracts().cloned().collect()
+    }
+
+    fn has_contracts_in(&self, chain: &ChainStatus) -> bool {
+        let missing = self.missing_from(chain);
+        match &self.lost_contracts {
+            Some(lost) => missing.is_subset(lost),
+            None => missing.is_empty() || self.ambiguous.is_some(),
+        }
+    }
+
     fn learn_contracts(&mut self, chain: &ChainStatus) {
         self.contracts.extend(chain.contracts().cloned());
-        self.lost_contracts.retain(|lost| chain.contracts().all(|id| id != lost));
+        self.lost_contracts = Some(self.missing_from(chain));
     }
 
     fn count(&self) -> u64 {
@@ -193,7 +202,7 @@ impl Lineage {
         seqno: u64,
         ambiguous: RangeInclusive<u64>,
     ) {
-        self.lost_contracts = &self.contracts - contracts;
+        self.lost_contracts = Some(&self.contracts - contracts);
         self.ambiguous = Some(ambiguous);
         self.position = Some(end);
         self.shown_loss = 0;
@@ -201,7 +210,7 @@ impl Lineage {
     }
 }
 
-fn contains(chain: &ChainStatus, position: &Position) -> bool {
+pub(super) fn contains(chain: &ChainStatus, position: &Position) -> bool {
     chain.links.iter().any(|link| link.position == *position)
 }
 
@@ -243,15 +252,6 @@ impl State {
 
     pub(crate) fn lineage(&self, contract: &str) -> Option<&Lineage> {
         self.lineages.values().find(|lineage| lineage.contracts.contains(contract))
-    }
-
-    /// Returns the kept receipts of the lineages for which a copy lists this profile's key.
-    pub(super) fn kept_pins(&self, chains: &[ChainStatus], member: &str) -> Vec<&Pin> {
-        let kept = |chain: &ChainStatus| {
-            let own = self.lineages.get(&chain.contract_id)?;
-            own.entry_in(chain, member).and(own.pin.as_ref())
-        };
-        chains.iter().filter_map(kept).collect()
     }
 
     pub(crate) fn enforces(&self, withdrawal: &AccessWithdrawal) -> bool {
@@ -347,10 +347,7 @@ impl State {
             self.lineages.get_mut(&chain.contract_id).filter(|lineage| lineage.role == Role::Countersigner)?;
         let own = lineage.entry_in(chain, member)?;
         let earlier = before.lineages.get(&chain.contract_id)?;
-        if is_outdated
-            || lineage.pin.is_some()
-            || (&lineage.position, &lineage.contracts) != (&earlier.position, &earlier.contracts)
-        {
+        if is_outdated || (&lineage.position, &lineage.contracts) != (&earlier.position, &earlier.contracts) {
             return None;
         }
         let end = chain.links.last()?.position.clone();

@@ -8,12 +8,28 @@ use std::{
 use connection::files;
 use crypto::{PublicKey, hpke};
 use protocol::countersigning::{ChainStatus, Checkpoint, Position, Successor};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Divergence, Lineage, Role, State, Verdict};
-use crate::{AccessWithdrawal, ClientError, Result, custody::Condition, file_identity, pin::Pin};
+use crate::{
+    AccessWithdrawal, ClientError, Result,
+    custody::Condition,
+    file_identity,
+    pin::{PIN_FILE, Pin, PinFile},
+};
 
 const STATE_FILE: &str = "countersigning.json";
+
+/// What a successor takes over, besides the withdrawals.
+#[derive(Serialize, Deserialize)]
+struct Inheritance {
+    #[serde(flatten)]
+    lineage: Lineage,
+    /// Votes add no link to the chain, so only a receipt reveals a copy that lacks them.
+    #[serde(default)]
+    pins: Vec<Pin>,
+}
 
 #[derive(Debug)]
 pub(crate) struct StateFile {
@@ -77,15 +93,10 @@ impl StateFile {
     }
 
     /// Durably stops signing in favour of the key `to`, if the profile follows `chain` or has already done so. The
-    /// successor inherits the profile's `pin`.
-    pub(crate) fn hand_over(
-        &self,
-        chain: &ChainStatus,
-        member: &str,
-        to: &PublicKey,
-        pin: Option<Pin>,
-    ) -> Result<Option<Successor>> {
+    /// successor inherits the profile's pinned receipts.
+    pub(crate) fn hand_over(&self, chain: &ChainStatus, member: &str, to: &PublicKey) -> Result<Option<Successor>> {
         let first = &chain.contract_id;
+        let pins = self.pin_file().all()?;
         let public_key = to.to_pem();
         let moved = Role::Moved(public_key.clone());
         let inheritance = self.update(|state| {
@@ -95,33 +106,16 @@ impl StateFile {
                 lineage.learn_contracts(chain);
                 lineage.role = moved.clone();
             }
-            let mut lineage = Some(lineage.clone()).filter(|lineage| lineage.role == moved)?;
-            lineage.pin = lineage.pin.or(pin);
-            Some((lineage.position.clone()?, json!([lineage, Vec::from_iter(state.in_force())]).to_string()))
+            let lineage = Some(lineage.clone()).filter(|lineage| lineage.role == moved)?;
+
+            let position = lineage.position.clone()?;
+            Some((position, json!([Inheritance { lineage, pins }, Vec::from_iter(state.in_force())]).to_string()))
         })?;
         let seal = |(position, plain): (Position, String)| {
             let state = hex::encode(hpke::seal(to, first.as_bytes(), plain.as_bytes())?);
             Ok(Successor { position, state, public_key })
         };
         inheritance.map(seal).transpose()
-    }
-
-    /// Keeps the receipt of a profile that is being removed, for the next profile with this state.
-    pub(crate) fn keep_pin(&self, pin: &Pin) -> Result<()> {
-        self.update_if_present(|state| {
-            for lineage in state.lineages.values_mut() {
-                lineage.pin.get_or_insert_with(|| pin.clone());
-            }
-        })
-    }
-
-    /// Drops the kept receipts that the profile's own receipt now covers, or whose loss the owner has accepted.
-    pub(crate) fn drop_pins(&self, is_dropped: impl Fn(&Pin) -> bool) -> Result<()> {
-        self.update_if_present(|state| {
-            for lineage in state.lineages.values_mut() {
-                lineage.pin.take_if(|pin| is_dropped(pin));
-            }
-        })
     }
 
     /// Adds to what a successor inherits.
@@ -147,8 +141,9 @@ impl StateFile {
                 return Ok(false);
             }
             let plain = hpke::open(&key, first.as_bytes(), &hex::decode(&next.state).unwrap_or_default())?;
-            let (inherited, withdrawals): (Lineage, Vec<AccessWithdrawal>) =
+            let (Inheritance { lineage: inherited, pins }, withdrawals): (Inheritance, Vec<AccessWithdrawal>) =
                 serde_json::from_slice(&plain).map_err(|why| ClientError::malformed("the last link", why))?;
+            self.pin_file().inherit(&pins)?;
             let key_id = own.key_id.clone();
             let is_restored = own.is_restored;
             *own = Lineage { key_id, is_restored, role: Role::Countersigner, has_ended: false, ..inherited };
@@ -244,6 +239,10 @@ impl StateFile {
             signed.push((chain, verdict, key.map(|key| Checkpoint::sign(&key, &chain.contract_id, end)).transpose()?));
         }
         Ok(signed)
+    }
+
+    fn pin_file(&self) -> PinFile {
+        PinFile::new(self.path.with_file_name(PIN_FILE))
     }
 
     fn change(&self, first: &str, change: impl FnOnce(&mut Lineage)) -> Result<()> {

@@ -1,5 +1,7 @@
 //! Tests that a countersigner can move, leave and be restored without weakening its guarantee (D176, D177).
 
+use client::ClientError;
+
 use super::*;
 
 impl Study {
@@ -74,21 +76,6 @@ async fn with_outdated_copy(name: &str) -> Result<Study> {
     Ok(study)
 }
 
-/// Checks that a machine without a receipt of its own signs for the real service, and not for the hidden copy.
-async fn assert_only_the_original_is_signed(study: &Study, machine: &str) -> Result<()> {
-    let request = study.room.full_request(&json!({}))?;
-    for copy in 0..2 {
-        assert_eq!(study.refusal(copy, &study.key_path(), &request).await?, "AwaitingOwner");
-    }
-    let copy = study.connect_from(machine, 1).await?;
-    let round = copy.countersign(None).await;
-    assert!(matches!(round, Err(client::ClientError::Forked { .. })), "{round:?}");
-    assert!(copy.guarantee(CONTRACT).await.is_err());
-    assert_eq!(study.refusal(1, &study.key_path(), &request).await?, "AwaitingOwner");
-    study.connect_from(machine, 0).await?.countersign(None).await?;
-    study.post(0, None, &study.key_path(), &request).await?.expect_status(200).map(drop)
-}
-
 #[tokio::test]
 async fn d241_successor_signs_nothing_in_a_copy_that_lacks_its_predecessors_receipt() -> Result<()> {
     let study = with_outdated_copy("countersigning-inherits").await?;
@@ -101,23 +88,40 @@ async fn d241_successor_signs_nothing_in_a_copy_that_lacks_its_predecessors_rece
 
     let chains = study.nodes[0].api(Some(study.owner()))?.post_json("/app/countersigners", &json!({})).await?.json()?;
     assert!(study.post(1, None, "lastlinks", &chains["lastLinks"][CONTRACT]).await?.status < 300);
-    assert_only_the_original_is_signed(&study, "laptop").await
+
+    // The successor's own receipt is the copy's, and later than the inherited one.
+    let request = study.room.full_request(&json!({}))?;
+    for copy in 0..2 {
+        assert_eq!(study.refusal(copy, &study.key_path(), &request).await?, "AwaitingOwner");
+    }
+    let copy = study.connect_from("laptop", 1).await?;
+    for number in 0..10 {
+        copy.put_contract_with_terms(&format!("padding-{number}"), &json!("text"), None, None).await?;
+    }
+    copy.keep_pin().await?;
+    for _ in 0..2 {
+        let round = copy.countersign(None).await;
+        assert!(matches!(round, Err(ClientError::Forked { .. })), "{round:?}");
+    }
+    assert!(matches!(copy.guarantee(CONTRACT).await, Err(ClientError::Forked { .. })));
+    assert_eq!(study.refusal(1, &study.key_path(), &request).await?, "AwaitingOwner");
+    study.connect_from("laptop", 0).await?.countersign(None).await?;
+    study.post(0, None, &study.key_path(), &request).await?.expect_status(200).map(drop)
 }
 
 #[tokio::test]
-async fn d241_removed_profile_keeps_its_receipt_until_a_rollback_is_accepted() -> Result<()> {
-    for accepts in [false, true] {
-        let study = with_outdated_copy(&format!("countersigning-keeps-{accepts}")).await?;
-        study.cgs("server", &["profile", "remove", "owner"])?.expect_success("cgs profile remove")?;
-        let profiles = study.directory.join("server");
-        study.nodes[1].log_in(&profiles, "owner", study.owner(), &[])?.expect_success("cgs login")?;
-        if accepts {
-            let service = Service::open(&Profiles::in_directory(profiles), "owner", PinPolicy::Forget).await?;
-            service.countersign(None).await?;
-        } else {
-            assert_only_the_original_is_signed(&study, "server").await?;
-        }
-    }
+async fn d241_removed_profile_keeps_its_receipt() -> Result<()> {
+    let study = with_outdated_copy("countersigning-keeps").await?;
+    study.cgs("server", &["profile", "remove", "owner"])?.expect_success("cgs profile remove")?;
+    let profiles = study.directory.join("server");
+    study.nodes[1].log_in(&profiles, "owner", study.owner(), &[])?;
+    let opened = Service::open(&Profiles::in_directory(profiles), "owner", PinPolicy::Enforce).await.map(drop);
+    assert!(matches!(opened, Err(ClientError::Forked { .. })), "{opened:?}");
+    study.cgs("server", &["profile", "remove", "owner"])?.expect_success("cgs profile remove")?;
+    study.log_in("server")?;
+    let request = study.room.full_request(&json!({}))?;
+    assert_eq!(study.refusal(0, &study.key_path(), &request).await?, "AwaitingOwner");
+    assert_eq!(study.round_on("server").await?, Some(Verdict::Signed));
     Ok(())
 }
 
