@@ -248,11 +248,12 @@ impl Service {
     /// Reads the chains in one response with the proof that the copy has the pinned transaction.
     async fn chains_with(&self, pin: Option<&Pin>, query: &ChainQuery) -> Result<Chains> {
         let query = ChainQuery { seen: pin.map(|pin| pin.transaction_id.clone()), ..query.clone() };
-        let chains = self.chains(&query).await;
+        let mut chains = self.chains(&query).await;
         let Some(pin) = pin else { return chains };
         if matches!(chains, Err(ClientError::Refused { status: 404, .. })) {
             // This tells a lost transaction from a node that is behind.
             self.check_pin(pin).await?;
+            chains = self.chains(&query).await;
         }
         let mut chains = chains?;
         self.check_seen_transaction(pin, chains.seen.take())?;

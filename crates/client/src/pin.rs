@@ -17,7 +17,7 @@ pub(crate) const PIN_FILE: &str = "pin.json";
 pub(crate) const CUSTODY_HEAD_FILE: &str = "custody.json";
 
 /// The file next to the pin that stores the ID with which the profile registers itself.
-pub(crate) const PROFILE_ID_FILE: &str = "profile-id.json";
+const PROFILE_ID_FILE: &str = "profile-id.json";
 
 const PIN_DESCRIPTION: &str = "a pinned receipt";
 
@@ -34,6 +34,10 @@ struct PinFileContents {
     /// a previous pin proves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     earlier: Vec<Pin>,
+    /// The pins of a countersigner's predecessor or of a removed profile. No later pin replaces them before a confirmed
+    /// restart, because it may come from another copy (D241).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    inherited: Vec<Pin>,
     #[serde(default)]
     notes: RestartNotes,
     file: Option<FileIdentity>,
@@ -86,16 +90,19 @@ impl PinFile {
         Ok(self.read_contents()?.map(|stored| stored.pin))
     }
 
-    /// Returns the previous pins, followed by the current pin.
+    /// Returns the inherited and the previous pins, followed by the current pin.
     pub(crate) fn all(&self) -> Result<Vec<Pin>> {
-        Ok(self
-            .read_contents()?
-            .map_or(Vec::new(), |PinFileContents { pin, earlier, .. }| earlier.into_iter().chain([pin]).collect()))
+        let Some(PinFileContents { pin, earlier, mut inherited, .. }) = self.read_contents()? else {
+            return Ok(Vec::new());
+        };
+        inherited.retain(|other| *other != pin && !earlier.contains(other));
+        Ok(inherited.into_iter().chain(earlier).chain([pin]).collect())
     }
 
     fn read_contents(&self) -> Result<Option<PinFileContents>> {
         let stored: Option<PinFileContents> = files::read_optional_json(&self.path, PIN_DESCRIPTION)?;
-        for pin in stored.iter().flat_map(|stored| stored.earlier.iter().chain([&stored.pin])) {
+        for pin in stored.iter().flat_map(|stored| stored.inherited.iter().chain(&stored.earlier).chain([&stored.pin]))
+        {
             if pin.tx_id().is_none() {
                 let why = format!("transaction_id is {:?}", pin.transaction_id);
                 return Err(crate::ClientError::Content { path: self.path.clone(), what: PIN_DESCRIPTION, why });
@@ -148,30 +155,32 @@ impl PinFile {
             None => self.write(PinFileContents {
                 pin: pin.clone(),
                 earlier: Vec::new(),
+                inherited: Vec::new(),
                 notes: RestartNotes::default(),
                 file: None,
             }),
         }
     }
 
-    /// Adds another profile's `pins`, the latest of which is last. Each remains a previous pin whatever is pinned later,
-    /// because this profile's own may come from another copy.
+    /// Adds another profile's `pins`, the latest of which is last.
     pub(crate) fn inherit(&self, pins: &[Pin]) -> Result<()> {
         let Some(latest) = pins.last() else { return Ok(()) };
         self.advance(latest)?;
         let (_lock, kept) = self.lock()?;
         let Some(mut kept) = kept else { return Ok(()) };
-        kept.earlier.retain(|pin| !pins.contains(pin));
-        // The first pins are the last to be dropped.
-        kept.earlier.splice(0..0, pins.iter().rev().cloned());
+        kept.inherited.retain(|pin| !pins.contains(pin));
+        kept.inherited.extend_from_slice(pins);
         self.write(kept)
     }
 
-    /// Keeps only the current pin, once the member has confirmed a restart and so vouches for everything before it.
-    pub(crate) fn forget_earlier(&self) -> Result<()> {
+    /// Drops the `checked` pins but the current one, once the member has confirmed a restart that has their transactions.
+    pub(crate) fn forget_checked(&self, checked: &[Pin]) -> Result<()> {
         let (_lock, kept) = self.lock()?;
-        let Some(kept) = kept else { return Ok(()) };
-        self.write(PinFileContents { earlier: Vec::new(), notes: RestartNotes::default(), ..kept })
+        let Some(mut kept) = kept else { return Ok(()) };
+        for pins in [&mut kept.earlier, &mut kept.inherited] {
+            pins.retain(|pin| !checked.contains(pin));
+        }
+        self.write(PinFileContents { notes: RestartNotes::default(), ..kept })
     }
 
     /// Removes the stored pin, and the custody head that pins the same history.
@@ -246,7 +255,7 @@ mod tests {
         assert_eq!(kept(), ["3.42", "4.50"]);
         (5..12).for_each(|view| advance(view, 100 + view));
         assert_eq!(kept(), ["3.42", "4.50", "5.105", "10.110", "11.111"]);
-        file.forget_earlier().unwrap();
+        file.forget_checked(&file.all().unwrap()).unwrap();
         assert_eq!(kept(), ["11.111"]);
         assert_eq!(serde_json::from_slice::<Pin>(&std::fs::read(&path).unwrap()).unwrap().transaction_id, "11.111");
     }
@@ -256,12 +265,19 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = PinFile::new(directory.path().join(PIN_FILE));
         file.advance(&Pin::new(TxId::new(3, 90), receipt("ce"))).unwrap();
+        let inherited = [Pin::new(TxId::new(2, 7), receipt("ce")), pin()];
         for _ in 0..2 {
-            file.inherit(&[Pin::new(TxId::new(2, 7), receipt("ce")), pin()]).unwrap();
+            file.inherit(&inherited).unwrap();
         }
         assert_eq!(file.all().unwrap().len(), 3);
         (4..12).for_each(|view| file.advance(&Pin::new(TxId::new(view, 100 + view), receipt("ce"))).unwrap());
-        assert!(file.all().unwrap().contains(&pin()));
+        assert_eq!(file.all().unwrap()[..2], inherited);
+
+        // The pins arrived while the member was confirming a restart.
+        file.forget_checked(&file.all().unwrap()[2..]).unwrap();
+        assert_eq!(file.all().unwrap()[..2], inherited);
+        file.forget_checked(&inherited).unwrap();
+        assert_eq!(file.all().unwrap().len(), 1);
     }
 
     #[test]
@@ -282,7 +298,7 @@ mod tests {
         advance(3);
         assert_eq!(file.notes().unwrap(), RestartNotes { checked_view: None, is_restored: true });
         assert_ne!(file.profile_id().unwrap(), id);
-        file.forget_earlier().unwrap();
+        file.forget_checked(&file.all().unwrap()).unwrap();
         assert!(!file.notes().unwrap().is_restored);
     }
 

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     ClientError, Connection, Identity, NodePolicy, Result, Token,
     known_service::KnownService,
-    pin::{PIN_FILE, PROFILE_ID_FILE, Pin, PinFile},
+    pin::{PIN_FILE, Pin, PinFile},
     rollback_file::RollbackFile,
 };
 pub use earlier::EarlierService;
@@ -220,9 +220,12 @@ impl Profiles {
         if self.countersigned_contracts(name).is_ok_and(|contracts| contracts.is_empty()) {
             return std::fs::remove_dir_all(&directory).map_err(files::io_error(&directory));
         }
+        let pins = self.pin_file(name)?;
+        // An unreadable receipt must not prevent the removal.
+        pins.inherit(&pins.all().unwrap_or_default())?;
         for entry in std::fs::read_dir(&directory).map_err(files::io_error(&directory))?.flatten() {
             let file = entry.file_name();
-            if !file.as_encoded_bytes().starts_with(b"countersigning") && file != PIN_FILE && file != PROFILE_ID_FILE {
+            if !file.as_encoded_bytes().starts_with(b"countersigning") && file != PIN_FILE && file != ROLLBACK_FILE {
                 std::fs::remove_dir_all(entry.path()).or_else(|_| files::remove(&entry.path()))?;
             }
         }

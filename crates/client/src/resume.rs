@@ -46,6 +46,8 @@ pub struct Checked {
     /// The last transaction that the caller saw before the restart, or `None` if the check was
     /// [skipped](PinPolicy::Forget).
     pub last_seen: Option<TxId>,
+    /// The receipts that were checked. The profile can inherit others before it signs.
+    pins: Vec<Pin>,
 }
 
 impl Service {
@@ -63,7 +65,7 @@ impl Service {
                 return Ok(None);
             };
             if policy == PinPolicy::Forget {
-                return Ok(Some(Checked { status, last_seen: None }));
+                return Ok(Some(Checked { status, last_seen: None, pins: self.pins().unwrap_or_default() }));
             }
             // Transactions seen since the last pin have no stored receipt, but must also still be in the ledger.
             self.check_seen().await?;
@@ -73,7 +75,7 @@ impl Service {
                 let last_seen = pins.iter().filter_map(Pin::tx_id).filter(|pinned| *pinned < first).max();
                 let nothing = || ClientError::NothingSeen { transaction: status.statement.transaction_id.clone() };
                 let last_seen = Some(last_seen.ok_or_else(nothing)?);
-                return Ok(Some(Checked { status, last_seen }));
+                return Ok(Some(Checked { status, last_seen, pins }));
             }
         }
         Err(ClientError::Forked { fork: Fork::Alternates })
@@ -120,7 +122,7 @@ impl Service {
         let statement = json!(checked.status.statement).to_string();
         let answer = self.sign_and_post(&path, MESSAGE_TYPE, statement.as_bytes()).await?;
         let signatures = answer.json("the restart signatures")?;
-        self.forget_earlier_pins()?;
+        self.forget_checked_pins(&checked.pins)?;
         if let Err(why) = self.deliver_withdrawals().await {
             tracing::debug!(%why, "a withdrawal is still pending after the confirmation");
         }

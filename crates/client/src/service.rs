@@ -205,10 +205,9 @@ impl Service {
         self.stored.as_ref().map_or(Ok(Vec::new()), |stored| stored.pin.all())
     }
 
-    /// Discards all of the profile's pinned receipts except the latest. Call this only after checking that the
-    /// service's ledger contains their transactions.
-    pub(crate) fn forget_earlier_pins(&self) -> Result<()> {
-        self.stored.as_ref().map_or(Ok(()), |stored| stored.pin.forget_earlier())
+    /// Discards the receipts whose transactions a confirmed restart has, apart from the latest.
+    pub(crate) fn forget_checked_pins(&self, checked: &[Pin]) -> Result<()> {
+        self.stored.as_ref().map_or(Ok(()), |stored| stored.pin.forget_checked(checked))
     }
 
     /// Returns the profile store and profile name, or `None` if the service was not opened from a profile.
