@@ -16,7 +16,7 @@ from playwright.sync_api import Browser, FilePayload, Page, expect
 
 from harness import cgs, running, scratch
 from looks import faults
-from navigation import open_tab, reload
+from navigation import give_consent, open_tab, reload
 from ports import free_port
 
 BWRAP = Path(os.environ.get("CGS_BWRAP") or "/usr/bin/bwrap")
@@ -215,6 +215,19 @@ def pause_and_resume(ada: Page, birch: Page) -> None:
     expect(birch.get_by_role("cell")).to_have_count(0)
     ada.get_by_role("switch").click()
     expect(ada.get_by_role("switch")).to_be_checked()
+
+    # So does a withdrawal of consent to the whole contract.
+    reload(birch)
+    expect(birch.get_by_role("cell")).to_have_count(2)
+    overview = ada.context.new_page()
+    overview.goto(urljoin(ada.url, "/ui/contracts/trial"))
+    overview.get_by_role("switch", name="Your consent").click()
+    expect(overview.get_by_text("You have withdrawn consent")).to_be_visible()
+    reload(birch)
+    expect(birch.get_by_role("cell")).to_have_count(0)
+    give_consent(overview)
+    expect(overview.get_by_role("switch", name="Your consent")).to_be_checked()
+    overview.close()
 
 
 def run_next_version(ada: Page, birch: Page) -> None:

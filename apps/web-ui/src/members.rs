@@ -184,8 +184,19 @@ fn render_member_data(member: &Member, visit: &PageContext) -> Safe<String> {
     let thing = format!("member/{}", member.id);
     match shown::track_recent_change(visit, &thing, data) {
         Some(before) => document_view::difference(Some(&before), Some(data), TimeLimit::start()).changed,
-        None => document_view::document(data),
+        None => data_as_facts(data).unwrap_or_else(|| document_view::document(data)),
     }
+}
+
+/// Renders an object without nested values as a list of its fields.
+fn data_as_facts(data: &serde_json::Value) -> Option<Safe<String>> {
+    let fact = |(name, value): (&String, &serde_json::Value)| {
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let [name, text] = [name, &text].map(|text| crate::text::name(text));
+        (!value.is_object() && !value.is_array()).then(|| format!("<div><dt>{name}</dt><dd>{text}</dd></div>"))
+    };
+    let facts: String = data.as_object()?.iter().map(fact).collect::<Option<_>>()?;
+    Some(Safe(format!("<dl class=\"facts\">{facts}</dl>")))
 }
 
 /// Maps each ID to the time of its last change. The map is empty if the caller is not allowed to list the changes.

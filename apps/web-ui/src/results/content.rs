@@ -11,7 +11,7 @@ use super::{
     result_url,
 };
 use crate::{
-    context::PartContext,
+    context::{ContractContext, PartContext},
     error_page::{Refusal, Result},
     form::{EmptyForm, Form},
     page::{download, redirect_to},
@@ -69,7 +69,8 @@ pub(super) async fn xlsx(context: PartContext, Path((contract, id)): Path<(Strin
 async fn export(context: &PartContext, contract: &str, id: &str, format: ExportFormat, is_plain: bool) -> Result {
     let result = context.service().result(contract, id).await?;
     let question = queries::run_for_result(context, contract, id).await?;
-    let Some((answer, question)) = context.site.opened_answers.get(&result).zip(question) else {
+    let answer = context.site.opened_answers.get(ContractContext::new(context, contract), &result).await?;
+    let Some((answer, question)) = answer.zip(question) else {
         return Ok(redirect_to(&result_url(contract, id)));
     };
     let description = result.description.as_ref();

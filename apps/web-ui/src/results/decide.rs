@@ -96,7 +96,7 @@ impl<'a> ReviewPanel<'a> {
         let address = result_url(view.contract, &shown.result.id);
         let decided = polling::part(&poll_url(&address, &shown.choices()), &DecidedResult { shown, changed: None })?;
         let site = &view.context.site;
-        let opened_answer = site.opened_answers.get(&shown.result);
+        let opened_answer = site.opened_answers.get(view, &shown.result).await?;
         let sql = match opened_answer {
             Some(_) => SqlView::for_answer(view.context, view.contract, &shown.result.id, address.clone()).await?,
             None => None,
@@ -105,7 +105,7 @@ impl<'a> ReviewPanel<'a> {
         let options = options.for_review(shown.may_reject).with_selection(selected);
         // A first reviewer must open a released output again. Only then does the service record that it has the output.
         let stays_open = is_opened_by_approval(&shown.result, view.session.member_id());
-        let output = site.opened_outputs.get(&shown.result);
+        let output = site.opened_outputs.get(view, &shown.result).await?;
         let answer = match output.filter(|opened| stays_open || opened.answer.result.state == shown.result.state) {
             Some(opened) => Some(render_part(&OutputView::new(&view, &shown.result, &opened, &address))?),
             None => opened_answer.map(|answer| interactive_html(&answer, &address, options)).transpose()?,

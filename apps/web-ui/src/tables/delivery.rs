@@ -33,7 +33,7 @@ pub(super) async fn for_table(visit: &PageContext, contract: &str, name: &str) -
     let offer = answered(visit, contract, false).await?;
     let owner = AgentOwner::new(&visit.site.agent);
     let owner = owner.on(visit.service());
-    Box::pin(Destination::plan((contract, name), offer, Relocation::BetweenFolders, &owner)).await.map_err(failed)
+    Box::pin(Destination::plan((contract, name), offer, Relocation::FromFolder, &owner)).await.map_err(failed)
 }
 
 /// Returns the words that extend a description of a signature, such as `publish the table`, with the upload.

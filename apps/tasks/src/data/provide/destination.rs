@@ -29,8 +29,8 @@ pub enum Destination {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Relocation {
     Never,
-    /// Only from one folder to another. This suits an owner that chooses the folder on a page that shows the destination.
-    BetweenFolders,
+    /// Only from a folder to another or to none. This suits a page that both sets the folder and shows the destination.
+    FromFolder,
     /// Whenever the profile has a store.
     Always,
 }
@@ -80,7 +80,7 @@ impl Destination {
                 own.has_same_location(previous)
                     && (own.has_same_identity(previous) || setups::includes(own, contract, owner).await?)
             }
-            (Some(ProfileStore::Folder(_)), ProfileStore::Folder(_)) => relocation == Relocation::BetweenFolders,
+            (Some(ProfileStore::Folder(_)) | None, ProfileStore::Folder(_)) => relocation == Relocation::FromFolder,
             _ => false,
         };
         Ok(if moves { current } else { Self::Store(previous) })

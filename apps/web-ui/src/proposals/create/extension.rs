@@ -91,7 +91,7 @@ fn read(fields: &ProposalFields, terms: &Terms) -> Result<Terms, String> {
     if let Some(day) = typed("until".into()) {
         let end = day.parse::<Date>().and_then(Date::tomorrow).ok().and_then(|end| parse_moment(&end.to_string()).ok());
         let end = end.filter(|end| end.0 > client::now() && terms.valid_until.is_some_and(|before| end.0 > before.0));
-        more.valid_until = Some(end.ok_or("The last day must be a future date after the current one.")?);
+        more.valid_until = Some(end.ok_or("Enter a last day that is later than the current one and than today.")?);
     }
     for (at, limit) in release_limits(terms) {
         let Some(text) = typed(format!("limit-{at}")) else { continue };
