@@ -44,14 +44,17 @@ pub struct Expectations<'a> {
 }
 
 /// The overall outcome of an assessment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum Verdict {
     /// All findings match the expectations, and the attestation evidence contains the expected values. Whether
     /// those values prove which software is running depends on [`Assessment::protection`].
+    #[display("verified")]
     Verified,
     /// No finding contradicts the expectations, but there is no evidence of which software is running.
+    #[display("application NOT verifiable")]
     NotVerifiable,
     /// At least one finding contradicts the expectations.
+    #[display("NOT AS EXPECTED: do not accept")]
     NotAsExpected,
 }
 

@@ -357,8 +357,7 @@ fn findings(assessment: &Assessment) -> String {
         let what = power.what.split(['(', ';']).next().unwrap_or_default().trim_end();
         lines.push(format!("{label:12} {}: {what}", power.who));
     }
-    // Any other verdict has ended the demo.
-    lines.push("result       verified".into());
+    lines.push(format!("result       {}", assessment.verdict()));
     lines.join("\n")
 }
 

@@ -148,7 +148,7 @@ fn web_ui_keeps_the_key_for_a_refresh_by_hand_but_not_for_a_wider_file() {
         let browser = Browser::open(address);
         let form = browser.get("/ui/drafts/new");
         let draft = |fields: &str| {
-            let fields = format!("text=Counts&party={id}&questions=yes&unreviewed=yes&{fields}");
+            let fields = format!("text=Counts&party={id}&purpose=queries&unreviewed=yes&{fields}");
             let saved = browser.post(&form, "/ui/drafts/new", &fields);
             let contract = location(&saved).rsplit('/').next().unwrap();
             me.run_line(&format!("contract show {contract}")).expect_exit(0);

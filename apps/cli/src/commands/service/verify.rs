@@ -223,7 +223,7 @@ fn print(
 ) -> Result {
     let difference = constitution_difference(assessment);
     let value = json!({
-        "verdict": verdict(assessment.verdict()),
+        "verdict": assessment.verdict().to_string(),
         "protection": protection.level,
         "nodes": protection.nodes,
         "protectionLimits": protection.limits,
@@ -246,16 +246,8 @@ fn print(
 
 /// Returns a diff between the default constitution and the service's constitution, or an empty string if they are
 /// identical.
-pub(crate) fn constitution_difference(assessment: &Assessment) -> String {
+fn constitution_difference(assessment: &Assessment) -> String {
     text_diff::texts("default constitution", "this service", sandbox::DEFAULT_CONSTITUTION, &assessment.constitution)
-}
-
-pub(crate) fn verdict(verdict: Verdict) -> &'static str {
-    match verdict {
-        Verdict::Verified => "verified",
-        Verdict::NotVerifiable => "application NOT verifiable",
-        Verdict::NotAsExpected => "NOT AS EXPECTED: do not accept",
-    }
 }
 
 /// Whether a finding is shown only with `--verbose`. This applies to passed checks that do not identify the service or
@@ -313,7 +305,7 @@ fn headline(assessment: &Assessment, weakness: Option<&str>, has_passed: bool) -
             "verified, but the expected values do not prove that the service runs cgs (see the warnings below)".into()
         }
         (Verdict::Verified, Some(weakness)) => format!("verified, but {weakness} (see the warnings below)"),
-        (other, _) => verdict(other).to_owned(),
+        (other, _) => other.to_string(),
     };
     let custody = weakness.map(|weakness| format!("\ncustody: {weakness}"));
     format!("verdict: {verdict}\nprotection: {protection}{}", custody.unwrap_or_default())
