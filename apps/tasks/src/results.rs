@@ -1,9 +1,11 @@
 //! Opening clean room results, and the reviewers' decisions on them.
 
+mod consent;
 mod opening;
 
 use client::{CleanRoomResult, ResultState, ReviewNotes, Service};
 
+pub use consent::read_for_opening;
 pub(crate) use opening::record_review;
 pub use opening::{OpenError, UnlockedResult, VerifiedResult};
 

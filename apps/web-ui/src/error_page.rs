@@ -216,7 +216,7 @@ impl Refusal {
             Some("ServiceUnreachable") => {
                 let detail = "Nothing was saved or signed. Try again in a minute. If the problem continues, contact \
                      the service operator. If you started the service in this web UI, run `cgs service start` with its \
-                     directory under `~/.config/cgs/.services`.";
+                     directory, which is in the folder `.services` beside your profiles.";
                 Some(("The service is not responding.", detail))
             }
             _ => None,

@@ -5,12 +5,9 @@ use std::{collections::VecDeque, sync::Arc};
 use axum::body::Bytes;
 use client::{CleanRoomResult, ResultState};
 use parking_lot::Mutex;
-use tasks::{
-    agreement::versions::Versions,
-    jobs::output::{Entry, EntryContents, RunAnswer, RunOutput},
-};
+use tasks::jobs::output::{Entry, EntryContents, RunAnswer, RunOutput};
 
-use crate::{context::ContractContext, output_layout::Layout, user};
+use crate::{output_layout::Layout, user};
 
 /// Maximum number of results in one cache. An answer is at most 512 KiB before it is parsed.
 const MAX_OPENED: usize = 64;
@@ -118,21 +115,9 @@ impl<T> OpenedResults<T> {
         all.push_back(opened);
     }
 
-    /// Returns the content if the viewer has opened it and is still allowed to. The service omits a result's
-    /// description while consent to its analysis, or to any of its tables or inputs, is withdrawn, but not while the
-    /// contract is suspended.
-    pub(crate) async fn get(
-        &self,
-        view: ContractContext<'_>,
-        result: &CleanRoomResult,
-    ) -> client::Result<Option<Arc<T>>> {
-        let Some(content) = self.find(result) else { return Ok(None) };
-        let versions = Box::pin(Versions::read(view.service(), view.contract)).await?;
-        let consent = view.service().contract_consent(versions.latest()).await?;
-        Ok(consent.disabled_by.is_empty().then_some(content))
-    }
-
-    fn find(&self, result: &CleanRoomResult) -> Option<Arc<T>> {
+    /// Returns the content if the viewer has opened it and is still allowed to. `result` comes from
+    /// [`tasks::results::read_for_opening`], which omits the description while any consent that it needs is withdrawn.
+    pub(crate) fn get(&self, result: &CleanRoomResult) -> Option<Arc<T>> {
         if result.state == ResultState::Rejected
             || result.description.is_none()
             || !user::has_permission(crate::FormPermission::Prepare)
@@ -165,6 +150,6 @@ mod tests {
         for result in &results {
             cache.insert_sized(result, (), MAX_OUTPUT_BYTES / 2);
         }
-        assert_eq!(results.map(|result| cache.find(&result).is_some()), [false, true, true]);
+        assert_eq!(results.map(|result| cache.get(&result).is_some()), [false, true, true]);
     }
 }

@@ -40,6 +40,11 @@ impl Versions {
         Ok(versions)
     }
 
+    /// Returns the contract and its successors, oldest first.
+    pub fn all(&self) -> &[String] {
+        &self.ids
+    }
+
     /// Returns the versions up to [`Self::latest_voted`], oldest first.
     pub fn voted(&self) -> &[String] {
         self.ids.get(..=self.voted).unwrap_or_default()

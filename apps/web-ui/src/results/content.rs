@@ -11,7 +11,7 @@ use super::{
     result_url,
 };
 use crate::{
-    context::{ContractContext, PartContext},
+    context::PartContext,
     error_page::{Refusal, Result},
     form::{EmptyForm, Form},
     page::{download, redirect_to},
@@ -67,10 +67,9 @@ pub(super) async fn xlsx(context: PartContext, Path((contract, id)): Path<(Strin
 
 /// Serves an opened answer as a download.
 async fn export(context: &PartContext, contract: &str, id: &str, format: ExportFormat, is_plain: bool) -> Result {
-    let result = context.service().result(contract, id).await?;
+    let result = tasks::results::read_for_opening(contract, id, context.service()).await?;
     let question = queries::run_for_result(context, contract, id).await?;
-    let answer = context.site.opened_answers.get(ContractContext::new(context, contract), &result).await?;
-    let Some((answer, question)) = answer.zip(question) else {
+    let Some((answer, question)) = context.site.opened_answers.get(&result).zip(question) else {
         return Ok(redirect_to(&result_url(contract, id)));
     };
     let description = result.description.as_ref();

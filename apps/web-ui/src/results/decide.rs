@@ -96,7 +96,7 @@ impl<'a> ReviewPanel<'a> {
         let address = result_url(view.contract, &shown.result.id);
         let decided = polling::part(&poll_url(&address, &shown.choices()), &DecidedResult { shown, changed: None })?;
         let site = &view.context.site;
-        let opened_answer = site.opened_answers.get(view, &shown.result).await?;
+        let opened_answer = site.opened_answers.get(&shown.result);
         let sql = match opened_answer {
             Some(_) => SqlView::for_answer(view.context, view.contract, &shown.result.id, address.clone()).await?,
             None => None,
@@ -105,7 +105,7 @@ impl<'a> ReviewPanel<'a> {
         let options = options.for_review(shown.may_reject).with_selection(selected);
         // A first reviewer must open a released output again. Only then does the service record that it has the output.
         let stays_open = is_opened_by_approval(&shown.result, view.session.member_id());
-        let output = site.opened_outputs.get(view, &shown.result).await?;
+        let output = site.opened_outputs.get(&shown.result);
         let answer = match output.filter(|opened| stays_open || opened.answer.result.state == shown.result.state) {
             Some(opened) => Some(render_part(&OutputView::new(&view, &shown.result, &opened, &address))?),
             None => opened_answer.map(|answer| interactive_html(&answer, &address, options)).transpose()?,
@@ -189,8 +189,11 @@ async fn load_result(view: ContractContext<'_>, id: &str) -> Result<ResultView> 
     let service = view.service();
     let contract = view.contract;
     let (kind, ids) = (ChangeKind::Results(contract.to_owned()), [id]);
-    let (result, terms, changes) =
-        tokio::join!(service.result(contract, id), service.contract_terms(contract), service.changes_to(&kind, &ids));
+    let (result, terms, changes) = tokio::join!(
+        Box::pin(tasks::results::read_for_opening(contract, id, service)),
+        service.contract_terms(contract),
+        service.changes_to(&kind, &ids)
+    );
     let terms = tasks::agreement::terms::in_force(&terms?).results.unwrap_or_default();
     let change = changes?.pop();
     let time = change.as_ref().and_then(|change| change.time);

@@ -16,7 +16,7 @@ use tasks::jobs::{
 
 use super::{client_error, preview::Preview, with_reader};
 use crate::{
-    context::{ContractContext, PageContext, PartContext},
+    context::{PageContext, PartContext},
     error_page::{Refusal, Result},
     opened_answers::OpenedOutput,
     output_layout::{Layout, image::Image},
@@ -126,8 +126,8 @@ async fn read_whole(opened: &Arc<OpenedOutput>, entry: &Entry) -> Result<Vec<u8>
 
 /// Returns an output that the viewer has opened and is still allowed to read.
 async fn find_opened(context: &PartContext, contract: &str, id: &str) -> Result<Arc<OpenedOutput>> {
-    let result = context.service().result(contract, id).await?;
-    context.site.opened_outputs.get(ContractContext::new(context, contract), &result).await?.ok_or_else(|| {
+    let result = tasks::results::read_for_opening(contract, id, context.service()).await?;
+    context.site.opened_outputs.get(&result).ok_or_else(|| {
         let why = "Open the output on the run's page first.";
         Refusal::conflict("This output is not open.", why).with_next_step(result_url(contract, id), "Go to the run")
     })
