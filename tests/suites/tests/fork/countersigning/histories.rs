@@ -152,7 +152,7 @@ impl History {
     }
 
     async fn back_up(&mut self, followed: usize) -> Result<PathBuf> {
-        let backup = self.study.directory.join(format!("backup-{}", self.events.len()));
+        let backup = self.study.directory.join(format!("backup-{}", self.copies.len()));
         copy_directory(&self.study.directory.join("server"), &backup)?;
         self.fork(followed).await?;
         Ok(backup)
