@@ -125,7 +125,9 @@ pub fn provide<'a>(
         let owner = &Owner { service: &service, ..*owner };
         let Request { contract, name, .. } = request;
         let reading = Box::pin(KnownExclusions::read(contract, name, owner));
-        let (lineage, known) = tokio::try_join!(Lineage::read_current(contract, owner.service), reading)?;
+        let (lineage, known, quote) =
+            tokio::join!(Lineage::read_current(contract, owner.service), reading, Box::pin(owner.service.quote()));
+        let (lineage, known) = (lineage?, known?);
         if let Content::Table(table) = &content {
             Box::pin(known.check_new_table(table, contract, name, owner)).await?;
         }
@@ -155,8 +157,7 @@ pub fn provide<'a>(
 
         let gives_consent = matches!(&content, Content::Table(table) if table.gives_consent);
         let granted = next.grant(content, publication.as_ref(), (exclusions, update.as_deref()), &mut journal).await?;
-        let (finished, quote) = tokio::join!(next.finish(journal), Box::pin(owner.service.quote()));
-        if let Err(why) = finished {
+        if let Err(why) = next.finish(journal).await {
             owner
                 .reporter
                 .note(format!("warning: the data is granted, but its earlier versions were not cleaned up: {why}"));

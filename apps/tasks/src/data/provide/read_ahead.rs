@@ -28,6 +28,7 @@ pub async fn before_grant(contract: &str, name: &str, owner: &Owner<'_>) {
     let _ = tokio::join!(
         service.members(),
         service.custody(),
+        service.quote(),
         service.contract(contract),
         service.contract_terms(contract),
         service.policy_status(contract),
