@@ -1,14 +1,17 @@
 """The runner as the first process of a container."""
 
+import _thread
 import os
 import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from contextlib import contextmanager
 
 import pytest
+from cgs.transport import Endpoint
 from job_documents import NAME
 
 from cgs_jobs.__main__ import main
@@ -53,6 +56,21 @@ def test_runner_that_waits_for_its_sidecar_is_not_ready_and_stops_on_sigterm(tmp
         with first_process(tmp_path, port) as process, silent_sidecar.accept()[0]:
             assert not is_open(port)
             assert terminate(process) == 128 + signal.SIGTERM
+
+
+def test_signal_that_did_not_interrupt_the_wait_for_the_sidecar_is_handled_soon():
+    with socket.create_server(("127.0.0.1", 0)) as silent_sidecar:
+        sidecar = Endpoint(f"http://127.0.0.1:{silent_sidecar.getsockname()[1]}", unreachable="", headers={}, wait=0)
+        previous = signal.signal(signal.SIGINT, signal.default_int_handler)
+        started = time.monotonic()
+        # Like a signal just before a system call, this only schedules the handler.
+        threading.Timer(0.3, _thread.interrupt_main).start()
+        try:
+            with pytest.raises(KeyboardInterrupt):
+                sidecar.limited(30).ask("GET", "/ready")
+        finally:
+            signal.signal(signal.SIGINT, previous)
+        assert time.monotonic() - started < 20
 
 
 def test_admitted_runner_is_ready_and_finishes_its_run_after_sigterm(setup):

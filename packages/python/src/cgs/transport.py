@@ -8,6 +8,7 @@ import io
 import json
 import logging
 import re
+import selectors
 import shutil
 import socket
 import threading
@@ -39,6 +40,7 @@ PIECE = 256 << 10
 FIRST_PAUSE = 0.05
 LONGEST_PAUSE = 2.0
 NOTICE_AFTER = 1.0
+SIGNAL_CHECK = 0.5
 IDLE = 2.0
 """Time after which a server is asked whether it is ready before it gets a request that cannot be repeated."""
 TRANSACTION = "x-ms-ccf-transaction-id"
@@ -121,6 +123,19 @@ def plain(value: Any) -> Any:
 def file_headers(file: BinaryIO) -> dict[str, str]:
     """Returns the headers of a request whose body is a file."""
     return {"content-type": "application/octet-stream", "content-length": str(file.seek(0, io.SEEK_END))}
+
+
+def await_response(incoming: socket.socket) -> None:
+    """Waits for a response until the socket's timeout, in short steps.
+
+    If a signal arrives just before a system call blocks, Python runs its handler only once that call has returned.
+    """
+    deadline = time.monotonic() + (incoming.gettimeout() or ANSWER_TIMEOUT)
+    with selectors.DefaultSelector() as selector:
+        selector.register(incoming, selectors.EVENT_READ)
+        while not selector.select(min(SIGNAL_CHECK, deadline - time.monotonic())):
+            if time.monotonic() >= deadline:
+                raise socket.timeout("timed out")
 
 
 class Endpoint:
@@ -274,6 +289,7 @@ class Endpoint:
             connection.request(request.method, request.target, request.file or request.content, headers)
             if request.upload is not None:
                 request.upload.start(incoming)
+            await_response(incoming)
             response = connection.getresponse()
             incoming.settimeout(min(ANSWER_TIMEOUT, self._limit or ANSWER_TIMEOUT))
         except (OSError, http.client.HTTPException) as why:
