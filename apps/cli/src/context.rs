@@ -566,14 +566,19 @@ impl Session {
 
     /// Fails unless the contract is accepted. The error suggests the next step.
     pub(crate) async fn require_accepted(&self, contract: &str) -> Result {
-        let state = self.service.contract(contract).await?.state;
-        let next = match state {
-            ContractState::Accepted => return Ok(()),
-            ContractState::Draft => format!("cgs contract propose {contract}"),
-            ContractState::Proposed => format!("cgs status {contract}, which shows whose vote is missing"),
-        };
-        Err(usage!("{contract} is {state}, but this command requires an accepted contract. First run: {next}"))
+        match self.service.contract(contract).await?.state {
+            ContractState::Accepted => Ok(()),
+            state => Err(not_accepted(contract, state)),
+        }
     }
+}
+
+pub(crate) fn not_accepted(contract: &str, state: ContractState) -> TaskError {
+    let next = match state {
+        ContractState::Draft => format!("cgs contract propose {contract}"),
+        _ => format!("cgs status {contract}, which shows whose vote is missing"),
+    };
+    usage!("{contract} is {state}, but this command requires an accepted contract. First run: {next}")
 }
 
 fn reporter(follow_up: FollowUp, output: Printer) -> Reporter {

@@ -1,7 +1,10 @@
 //! Contracts and documents: their drafts, terms, annexes and versions.
 
+pub mod amendment;
 pub mod annexes;
+pub mod consent;
 pub mod draft_history;
+pub mod drafting;
 pub mod parties;
 pub mod purpose;
 pub mod readers;

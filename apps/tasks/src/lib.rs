@@ -3,7 +3,7 @@
 //! | Module | Subject |
 //! |---|---|
 //! | [`members`] | Admission, keys, token issuers and restarts |
-//! | [`agreement`] | Drafts, terms, annexes and amendments |
+//! | [`agreement`] | Drafts, terms, annexes, amendments and consent |
 //! | [`voting`] | What a voter sees, the checks before signing, and what follows a deciding vote |
 //! | [`policies`] | Attestation policies, and the deployments that they admit |
 //! | [`data`] | Providing, describing, delivering and removing an owner's data |

@@ -6,4 +6,5 @@ pub mod description;
 pub mod input;
 pub mod lint;
 pub mod nonce;
+pub mod plan;
 pub mod pods;

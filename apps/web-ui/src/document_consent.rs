@@ -1,7 +1,8 @@
 //! The form with which an owner withdraws or restores its consent to an analysis or to a version of a job.
 
-use client::{AccessWithdrawal, Precondition, Switch};
+use client::{AccessWithdrawal, Precondition};
 use serde::Deserialize;
+use tasks::agreement::consent::{ConsentPlan, EXECUTION_OPTION};
 
 use crate::{error_page::Result, state::Site};
 
@@ -15,12 +16,14 @@ pub(crate) struct ConsentFields {
 impl ConsentFields {
     pub(crate) async fn submit(self, site: &Site, contract: &str, document: &str) -> Result<()> {
         if self.to != "on" {
-            return Ok(site.withdraw(contract, &[AccessWithdrawal::document(contract, document, "execution")]).await?);
+            return Ok(site
+                .withdraw(contract, &[AccessWithdrawal::document(contract, document, EXECUTION_OPTION)])
+                .await?);
         }
         let session = site.session().await?;
         let signing = session.signed(|service| async move {
             let service = service.unchanged_since(self.read_at);
-            service.set_document_option(contract, document, "execution", Switch::Enabled).await
+            ConsentPlan::read(contract, Some(document), &service).await?.apply(&service).await
         });
         signing.await?;
         Ok(())

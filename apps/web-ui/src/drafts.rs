@@ -261,7 +261,7 @@ pub(crate) async fn render_next_steps(
     {
         return Ok(FormSection::default());
     }
-    let actions = tasks::agreement::terms::amendment::actions(now, visit.service()).await?;
+    let actions = tasks::agreement::amendment::actions(now, visit.service()).await?;
     let mut warnings = match now.known_terms().replaces {
         Some(_) => Box::pin(check_actions(&actions, visit.service())).await?,
         None => Vec::new(),

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use client::ClientError;
 use http::StatusCode;
 use itertools::Itertools;
+use tasks::agreement::amendment::Unamendable;
 
 use crate::{
     page::{PageLayout, redirect_to},
@@ -269,6 +270,12 @@ pub(crate) fn stop_if_blocked(why: &Failure, contract: &str) -> Result<()> {
 impl From<ClientError> for Refusal {
     fn from(why: ClientError) -> Self {
         Failure::from(why).into()
+    }
+}
+
+impl From<Unamendable> for Refusal {
+    fn from(why: Unamendable) -> Self {
+        Self::conflict("This contract cannot be amended.", format!("{why}."))
     }
 }
 

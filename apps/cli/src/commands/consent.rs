@@ -9,6 +9,7 @@ use itertools::Itertools;
 use protocol::codes;
 use serde_json::json;
 use tasks::{
+    agreement::consent::{ConsentPlan, EXECUTION_OPTION},
     data::guarantee,
     error::{Result, TaskError},
     members::directory::MemberDirectory,
@@ -82,7 +83,7 @@ pub(crate) struct ContractArgs {
 impl ContractArgs {
     fn withdrawal(&self) -> AccessWithdrawal {
         match &self.document {
-            Some(document) => AccessWithdrawal::document(&self.contract, document, "execution"),
+            Some(document) => AccessWithdrawal::document(&self.contract, document, EXECUTION_OPTION),
             None => AccessWithdrawal::contract(&self.contract),
         }
     }
@@ -115,21 +116,29 @@ pub(crate) async fn run(verb: &ConsentCommand, context: &Context) -> Result {
 }
 
 async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Context) -> Result {
-    match &one.document {
-        Some(document) => session.set_document_option(&one.contract, document, "execution", to).await?,
-        None if to == Switch::Enabled && session.is_restored(&one.contract).await? => {
-            countersigner::resume(&one.contract, session, context).await?;
+    let changed = match (to, one.document.as_deref()) {
+        (Switch::Enabled, document) => {
+            let plan = ConsentPlan::read(&one.contract, document, session).await?;
+            if let Some(warning) = plan.warning() {
+                countersigner::confirm(&one.contract, &format!("is {warning}"), context)?;
+            }
+            plan.apply(session).await
         }
-        None => {
-            let refused = hints::for_object("contract show", &one.contract);
-            session.set_consent(&one.contract, to).await.map_err(refused).map_err(|why| match why.code() {
-                Some(codes::NOT_PARTY) => TaskError::Named {
-                    text: format!("{why} Run `cgs secret delete {} NAME`.", shell_word(&one.contract)),
-                    source: Box::new(why),
-                },
-                _ => why,
-            })?;
+        (Switch::Disabled, Some(document)) => {
+            session.set_document_option(&one.contract, document, EXECUTION_OPTION, to).await
         }
+        (Switch::Disabled, None) => session.set_consent(&one.contract, to).await,
+    };
+    if one.document.is_some() {
+        changed?;
+    } else {
+        changed.map_err(hints::for_object("contract show", &one.contract)).map_err(|why| match why.code() {
+            Some(codes::NOT_PARTY) => TaskError::Named {
+                text: format!("{why} Run `cgs secret delete {} NAME`.", shell_word(&one.contract)),
+                source: Box::new(why),
+            },
+            _ => why,
+        })?;
     }
     let moved = match context.versions(session).await {
         Some(versions) if one.document.is_none() && to == Switch::Disabled => {
@@ -155,8 +164,8 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
 
 async fn show(one: &ContractArgs, has_withdrawn: bool, session: &Session, context: &Context) -> Result {
     let (item, status) = match &one.document {
-        Some(id) => (id, session.document_option(&one.contract, id, "execution").await?),
-        None => (&one.contract, session.contract_option(&one.contract, "execution").await?),
+        Some(id) => (id, session.document_option(&one.contract, id, EXECUTION_OPTION).await?),
+        None => (&one.contract, session.contract_option(&one.contract, EXECUTION_OPTION).await?),
     };
     let value = json!({ "consent": status.status == Switch::Enabled, "reason": status.reason });
     // The service's reason for blocking execution lists non-consenting members by ID, so fetch the members to display

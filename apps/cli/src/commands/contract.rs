@@ -265,9 +265,9 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::VerifyText { .. } => Ok(()),
                 ContractCommand::Create(args) => {
                     let given = write::details(&args.terms, session, context).await?;
-                    args.terms.require_review(given.terms.as_ref())?;
                     let create = async |session: &Session| {
-                        let draft = TextTarget::new(TextKind::Contract, &args.id, session, context);
+                        let draft = TextTarget::new(TextKind::Contract, &args.id, session, context)
+                            .allowing_unreviewed(args.terms.allow_unreviewed);
                         draft.with_details(given).with_purpose(args.purpose.purpose).write(&args.source, None).await
                     };
                     args.risks.deposit(session, context, create).await
@@ -275,7 +275,8 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::Update(args) => {
                     let given = write::details(&args.terms, session, context).await?;
                     let update = async |session: &Session| {
-                        let draft = TextTarget::new(TextKind::Contract, &args.id, session, context);
+                        let draft = TextTarget::new(TextKind::Contract, &args.id, session, context)
+                            .allowing_unreviewed(args.terms.allow_unreviewed);
                         draft
                             .with_details(given)
                             .with_purpose(args.purpose.purpose)

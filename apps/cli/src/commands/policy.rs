@@ -9,12 +9,12 @@ use std::path::PathBuf;
 use ::attestation::EvidenceKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{Action, Judgement};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, json};
 use tasks::{
     agreement::terms::parse,
     error::{Exit, Result, TaskError, bail, usage},
     files,
-    policies::{change::Operation, input::InitialPolicyArgs, nonce},
+    policies::{change::Operation, input::InitialPolicyArgs, plan::PolicyPlan},
 };
 
 use crate::{
@@ -222,10 +222,9 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
     let wanted = ProposedClaims::read(&args.claims, &args.kind, Operation::Replace)?;
     wanted.trust(&args.contract, session)?;
     context.note_each(wanted.note);
-    // A replacement is a complete policy, so host data alone needs the remaining claims.
-    let change = if wanted.is_host_data { wanted.change.with_default_claims() } else { wanted.change };
-    let is_generated = args.claims.source.file.is_none();
-    let mut action = nonce::secure(change, is_generated, &Map::new(), context.reporter()).action(&args.contract);
+    let PolicyPlan { mut actions, warnings, .. } =
+        PolicyPlan::new(&args.contract, [(wanted.change, args.claims.origin())], Map::new());
+    context.warn_each(warnings);
     let from = args.from.as_deref().map(parse::parse_moment).transpose()?;
     let from = from.map(|from| from.to_string());
     session.require_accepted(&args.contract).await?;
@@ -237,18 +236,19 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
             "note: another policy is already scheduled to take effect at {from}. Cancel it first: {keep}"
         ));
     }
-    if let (Some(from), Some(arguments)) = (from, action.args.as_mut().and_then(Value::as_object_mut)) {
-        arguments.insert("from".into(), from.into());
+    for arguments in actions.iter_mut().filter_map(|action| action.args.as_mut()?.as_object_mut()) {
+        arguments.extend(from.clone().map(|from| ("from".into(), from.into())));
     }
     if policy.present.claims.is_empty() {
         context.note(format!("note: {} has no attestation policy yet, so there is nothing to replace", args.contract));
     }
-    voting::propose_accepting(session, context, &[action], args.proposing, &args.accept).await
+    voting::propose_accepting(session, context, &actions, args.proposing, &args.accept).await
 }
 
 /// Returns the actions that set a new contract's attestation policy, or an empty list if no policy was given.
 pub(crate) fn initial_actions(policy: &InitialPolicyArgs, contract: &str, context: &Context) -> Result<Vec<Action>> {
-    let secure = |part| nonce::secure(part, policy.is_host_data(), &Map::new(), context.reporter());
-    let parts = policy.parts(context.reporter())?.into_iter();
-    Ok(parts.map(|part| secure(part).action(contract)).collect())
+    let parts = policy.parts(context.reporter())?.into_iter().map(|part| (part, policy.origin()));
+    let plan = PolicyPlan::new(contract, parts, Map::new());
+    context.warn_each(plan.warnings);
+    Ok(plan.actions)
 }

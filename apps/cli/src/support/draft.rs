@@ -6,7 +6,7 @@ mod edit;
 mod editor;
 mod output_file;
 mod purpose;
-mod readers;
+mod questions;
 mod source;
 mod version_lookup;
 mod versions;
@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tasks::{
     CurrentText, DraftDetails, Seal, TextKind,
     agreement::{
+        drafting::{DraftPlan, DraftRequest, Origin},
         purpose::{Purpose, join},
         terms::{is_sealed, purpose::PurposeChoice},
     },
@@ -33,7 +34,6 @@ use crate::{
 };
 pub(crate) use output_file::OutputFile;
 pub(crate) use purpose::purpose_diff;
-pub(crate) use readers::confirm_new_readers;
 pub(crate) use source::{display, read_copy, read_source};
 pub(crate) use version_lookup::fetch_version;
 pub(crate) use versions::{is_version_not_found, show as show_earlier};
@@ -73,6 +73,7 @@ pub(crate) struct TextTarget<'a> {
     pub(crate) given: DraftDetails,
     /// The purpose that the caller has chosen for a contract.
     purpose: Option<PurposeChoice>,
+    allows_unreviewed: bool,
     pub(crate) session: &'a Session,
     pub(crate) context: &'a Context,
 }
@@ -86,7 +87,7 @@ struct WrittenDraft {
 
 impl<'a> TextTarget<'a> {
     pub(crate) fn new(kind: TextKind, id: &'a str, session: &'a Session, context: &'a Context) -> Self {
-        Self { kind, id, given: DraftDetails::default(), purpose: None, session, context }
+        Self { kind, id, given: DraftDetails::default(), purpose: None, allows_unreviewed: false, session, context }
     }
 
     pub(crate) fn with_details(self, given: DraftDetails) -> Self {
@@ -95,6 +96,10 @@ impl<'a> TextTarget<'a> {
 
     pub(crate) fn with_purpose(self, purpose: Option<PurposeChoice>) -> Self {
         Self { purpose, ..self }
+    }
+
+    pub(crate) fn allowing_unreviewed(self, allows_unreviewed: bool) -> Self {
+        Self { allows_unreviewed, ..self }
     }
 
     /// Returns a sentence to append to the refusal to change an accepted text.
@@ -107,19 +112,31 @@ impl<'a> TextTarget<'a> {
         self.kind.read(self.session, self.id).await
     }
 
-    /// Writes a draft that replaces `before`, or a new draft, and records its text as reviewed by the caller.
+    pub(crate) async fn plan<'p>(&'p self, data: &'p Value, origin: Origin<'p>) -> Result<DraftPlan<'p>> {
+        let details = self.details(origin.version());
+        let Self { kind, id, .. } = *self;
+        let request = DraftRequest { kind, id, data, details, is_purpose_chosen: self.purpose.is_some(), origin };
+        DraftPlan::read(request, self.session).await
+    }
+
+    /// Writes a draft that replaces `before`, or a new draft.
     async fn put(&self, data: &Value, before: Option<&CurrentText>) -> Result<WrittenDraft> {
+        self.apply(&self.plan(data, before.map_or(Origin::None, Origin::Version)).await?).await
+    }
+
+    /// Writes a draft, and records its text as reviewed by the caller.
+    async fn apply(&self, plan: &DraftPlan<'_>) -> Result<WrittenDraft> {
         let Self { kind, id, session, context, .. } = self;
-        let mut details = self.details(before);
-        let notes = self.settle_purpose(&mut details, before).await?;
-        let earlier = before.and_then(|before| before.terms.as_ref());
-        confirm_new_readers(earlier, details.terms.as_ref(), session, context).await?;
+        let DraftRequest { data, details, .. } = plan.request();
+        let answers = self.answer(plan).await?;
         if let Some(contract) = details.contract.as_deref() {
             note_document_not_sealed(contract, session, context).await;
         }
-        let base = before.map(|before| before.version.as_str());
-        let version = kind.write(session, id, data, &details, base).await?;
-        notes.iter().for_each(|note| context.note(format!("note: {note}")));
+        let version = plan.apply(answers, session).await?;
+        if let Some((replaced, purpose)) = plan.purpose_from.as_ref().zip(details.purpose) {
+            context.note(format!("note: {id} is for {purpose}, like {replaced}. To change that, pass --for"));
+        }
+        context.note_each(plan.budget_note.as_ref().map(|note| format!("note: {note}")));
         if *kind == TextKind::Contract {
             deployment_check::warn_if_undeployable(id, data, context);
         }
@@ -140,7 +157,7 @@ impl<'a> TextTarget<'a> {
         if !is_sealed(text.terms) {
             text.record_version(&version.to_string(), session, context)?;
         }
-        Ok(WrittenDraft { version, data: data.clone(), purpose: details.purpose, terms: details.terms })
+        Ok(WrittenDraft { version, data: (*data).clone(), purpose: details.purpose, terms: details.terms.clone() })
     }
 
     /// Replaces the draft `before`. If `before` is `None`, creates a draft unless the contract or document already
@@ -151,8 +168,12 @@ impl<'a> TextTarget<'a> {
         {
             return Ok(now);
         }
-        let written = self.put(data, before).await?;
-        self.finish_write(&written).await?;
+        self.write_planned(&self.plan(data, before.map_or(Origin::None, Origin::Version)).await?).await
+    }
+
+    /// Writes a planned draft, and returns its state.
+    pub(crate) async fn write_planned(&self, plan: &DraftPlan<'_>) -> Result<CurrentText> {
+        self.finish_write(&self.apply(plan).await?).await?;
         Ok(self.fetch_current().await?)
     }
 
@@ -167,9 +188,7 @@ impl<'a> TextTarget<'a> {
         };
         DraftDetails {
             contract: kept.contract.or_else(|| given.contract.clone()),
-            // Convert empty terms (`{}`) to `None`, as the service does, so that the profile's record of the reviewed
-            // text matches the stored draft.
-            terms: terms.filter(|terms| terms.as_object().is_none_or(|terms| !terms.is_empty())),
+            terms,
             purpose: self.purpose.map_or(kept.purpose, PurposeChoice::purpose),
             labels: if given.labels.is_empty() { kept.labels } else { given.labels.clone() },
             approvers: given.approvers.clone().or(kept.approvers),

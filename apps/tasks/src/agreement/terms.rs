@@ -1,6 +1,5 @@
 //! Describes contract terms in plain language.
 
-pub mod amendment;
 pub mod args;
 mod budgets;
 pub mod comparison;
@@ -61,6 +60,11 @@ impl TermDescription {
 /// Returns whether the terms seal the contract text, so that only the parties can read it.
 pub fn is_sealed(terms: Option<&Value>) -> bool {
     terms.is_some_and(|terms| Terms::from_json_lossy(terms).sealed)
+}
+
+/// Returns whether results need approval under these terms.
+pub fn has_reviewers(terms: Option<&Value>) -> bool {
+    terms.is_some_and(|terms| Terms::from_json_lossy(terms).results.is_some())
 }
 
 /// Returns the terms of an accepted contract, including extensions. They are empty if the contract has no terms.

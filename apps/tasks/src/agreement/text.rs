@@ -176,7 +176,7 @@ impl TextKind {
     /// # Errors
     /// Fails if the request to the service fails, with status 409 if the ID is already in use, or 412 if there is a
     /// newer version.
-    pub async fn write(
+    pub(crate) async fn write(
         self,
         service: &Service,
         id: &str,

@@ -125,9 +125,9 @@ pub fn provide<'a>(
         let owner = &Owner { service: &service, ..*owner };
         let Request { contract, name, .. } = request;
         let reading = Box::pin(KnownExclusions::read(contract, name, owner));
+        let evidence = Box::pin(async { Ok(owner.service.quote().await) });
         let (lineage, known, quote) =
-            tokio::join!(Lineage::read_current(contract, owner.service), reading, Box::pin(owner.service.quote()));
-        let (lineage, known) = (lineage?, known?);
+            tokio::try_join!(Lineage::read_current(contract, owner.service), reading, evidence)?;
         if let Content::Table(table) = &content {
             Box::pin(known.check_new_table(table, contract, name, owner)).await?;
         }
@@ -175,7 +175,7 @@ pub fn provide<'a>(
             route.follow(contract, owner).await?;
         }
         warn_of_missing_setup(&request.store, contract, owner).await;
-        // Without a TEE, the note would only cost a round trip.
+        // Without a TEE, the report is empty and would only cost a round trip.
         if !quote.is_ok_and(|quote| quote.is_virtual()) {
             guarantee::report_deposit(contract, owner.service, owner.reporter).await;
         }

@@ -12,6 +12,7 @@ use client::{AccessWithdrawal, Consent, Service, Switch};
 use protocol::{codes, table_documents::document_id};
 use tabular::Table;
 
+use crate::agreement::consent::EXECUTION_OPTION;
 pub use carry_over::{CarriedQuery, CarriedTable, CarryOver};
 pub use join_key::contract_key;
 pub use new_table::{NewTable, Progress, inherited_table, write_and_propose};
@@ -21,9 +22,6 @@ pub use state::{REMOVAL_EFFECT, TableState};
 
 /// The name of the budget that the web UI adds to a contract for questions, and that proposed descriptions specify.
 pub const DEFAULT_BUDGET: &str = "privacy of people";
-
-/// The document option that approvers can disable to stop the table from being used.
-const EXECUTION_OPTION: &str = "execution";
 
 /// Returns the ID of the document that contains the first description of the table `name`.
 pub fn document(contract: &str, name: &str) -> String {

@@ -16,7 +16,10 @@ use protocol::JsonFields as _;
 use serde_json::{Map, Value, json};
 use strict_input::json::as_list;
 
-use crate::policies::lint::{HOST_DATA, NO_HOST_DATA};
+use crate::policies::{
+    lint::{HOST_DATA, NO_HOST_DATA},
+    plan::ClaimOrigin,
+};
 pub use whole::as_whole_policy;
 
 /// The claim that identifies the publisher whose signed software versions a container policy admits.
@@ -181,27 +184,18 @@ impl PolicyChange {
     ///
     /// The resulting changes are safe regardless of the order in which concurrent proposals are accepted.
     #[must_use]
-    pub fn adapt_to(mut self, present: &Map<String, Value>) -> Vec<Self> {
-        if self.operation == Operation::Add
-            && self.claims.contains_key(SOFTWARE_PUBLISHER)
-            && present.contains_key(HOST_DATA)
-        {
-            // The change adds a software publisher to a policy that requires host data. Replace the policy, since an
-            // addition would require clean rooms to match both.
-            self.operation = Operation::Replace;
-            return vec![self];
-        }
+    pub(super) fn adapt_to(mut self, present: &Map<String, Value>, origin: ClaimOrigin) -> Vec<Self> {
         if !self.claims.contains_key(HOST_DATA) {
             return vec![self];
         }
         match self.operation {
-            Operation::Replace => vec![self.with_default_claims()],
+            Operation::Replace => vec![self.completed(origin)],
             Operation::Remove => vec![Self::for_host_data(NO_HOST_DATA), self],
             Operation::Add => {
                 let digests = present.get(HOST_DATA).and_then(Value::as_array);
                 let has_digest = digests.is_some_and(|digests| digests.iter().any(|digest| digest != NO_HOST_DATA));
                 if !has_digest && (digests.is_none() || container_policy_warning(present).is_some()) {
-                    return vec![self.with_default_claims()];
+                    return vec![self.completed(origin)];
                 }
                 // Apart from host data, drop the claims that the policy already accepts from this change, since
                 // rewriting them would revoke the clean rooms' delegations.
@@ -209,6 +203,10 @@ impl PolicyChange {
                 vec![self]
             }
         }
+    }
+
+    fn completed(self, origin: ClaimOrigin) -> Self {
+        if origin == ClaimOrigin::Derived { self.with_default_claims() } else { self }
     }
 
     /// Adds the claims that a complete container policy needs in addition to host data: the endorser of the utility VM,
@@ -255,7 +253,7 @@ impl PolicyChange {
     }
 
     /// Returns a warning if the clean rooms that this change admits could present recorded evidence.
-    pub fn nonce_warning(&self, present: &Map<String, Value>) -> Option<String> {
+    pub(super) fn nonce_warning(&self, present: &Map<String, Value>) -> Option<String> {
         if self.operation == Operation::Remove {
             return None;
         }
@@ -414,7 +412,7 @@ mod tests {
     fn policy_always_keeps_host_data_and_endorsements() {
         let only = |digest: &str| claims(json!({HOST_DATA: [digest]}));
         let addition_of = |digest: &str, present: &Map<String, Value>| {
-            let changes = PolicyChange::for_host_data(digest).adapt_to(present);
+            let changes = PolicyChange::for_host_data(digest).adapt_to(present, ClaimOrigin::Derived);
             changes.into_iter().map(|change| change.claims).collect::<Vec<_>>()
         };
         let removal_of =
@@ -424,8 +422,8 @@ mod tests {
         let whole = std::slice::from_ref(&old);
         assert_eq!(addition_of("aa", &Map::new()), whole);
         assert_eq!(addition_of("bb", &old), [only("bb")]);
-        let addition = PolicyChange::for_host_data("bb").adapt_to(&old);
-        let removal = removal_of("aa").adapt_to(&old);
+        let addition = PolicyChange::for_host_data("bb").adapt_to(&old, ClaimOrigin::Derived);
+        let removal = removal_of("aa").adapt_to(&old, ClaimOrigin::Derived);
         assert_eq!(removal, [PolicyChange::for_host_data(NO_HOST_DATA), removal_of("aa")]);
         for order in [[&addition, &removal], [&removal, &addition]] {
             let changes = order.into_iter().flatten();
@@ -453,9 +451,9 @@ mod tests {
     fn extra_claims_from_file_are_kept() {
         let file = json!({HOST_DATA: ["bb"], LAUNCH_MEASUREMENT: ["m"], IS_DEBUGGABLE: false});
         let change = PolicyChange::read(claims(file.clone()), "snp-caci").unwrap();
-        assert_eq!(change.clone().adapt_to(&Map::new()), std::slice::from_ref(&change));
+        assert_eq!(change.clone().adapt_to(&Map::new(), ClaimOrigin::Derived), std::slice::from_ref(&change));
         let present = PolicyChange::for_host_data("aa").with_default_claims().claims;
         let expected = claims(json!({HOST_DATA: ["bb"], LAUNCH_MEASUREMENT: ["m"]}));
-        assert_eq!(change.adapt_to(&present)[0].claims, expected);
+        assert_eq!(change.adapt_to(&present, ClaimOrigin::Derived)[0].claims, expected);
     }
 }

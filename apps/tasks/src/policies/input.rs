@@ -13,6 +13,7 @@ use crate::{
             self,
             container_policy::{self, ContainerPolicy},
         },
+        plan::ClaimOrigin,
     },
     reporter::Reporter,
 };
@@ -33,9 +34,8 @@ pub struct InitialPolicyArgs {
 }
 
 impl InitialPolicyArgs {
-    /// Returns whether the policy is given by host data alone, so that its remaining claims have default values.
-    pub fn is_host_data(&self) -> bool {
-        self.policy.is_none()
+    pub fn origin(&self) -> ClaimOrigin {
+        if self.policy.is_some() { ClaimOrigin::File } else { ClaimOrigin::Derived }
     }
 
     /// Returns the attestation policy given in the arguments, as one part per kind of evidence, or an empty list if no

@@ -1,29 +1,13 @@
-//! Makes the policies that a member proposes require fresh evidence, or warns that they do not.
+//! Warns of proposed policies that do not require fresh evidence.
 
 use client::{Action, Service};
 use protocol::JsonFields as _;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::{
     policies::change::PolicyChange,
-    reporter::Reporter,
     voting::check::{arguments_of, unless_refused},
 };
-
-/// Returns the change to propose. `present` is the policy that it changes, and `is_generated` says whether cgs chose the
-/// claims. The claims in a file are never altered.
-pub fn secure(
-    change: PolicyChange,
-    is_generated: bool,
-    present: &Map<String, Value>,
-    reporter: &Reporter,
-) -> PolicyChange {
-    let change = if is_generated { change.requiring_nonce(present) } else { change };
-    if let Some(warning) = change.nonce_warning(present) {
-        reporter.note(format!("warning: {warning}"));
-    }
-    change
-}
 
 /// Returns the warnings that a member must see before it proposes these actions.
 pub async fn warnings(actions: &[Action], service: &Service) -> client::Result<Vec<String>> {

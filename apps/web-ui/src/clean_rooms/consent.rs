@@ -3,10 +3,13 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{AccessWithdrawal, Consent, Policy, Precondition, Switch, TermsStatus, countersigning::Verdict};
+use client::{AccessWithdrawal, Consent, Policy, Precondition, TermsStatus, countersigning::Verdict};
 use protocol::terms::TermsDocument;
 use serde::Deserialize;
-use tasks::{agreement::versions::Versions, data::data_sets::other_contracts_note};
+use tasks::{
+    agreement::{consent::ConsentPlan, versions::Versions},
+    data::data_sets::other_contracts_note,
+};
 
 use crate::{
     context::{ContractContext, PartContext},
@@ -216,19 +219,10 @@ pub(super) async fn switch(
     let session = site.session().await?;
     let service = session.service();
     let (terms, policy) = tokio::join!(service.contract_terms(&contract), service.policy(&contract));
-    let is_restored = service.is_restored(&contract).await?;
-    let basis = basis(terms_of(terms)?.as_ref(), policy.ok().as_ref(), is_restored);
+    let plan = ConsentPlan::read(&contract, None, service).await?;
+    let basis = basis(terms_of(terms)?.as_ref(), policy.ok().as_ref(), plan.warning().is_some());
     check_seen("The attestation policy or the terms", &fields.seen, &basis)?;
-    let read_at = fields.read_at;
-    session
-        .signed(|service| async move {
-            let service = service.unchanged_since(read_at);
-            match is_restored {
-                true => service.resume_countersigning(&contract).await,
-                false => service.set_consent(&contract, Switch::Enabled).await,
-            }
-        })
-        .await?;
+    session.signed(|service| async move { plan.apply(&service.unchanged_since(fields.read_at)).await }).await?;
     Ok(redirect_to(&back))
 }
 
@@ -253,7 +247,8 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
     // A withdrawal needs neither. Consent is refused if `seen` does not match the terms and the policy.
     let terms = terms_of(terms).unwrap_or_default();
     let policy = policy.ok();
-    let is_restored = service.is_restored(contract).await.unwrap_or(false);
+    let restored = ConsentPlan::read(contract, None, service).await.ok().and_then(|plan| plan.warning());
+    let is_restored = restored.is_some();
     let seen = seen(&basis(terms.as_ref(), policy.as_ref(), is_restored));
     let parties = terms.and_then(|terms| terms.known.parties);
     let me = view.my_record();
@@ -275,7 +270,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         read_at: None,
         mine: is_asked.filter(|_| successor.is_none()).map(|me| !is_restored && !withdrawn.contains(&me.id)),
         successor,
-        restored: is_restored.then_some(Verdict::Restored),
+        restored,
         others: view.names_of(others.filter(|id| withdrawn.contains(id))),
         obstacle: status
             .reason

@@ -3,7 +3,7 @@
 use client::{Action, ContractState};
 use protocol::consent::PolicyEdit;
 use serde_json::Map;
-use tasks::{CurrentText, agreement::terms::amendment, voting::decisions::describe_changes};
+use tasks::{CurrentText, agreement::amendment, voting::decisions::describe_changes};
 
 use crate::{
     context::PageContext,

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use strict_input::visible::collapse_whitespace;
 use tasks::{
     CurrentText, Seal, TextKind,
-    agreement::terms::amendment,
+    agreement::amendment,
     voting::{decisions::SignedFile, proposing::ProposalPlan},
 };
 

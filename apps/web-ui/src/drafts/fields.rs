@@ -168,15 +168,6 @@ impl TermFields {
         }
     }
 
-    /// Fills the form fields for a contract that replaces the accepted contract `earlier`. An expiry date in the past
-    /// stays, so that the replacement cannot lose its end by omission.
-    pub(super) fn for_replacement(earlier: &CurrentText) -> Self {
-        let mut fields = Self::from_draft("", earlier.terms.as_ref(), earlier.purpose);
-
-        fields.replaces.clone_from(&earlier.id);
-        fields
-    }
-
     /// Returns the terms for a new sealed contract with the same parties as `other`.
     pub(super) fn sealed_for_parties_of(other: &CurrentText) -> Self {
         Self { parties: Self::from_terms("", other.terms.as_ref()).parties, sealed: true, ..Self::default() }

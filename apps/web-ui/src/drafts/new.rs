@@ -2,20 +2,17 @@
 
 use askama::Template;
 use axum::{extract::Query, response::Response};
-use client::{ContractState, Service, TxId, sealed_commitment};
+use client::{Service, sealed_commitment};
 use itertools::Itertools;
-use protocol::codes;
+use protocol::{codes, terms::Terms};
 use serde::{Deserialize, de::value::MapDeserializer};
 use serde_json::Value;
 use tasks::{
     DraftDetails, TextKind,
     agreement::{
-        purpose::Purpose,
-        readers::NewReaders,
-        terms::{
-            amendment::{has_reviewers, next_id},
-            is_sealed,
-        },
+        amendment::Amendable,
+        drafting::{DraftAnswers, DraftPlan, DraftQuestion, DraftRequest, Origin},
+        terms::is_sealed,
     },
     title,
 };
@@ -150,30 +147,6 @@ impl NewDraftForm {
         let name = &self.id;
         Ok(format!("{why} Save it as {name}, or choose another name.{title}"))
     }
-
-    /// Returns whether a draft with exactly this text, purpose and terms already exists.
-    async fn is_saved(
-        &self,
-        service: &Service,
-        (data, purpose, terms): &(Value, Option<Purpose>, Option<Value>),
-    ) -> bool {
-        let now = self.kind().read(service, &self.name()).await;
-        now.is_ok_and(|now| {
-            now.state == ContractState::Draft && (&now.data, &now.purpose, &now.terms) == (data, purpose, terms)
-        })
-    }
-
-    async fn write(
-        &self,
-        service: &Service,
-        data: &Value,
-        purpose: Option<Purpose>,
-        terms: Option<Value>,
-    ) -> client::Result<TxId> {
-        let details =
-            DraftDetails { contract: Some(self.contract.trim().to_owned()), terms, purpose, ..DraftDetails::default() };
-        self.kind().write(service, &self.name(), data, &details, None).await
-    }
 }
 
 pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>) -> Result {
@@ -196,11 +169,12 @@ pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewDraftForm>
     if new.after.is_empty() {
         return Ok(render_form(&visit, &new, &TermFields::default(), None));
     }
-    let earlier = terms::read_with_current_terms(visit.service(), &new.after).await?;
-    let fields = TermFields::for_replacement(&earlier);
-    let (text, _) = text_diff::editable(&earlier.data);
-    let next = NewDraftForm { id: next_id(&earlier.id), text, ..new };
-    Ok(render_form(&visit, &next, &fields, None))
+    let old = Amendable::read(&new.after, visit.service()).await??;
+    let terms = old.next_terms(Terms::default())?.to_json().into();
+    let fields = TermFields::from_draft("", Some(&terms), old.contract.purpose);
+    let (text, _) = text_diff::editable(old.text()?);
+    let unreviewed = if old.is_unreviewed() { "yes".into() } else { String::new() };
+    Ok(render_form(&visit, &NewDraftForm { id: old.next_id(), text, unreviewed, ..new }, &fields, None))
 }
 
 pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclosure: Disclosure) -> Result {
@@ -217,58 +191,61 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         return Ok(render_form(&visit, &new, &fields, Some(why)));
     }
     let is_json = new.form != "text" && looks_like_json(&new.text);
-    // Load the terms of the contract being replaced or the removed draft being recreated, so that terms without a form
-    // field carry over.
-    let earlier = match (new.after.as_str(), new.again.as_str()) {
-        ("", "") => None,
-        ("", again) => {
+    let old = match new.after.as_str() {
+        "" => None,
+        after => match Amendable::read(after, visit.service()).await? {
+            Ok(old) => Some(old),
+            Err(why) => return Ok(render_form(&visit, &new, &fields, Some(&format!("{why}.")))),
+        },
+    };
+    // The terms without a form field come from the amended contract, or from the removed draft.
+    let earlier = match (&old, new.again.as_str()) {
+        (Some(old), _) => Some(old.next_terms(Terms::default())?.to_json().into()),
+        (None, "") => None,
+        (None, again) => {
             let last = removed::last_version(new.kind(), again, visit.service()).await?;
             last.and_then(|(last, _)| last.terms)
         }
-        (after, _) => terms::read_with_current_terms(visit.service(), after).await?.terms,
     };
-    let read = parse(&new.text, is_json).and_then(|data| Ok((data, fields.apply(earlier.as_ref())?)));
-    let (mut data, terms) = match read {
-        Ok((data, terms)) => {
-            (data, Some(terms).filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty())))
-        }
+    let (mut data, terms) = match parse(&new.text, is_json).and_then(|data| Ok((data, fields.apply(earlier.as_ref())?)))
+    {
+        Ok(read) => read,
         Err(why) => return Ok(render_form(&visit, &new, &fields, Some(&why))),
     };
     // The download of a signed text includes its purpose, but the form chooses that of the draft.
     new.kind().take_purpose(&mut data);
-    if new.kind() == TextKind::Contract && new.unreviewed != "yes" && !has_reviewers(terms.as_ref()) {
-        return Ok(render_form(&visit, &new, &fields, Some(terms::NO_REVIEWERS)));
-    }
-    let name = new.name();
-    if !is_valid_name(new.kind(), &name, visit.service()) {
-        let is_sealed = is_sealed(terms.as_ref());
-        let why = new.replace_invalid_name(&data, is_sealed, visit.service()).await?;
-        return Ok(render_form(&visit, &new, &fields, Some(&why)));
-    }
-    // If the new contract replaces a sealed contract, ask for confirmation before more members can read the text.
-    // Recreating a removed draft needs no confirmation, because that draft no longer has readers to compare with.
-    if disclosure == Disclosure::Asked
-        && !new.after.is_empty()
-        && let Some(readers) = NewReaders::from_terms_change(earlier.as_ref(), terms.as_ref())
-    {
-        let disclosing = DisclosureRequest {
-            contract: &new.after,
-            terms: earlier.as_ref(),
-            form: &form,
-            disclose: "/ui/drafts/disclose",
-            keep: "/ui/drafts/new",
-        };
-        return Ok(readers::confirm_disclosure(&visit, &readers, disclosing));
-    }
-    let written = new.clone();
-    let purpose = fields.purpose.filter(|_| new.kind() == TextKind::Contract);
-    let sent = (data.clone(), purpose, terms.clone());
-    match visit.session.signed(|service| async move { written.write(&service, &data, purpose, terms).await }).await {
-        Ok(_) => Ok(redirect_to(&new.kind().address(&new.name()))),
-        // The form was submitted twice, and the first submission saved the draft.
-        Err(why) if why.status() == 409 && new.is_saved(visit.service(), &sent).await => {
-            Ok(redirect_to(&new.kind().address(&new.name())))
+    let (kind, name, is_sealed) = (new.kind(), new.name(), is_sealed(Some(&terms)));
+    let details = DraftDetails {
+        contract: Some(new.contract.trim().to_owned()),
+        terms: Some(terms),
+        purpose: fields.purpose.filter(|_| kind == TextKind::Contract),
+        ..DraftDetails::default()
+    };
+    let origin = old.as_ref().map_or(Origin::None, |old| Origin::Amended(&old.contract));
+    let request = DraftRequest { kind, id: &name, data: &data, details, is_purpose_chosen: true, origin };
+    let plan = &DraftPlan::read(request, visit.service()).await.map_err(crate::owner::failed)?;
+    let answers = DraftAnswers {
+        allows_unreviewed: new.unreviewed == "yes",
+        allows_disclosure: disclosure == Disclosure::Allowed,
+    };
+    match plan.question(answers) {
+        Some(DraftQuestion::Unreviewed) => return Ok(render_form(&visit, &new, &fields, Some(terms::NO_REVIEWERS))),
+        _ if !is_valid_name(kind, &name, visit.service()) => {
+            let why = new.replace_invalid_name(&data, is_sealed, visit.service()).await?;
+            return Ok(render_form(&visit, &new, &fields, Some(&why)));
         }
+        Some(DraftQuestion::Disclosure { readers, sealed }) => {
+            let request =
+                DisclosureRequest { sealed, form: &form, disclose: "/ui/drafts/disclose", keep: "/ui/drafts/new" };
+            return Ok(readers::confirm_disclosure(&visit, &readers, request));
+        }
+        None => {}
+    }
+    let is_saved = async || kind.read(visit.service(), &name).await.is_ok_and(|found| plan.is_saved_as(&found));
+    match visit.session.signed(|service| async move { plan.apply(answers, &service).await }).await {
+        Ok(_) => Ok(redirect_to(&kind.address(&name))),
+        // The form was submitted twice, and the first submission saved the draft.
+        Err(why) if why.status() == 409 && is_saved().await => Ok(redirect_to(&kind.address(&name))),
         Err(why) if why.status() == 409 || why.code().is_some_and(|code| ACCEPTED_CODES.contains(&code.as_str())) => {
             let why = format!("A {} with this name already exists. Choose another name.", new.kind().noun());
             Ok(render_form(&visit, &new, &fields, Some(&why)))

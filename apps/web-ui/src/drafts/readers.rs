@@ -3,9 +3,8 @@
 use askama::{Template, filters::Safe};
 use axum::response::Response;
 use client::{ClientError, Service};
-use serde_json::Value;
 use tasks::{
-    TextKind,
+    CurrentText, TextKind,
     agreement::{
         readers::{NewReaders, parties},
         terms::is_sealed,
@@ -60,9 +59,8 @@ struct DisclosurePage<'a> {
 /// A submitted form whose terms would widen the readership of sealed text.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DisclosureRequest<'a> {
-    /// Name of the contract whose sealed text would be disclosed.
-    pub(super) contract: &'a str,
-    pub(super) terms: Option<&'a Value>,
+    /// The contract whose text would be disclosed.
+    pub(super) sealed: &'a CurrentText,
     pub(super) form: &'a [(String, String)],
     /// URL to which the form is submitted if the user agrees to disclose the sealed text. If the user declines, the
     /// form goes to `keep`.
@@ -72,7 +70,7 @@ pub(super) struct DisclosureRequest<'a> {
 
 /// Shows the disclosure confirmation page, which resubmits the form with the user's decision.
 pub(super) fn confirm_disclosure(visit: &PageContext, new: &NewReaders, disclosing: DisclosureRequest<'_>) -> Response {
-    let present = parties(disclosing.terms);
+    let present = parties(disclosing.sealed.terms.as_ref());
     let new_ids: Vec<&str> = match new {
         NewReaders::Parties(new) => new.iter().map(String::as_str).collect(),
         NewReaders::All => {
@@ -83,8 +81,8 @@ pub(super) fn confirm_disclosure(visit: &PageContext, new: &NewReaders, disclosi
     let fields = disclosing.form.iter();
     page(&DisclosurePage {
         frame: visit.frame(Section::Contracts),
-        address: &TextKind::Contract.address(disclosing.contract),
-        id: disclosing.contract,
+        address: &TextKind::Contract.address(&disclosing.sealed.id),
+        id: &disclosing.sealed.id,
         is_for_all: *new == NewReaders::All,
         readers: visit.list_members(present),
         new_readers: visit.list_members(new_ids),

@@ -2,10 +2,18 @@
 
 use askama::{Template, filters::Safe};
 use axum::{extract::Path, response::Response};
-use client::{ClientError, ContractState, Member, Service};
+use client::{ClientError, Member, Service};
 use protocol::{JsonFields as _, terms::key};
 use serde_json::Value;
-use tasks::{CurrentText, TextKind, agreement::readers::NewReaders, agreement::terms::amendment::has_reviewers};
+use tasks::{
+    CurrentText, DraftDetails, TextKind,
+    agreement::{
+        amendment::{Amendable, Unamendable},
+        drafting::{DraftAnswers, DraftPlan, DraftQuestion, DraftRequest, Origin},
+        terms::has_reviewers,
+    },
+    voting::check::unless_refused,
+};
 
 use super::{
     fields::TermFields,
@@ -35,6 +43,7 @@ struct DraftsTermsPage<'a> {
     members: Voters<'a>,
     /// Whether the draft's terms list parties. Parties cannot be added to a draft that was created without them.
     has_parties: bool,
+    is_unreviewed: bool,
     /// Changes that others have made to the terms since the page was loaded.
     theirs: Option<Safe<String>>,
     problem: Option<&'a str>,
@@ -63,24 +72,15 @@ pub(super) async fn obstacle(terms: Option<&Value>, id: &str, service: &Service)
     if replaced == id {
         return Ok(Some("A contract cannot replace itself.".into()));
     }
-    let is_accepted = match service.contract(replaced).await {
-        Err(ClientError::Refused { .. } | ClientError::Name { .. }) => false,
-        contract => contract?.state == ContractState::Accepted,
-    };
-    if !is_accepted {
-        let why = format!(
+    Ok(match unless_refused(Amendable::read(replaced, service).await)? {
+        Some(Ok(_)) => None,
+        Some(Err(Unamendable::Replaced { successor, .. })) => (successor != id)
+            .then(|| format!("{replaced} has already been replaced by {successor}. Replace {successor} instead.")),
+        _ => Some(format!(
             "There is no accepted contract named {replaced} to replace. Enter the name exactly as it appears in the \
              contract list."
-        );
-        return Ok(Some(why));
-    }
-    let later = match service.contract_terms(replaced).await {
-        Err(ClientError::Refused { .. }) => None,
-        status => status?.replaced_by,
-    };
-    Ok(later
-        .filter(|later| later != id)
-        .map(|later| format!("{replaced} has already been replaced by {later}. Replace {later} instead.")))
+        )),
+    })
 }
 
 pub(super) async fn form(visit: PageContext, Path(id): Path<String>) -> Result {
@@ -93,7 +93,7 @@ pub(super) async fn form(visit: PageContext, Path(id): Path<String>) -> Result {
     }
     require_party(&now, &visit)?;
     let fields = TermFields::from_draft(&now.version, now.terms.as_ref(), now.purpose);
-    Ok(render_form(&visit, &id, &fields, has_parties(&now), (None, None)))
+    Ok(render_form(&visit, &now, &fields, (None, None)))
 }
 
 pub(super) async fn save(
@@ -103,44 +103,41 @@ pub(super) async fn save(
     disclosure: Disclosure,
 ) -> Result {
     let mut fields = TermFields::from_form(&form);
-    let mut now = TextKind::Contract.read(visit.service(), &id).await?;
-    let has_parties = has_parties(&now);
+    let now = TextKind::Contract.read(visit.service(), &id).await?;
     let theirs = changed_since(&fields.version, &now, &visit).await?;
     if locked_reason(&now).is_none() && theirs.is_some() {
         let why = "Someone else changed the terms while you were editing. Your terms are shown below. Save again to \
              overwrite theirs.";
         fields.version.clone_from(&now.version);
-        return Ok(render_form(&visit, &id, &fields, has_parties, (theirs, Some(why))));
+        return Ok(render_form(&visit, &now, &fields, (theirs, Some(why))));
     }
     let terms = match locked_reason(&now).map_or_else(|| fields.apply(now.terms.as_ref()), Err) {
         Ok(terms) => terms,
-        Err(why) => return Ok(render_form(&visit, &id, &fields, has_parties, (None, Some(&why)))),
+        Err(why) => return Ok(render_form(&visit, &now, &fields, (None, Some(&why)))),
     };
-    let is_allowed = crate::form::value_of(&form, "unreviewed") == Some("yes");
-    if has_reviewers(now.terms.as_ref()) && !has_reviewers(Some(&terms)) && !is_allowed {
-        return Ok(render_form(&visit, &id, &fields, has_parties, (None, Some(NO_REVIEWERS))));
+    let details = DraftDetails { terms: Some(terms), purpose: fields.purpose, ..now.details() };
+    let (kind, origin) = (TextKind::Contract, Origin::Version(&now));
+    let request = DraftRequest { kind, id: &id, data: &now.data, details, is_purpose_chosen: true, origin };
+    let plan = DraftPlan::read(request, visit.service()).await.map_err(crate::owner::failed)?;
+    let answers = DraftAnswers {
+        allows_unreviewed: crate::form::value_of(&form, "unreviewed") == Some("yes"),
+        allows_disclosure: disclosure == Disclosure::Allowed,
+    };
+    match plan.question(answers) {
+        Some(DraftQuestion::Unreviewed) => return Ok(render_form(&visit, &now, &fields, (None, Some(NO_REVIEWERS)))),
+        Some(DraftQuestion::Disclosure { readers, sealed }) => {
+            let [disclose, keep] = &["disclose", "terms"].map(|page| format!("{}/{page}", kind.address(&id)));
+            let request = DisclosureRequest { sealed, form: &form, disclose, keep };
+            return Ok(readers::confirm_disclosure(&visit, &readers, request));
+        }
+        None => {}
     }
-    if disclosure == Disclosure::Asked
-        && let Some(readers) = NewReaders::from_terms_change(now.terms.as_ref(), Some(&terms))
-    {
-        let address = TextKind::Contract.address(&id);
-        let disclosing = DisclosureRequest {
-            contract: &id,
-            terms: now.terms.as_ref(),
-            form: &form,
-            disclose: &format!("{address}/disclose"),
-            keep: &format!("{address}/terms"),
-        };
-        return Ok(readers::confirm_disclosure(&visit, &readers, disclosing));
-    }
-    now.purpose = fields.purpose;
-    now.terms = terms.as_object().is_some_and(|terms| !terms.is_empty()).then_some(terms);
-    let written = visit.session.signed(|service| async move { now.replace(&service, &now.data).await }).await;
+    let written = visit.session.signed(|service| async move { plan.apply(answers, &service).await }).await;
     match written {
         Ok(_) => Ok(redirect_to(&format!("{}#terms", TextKind::Contract.address(&id)))),
         Err(why) => {
             stop_if_blocked(&why, &id)?;
-            Ok(render_form(&visit, &id, &fields, has_parties, (None, Some(&user_message(&why)))))
+            Ok(render_form(&visit, &now, &fields, (None, Some(&user_message(&why)))))
         }
     }
 }
@@ -175,17 +172,17 @@ pub(super) fn voters(visit: &PageContext) -> Voters<'_> {
 
 fn render_form(
     visit: &PageContext,
-    id: &str,
+    now: &CurrentText,
     fields: &TermFields,
-    has_parties: bool,
     (theirs, problem): (Option<Safe<String>>, Option<&str>),
 ) -> Response {
     let choosing = DraftsTermsPage {
         frame: visit.frame(Section::Contracts),
-        id,
+        id: &now.id,
         fields,
         members: voters(visit),
-        has_parties,
+        has_parties: has_parties(now),
+        is_unreviewed: !has_reviewers(now.terms.as_ref()),
         theirs,
         problem,
     };

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use client::countersigning::Verdict;
 use crypto::PublicKey;
 use serde_json::json;
 use tasks::error::{Result, bail, usage};
@@ -87,13 +86,7 @@ pub(super) async fn run(verb: &CountersignerCommand, session: &Session, context:
     }
 }
 
-/// Gives consent in a restored profile.
-pub(super) async fn resume(contract: &str, session: &Session, context: &Context) -> Result {
-    confirm(contract, &format!("is {}", Verdict::Restored), context)?;
-    Ok(session.resume_countersigning(contract).await?)
-}
-
-fn confirm(contract: &str, warning: &str, context: &Context) -> Result {
+pub(super) fn confirm(contract: &str, warning: &str, context: &Context) -> Result {
     context.remark(&format!("warning: {} {warning}", one_line(contract)));
     if context.is_interactive() && confirmation::ask("Continue?")? != Some(true) {
         bail!("nothing has changed");

@@ -128,7 +128,9 @@ impl Proposer for CommandProposer<'_> {
 
     async fn ensure_draft(&self, draft: &WantedDraft<'_>, replaced: Option<&CurrentText>) -> Result<CurrentText> {
         let target = TextTarget::new(draft.kind, draft.id, self.session, self.context);
+        // The consortium's plan has blocked an entry that lacks `allow-unreviewed`.
         target
+            .allowing_unreviewed(true)
             .with_details(draft.details.clone())
             .with_purpose(Some(PurposeChoice::new(draft.details.purpose)))
             .ensure(draft.data, replaced)

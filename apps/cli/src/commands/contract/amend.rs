@@ -3,24 +3,34 @@
 use std::path::PathBuf;
 
 use client::ContractState;
+use futures_util::future::try_join_all;
 use itertools::Itertools;
-use protocol::terms::Terms;
-use serde_json::Value;
+use protocol::terms::{Terms, key};
 use tasks::{
-    CurrentText, DraftDetails, Seal, TextKind,
-    agreement::terms::{amendment, presets},
+    DraftDetails, TextKind,
+    agreement::{
+        amendment::{self, Amendable, Unamendable},
+        drafting::Origin,
+        terms::{
+            args::ExpiryAndLimitArgs,
+            extension::{ContractExtension, NewPartyId},
+            presets,
+            purpose::PurposeChoice,
+        },
+    },
     error::{Result, TaskError, argument, bail},
     files::Source,
+    if_found,
+    members::directory::MemberDirectory,
 };
 
-use super::write::{self, ExtendArgs};
 use crate::{
-    context::{Context, Session},
+    context::{Context, Session, not_accepted},
     output::one_line,
     support::{
-        draft::{TextTarget, confirm_new_readers, read_source},
+        draft::{TextTarget, read_source},
         gate::AcceptArgs,
-        voting,
+        voting::{self, ProposeOptions},
     },
 };
 
@@ -44,8 +54,19 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct AmendArgs {
+    /// Contract ID
+    id: String,
     #[command(flatten)]
-    extension: ExtendArgs,
+    ends: ExpiryAndLimitArgs,
+    /// Transfer a party's role to another member; can be repeated
+    #[arg(long = "new-id", value_name = "PARTY=MEMBER")]
+    parties: Vec<String>,
+    /// Allow this member, who is both a reviewer and a recipient, to see results before the other reviewers approve
+    /// them; can be repeated
+    #[arg(long = "first-reviewer", value_name = "MEMBER")]
+    first: Vec<String>,
+    #[command(flatten)]
+    proposing: ProposeOptions,
     /// Add a member that provides data. It becomes a party, a reviewer and a recipient; can be repeated
     #[arg(long = "add-owner", value_name = "MEMBER", conflicts_with_all = ["parties", "first"])]
     owners: Vec<String>,
@@ -60,111 +81,124 @@ pub(crate) struct AmendArgs {
 }
 
 pub(super) async fn run(args: &AmendArgs, session: &Session, context: &Context) -> Result {
-    if args.extension.id.contains(',') {
-        if args.owners.is_empty() || args.file.is_some() || args.replacement.is_some() || context.output.is_json() {
-            return Err(argument!(
-                "a list of contracts needs --add-owner, and takes no --file, --as or JSON output, so amend each contract in turn"
-            ));
-        }
-        // A mistake or a replaced contract must be refused before the first proposal.
-        let ids: Vec<&str> = args.extension.id.split(',').unique().collect();
-        for id in &ids {
-            session.require_accepted(id).await?;
-            require_current(id, session.contract_terms(id).await?.replaced_by.as_deref())?;
-        }
-        for id in ids {
-            args.risks.deposit(session, context, async |session| replace(id, args, session, context).await).await?;
-        }
-        return Ok(());
+    let is_list = args.id.contains(',');
+    if is_list
+        && (args.owners.is_empty() || args.file.is_some() || args.replacement.is_some() || context.output.is_json())
+    {
+        return Err(argument!(
+            "a list of contracts needs --add-owner, and takes no --file, --as or JSON output, so amend each contract in turn"
+        ));
     }
-    if !args.owners.is_empty() || args.file.is_some() || adds_restriction(&args.extension, session).await? {
-        return args
-            .risks
-            .deposit(session, context, async |session| replace(&args.extension.id, args, session, context).await)
-            .await;
-    }
-    if args.replacement.is_some() {
-        return Err(argument!("--as describes a replacement, but this change is made in place"));
-    }
-    args.risks.deposit(session, context, async |session| write::extend(&args.extension, session, context).await).await
-}
-
-async fn adds_restriction(args: &ExtendArgs, session: &Session) -> Result<bool> {
-    // A replacement would drop the options that only an extension has.
-    if args.ends.is_empty() || !args.parties.is_empty() || !args.first.is_empty() {
-        return Ok(false);
-    }
-    session.require_accepted(&args.id).await?;
-    let (status, people) = tokio::try_join!(session.contract_terms(&args.id), session.people())?;
+    args.ends.check_not_expired()?;
+    // A mistake or a replaced contract must be refused before the first proposal, and before standard input is read.
+    let reading = try_join_all(args.id.split(',').unique().map(|id| read(id, session)));
+    let (contracts, people) = tokio::join!(reading, session.people());
+    let (contracts, people) = (contracts?, people?);
     let mut changes = Terms::default();
     args.ends.add_to(&mut changes, &people, session.me())?;
-    Ok(amendment::adds_restriction(&tasks::agreement::terms::in_force(&status), &changes))
-}
-
-async fn replace(old: &str, args: &AmendArgs, session: &Session, context: &Context) -> Result {
-    session.require_accepted(old).await?;
-    // A replaced contract must be refused before the text is read from standard input.
-    let terms = Value::from(amended_terms(old, args, session, context).await?.to_json());
-    let current = TextKind::Contract.read(session, old).await?;
-    let text = match &args.file {
-        Some(file) => read_source(&Source { file: file.clone(), text: false }, TextKind::Contract, context)?,
-        None if current.seal == Seal::Closed => {
-            bail!("you cannot read the sealed text of {old}, so you cannot copy it")
-        }
-        None => current.data.clone(),
-    };
-    confirm_new_readers(current.terms.as_ref(), Some(&terms), session, context).await?;
-    let id = args.replacement.clone().unwrap_or_else(|| amendment::next_id(old));
-    let details = DraftDetails { terms: Some(terms.clone()), ..DraftDetails::default() };
-    let purpose = tasks::agreement::terms::purpose::PurposeChoice::new(current.purpose);
-    let target =
-        TextTarget::new(TextKind::Contract, &id, session, context).with_details(details).with_purpose(Some(purpose));
-    let draft = target.ensure(&text, None).await?;
-    check_draft(&draft, (&text, &terms), &current)?;
-    let actions = amendment::actions(&draft, session).await?;
-    context.note(format!("proposing {id}, which replaces {old} once all parties have approved it"));
-    voting::propose(session, context, &actions, args.extension.proposing).await
-}
-
-fn require_current(id: &str, successor: Option<&str>) -> Result {
-    if let Some(successor) = successor {
-        bail!("{id} has been replaced. Amend {} instead", one_line(successor));
+    context.note_each(args.ends.remark());
+    for old in &contracts {
+        // A replacement would drop the options that only an extension has.
+        let restricts = args.parties.is_empty() && args.first.is_empty() && old.needs_replacement(&changes);
+        let amend = async |session: &Session| {
+            if restricts || !args.owners.is_empty() || args.file.is_some() {
+                replace(old, next_terms(old, changes.clone(), &args.owners, &people)?, args, session, context).await
+            } else {
+                extend(
+                    ContractExtension::new(&old.contract.id, changes.clone(), old.in_force()),
+                    args,
+                    &people,
+                    session,
+                    context,
+                )
+                .await
+            }
+        };
+        args.risks.deposit(session, context, amend).await?;
     }
     Ok(())
 }
 
-async fn amended_terms(old: &str, args: &AmendArgs, session: &Session, context: &Context) -> Result<Terms> {
-    let ends = &args.extension.ends;
-    ends.check_not_expired()?;
-    let (status, people) = tokio::try_join!(session.contract_terms(old), session.people())?;
-    require_current(old, status.replaced_by.as_deref())?;
-    let in_force = status.terms.clone().unwrap_or_default();
-    if in_force.unknown().next().is_some() {
-        bail!("{old} has terms that this version of cgs cannot copy. Upgrade cgs");
+async fn read(id: &str, session: &Session) -> Result<Amendable> {
+    Amendable::read(id, session).await?.map_err(|why| match why {
+        Unamendable::NotAccepted { state, .. } => not_accepted(id, state),
+        why => why.into(),
+    })
+}
+
+async fn extend(
+    extension: ContractExtension<'_>,
+    args: &AmendArgs,
+    people: &MemberDirectory,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    if args.replacement.is_some() {
+        return Err(argument!("--as describes a replacement, but this change is made in place"));
     }
-    let mut changes = Terms::default();
-    ends.add_to(&mut changes, &people, session.me())?;
-    context.note_each(ends.remark());
-    let mut terms = amendment::replacing(old, in_force.known, changes);
-    for owner in people.ids(&args.owners)? {
+    let parties = args.parties.iter().map(|change| successor(change, people)).try_collect()?;
+    let extension = ContractExtension { parties, first_reviewers: people.ids(&args.first)?, ..extension };
+    if extension.is_empty() {
+        return Err(argument!(
+            "nothing to change: specify a later expiry date (--until), a higher limit (--limit), a larger budget \
+             (--budget), a party's new ID (--new-id) or a first reviewer (--first-reviewer)",
+        ));
+    }
+    if !args.first.is_empty() && !session.constitution().await?.contains(key::FIRST_REVIEWERS) {
+        bail!(
+            "this service's constitution does not support first reviewers. To propose the constitution from this cgs \
+             version, run: {}",
+            context.command("constitution propose FILE")
+        );
+    }
+    voting::propose(session, context, &[extension.to_action()], args.proposing).await
+}
+
+/// Parses `OLD=NEW`, where each side is a member's name or ID.
+fn successor(change: &str, people: &MemberDirectory) -> Result<NewPartyId> {
+    let (party, new) = change
+        .split_once('=')
+        .ok_or_else(|| argument!("invalid --new-id {change:?}: expected PARTY=MEMBER, for example ada=ada-2027"))?;
+    Ok(NewPartyId { id: people.id(party)?, new_id: people.id(new)? })
+}
+
+fn next_terms(old: &Amendable, changes: Terms, owners: &[String], people: &MemberDirectory) -> Result<Terms> {
+    let id = &old.contract.id;
+    let mut terms = old.next_terms(changes)?;
+    for owner in people.ids(owners)? {
         if terms.results.as_ref().is_some_and(|results| results.reviewers.contains(&owner)) {
-            bail!("{} is already an owner in {old}", one_line(people.name(&owner)));
+            bail!("{} is already an owner in {id}", one_line(people.name(&owner)));
         }
         let added = presets::add_owner(&mut terms, &owner);
-        added.map_err(|why| argument!("{why}. Write the replacement with `cgs contract create --replaces {old}`"))?;
+        added.map_err(|why| argument!("{why}. Write the replacement with `cgs contract create --replaces {id}`"))?;
     }
     Ok(terms)
 }
 
-/// An interrupted attempt leaves the draft behind, but any member can also have written another under its ID.
-fn check_draft(draft: &CurrentText, (text, terms): (&Value, &Value), replaced: &CurrentText) -> Result {
-    let is_same = draft.data == *text && draft.purpose == replaced.purpose && draft.terms.as_ref() == Some(terms);
-    match (is_same, draft.state) {
-        (true, ContractState::Draft) => Ok(()),
-        (true, _) => bail!("{} has already been proposed. To see who has yet to vote, run `cgs status`", draft.id),
-        (false, _) => Err(TaskError::Conflict(format!(
-            "nothing was proposed, because another contract has the ID {}. Choose an ID with --as",
-            draft.id
-        ))),
+async fn replace(old: &Amendable, terms: Terms, args: &AmendArgs, session: &Session, context: &Context) -> Result {
+    let text = match &args.file {
+        Some(file) => read_source(&Source { file: file.clone(), text: false }, TextKind::Contract, context)?,
+        None => old.text()?.clone(),
+    };
+    let id = args.replacement.clone().unwrap_or_else(|| old.next_id());
+    let target = TextTarget::new(TextKind::Contract, &id, session, context)
+        .with_details(DraftDetails { terms: Some(terms.to_json().into()), ..DraftDetails::default() })
+        .with_purpose(Some(PurposeChoice::new(old.contract.purpose)))
+        .allowing_unreviewed(old.is_unreviewed());
+    let plan = target.plan(&text, Origin::Amended(&old.contract)).await?;
+    let draft = match if_found(TextKind::Contract.read(session, &id).await)? {
+        Some(found) => found,
+        None => target.write_planned(&plan).await?,
+    };
+    // An interrupted attempt leaves the draft behind, but any member can also have written another under its ID.
+    if !plan.has_content_of(&draft) {
+        let why = format!("nothing was proposed, because another contract has the ID {id}. Choose an ID with --as");
+        return Err(TaskError::Conflict(why));
     }
+    if draft.state != ContractState::Draft {
+        bail!("{id} has already been proposed. To see who has yet to vote, run `cgs status`");
+    }
+    let actions = amendment::actions(&draft, session).await?;
+    context.note(format!("proposing {id}, which replaces {} once all parties have approved it", old.contract.id));
+    voting::propose(session, context, &actions, args.proposing).await
 }

@@ -1,20 +1,15 @@
-//! Commands that propose and extend contracts, and that handle sealed contract text, which only the parties can read.
+//! Commands that propose contracts, and that handle sealed contract text, which only the parties can read.
 
 use std::path::{Path, PathBuf};
 
 use client::{Action, Member, RecoveryRole, SealedText};
 use hosting::rooms::operator_key::OperatorKey;
-use protocol::terms::{Terms, key};
 use serde_json::{Value, json};
 use tasks::{
     DraftDetails, TextKind,
-    agreement::terms::{
-        args::{ExpiryAndLimitArgs, TermsArgs},
-        extension::{ContractExtension, NewPartyId},
-    },
-    error::{Result, argument, bail, usage},
+    agreement::terms::args::TermsArgs,
+    error::{Result, bail, usage},
     files,
-    members::directory::MemberDirectory,
     policies::{change::PolicyChange, input::InitialPolicyArgs},
     voting::decisions::SignedFile,
 };
@@ -34,9 +29,6 @@ use crate::{
 /// Returns draft details with the terms given on the command line.
 pub(super) async fn details(args: &TermsArgs, session: &Session, context: &Context) -> Result<DraftDetails> {
     let terms = args.read(session).await?;
-    if terms.is_some() {
-        args.require_review(terms.as_ref())?;
-    }
     context.note_each(args.remark());
     Ok(DraftDetails { terms, ..DraftDetails::default() })
 }
@@ -127,61 +119,6 @@ async fn submit(args: &ProposeArgs, session: &Session, context: &Context) -> Res
     }
     let actions: Vec<Action> = contract.action().into_iter().chain(policy).collect();
     voting::propose(session, context, &actions, args.proposing).await
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct ExtendArgs {
-    /// Contract ID
-    pub(super) id: String,
-    #[command(flatten)]
-    pub(super) ends: ExpiryAndLimitArgs,
-    /// Transfer a party's role to another member; can be repeated
-    #[arg(long = "new-id", value_name = "PARTY=MEMBER")]
-    pub(super) parties: Vec<String>,
-    /// Allow this member, who is both a reviewer and a recipient, to see results before the other reviewers approve
-    /// them; can be repeated
-    #[arg(long = "first-reviewer", value_name = "MEMBER")]
-    pub(super) first: Vec<String>,
-    #[command(flatten)]
-    pub(super) proposing: ProposeOptions,
-}
-
-pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Context) -> Result {
-    args.ends.check_not_expired()?;
-    session.require_accepted(&args.id).await?;
-    let (status, people) = tokio::try_join!(session.contract_terms(&args.id), session.people())?;
-    let mut more = Terms::default();
-    args.ends.add_to(&mut more, &people, session.me())?;
-    let in_force = tasks::agreement::terms::in_force(&status);
-    context.note_each(args.ends.remark());
-    let parties = args.parties.iter().map(|change| successor(change, &people));
-    let extension = ContractExtension {
-        parties: parties.collect::<Result<_, _>>()?,
-        first_reviewers: people.ids(&args.first)?,
-        ..ContractExtension::new(&args.id, more, &in_force)
-    };
-    if extension.is_empty() {
-        return Err(argument!(
-            "nothing to change: specify a later expiry date (--until), a higher limit (--limit), a larger budget \
-             (--budget), a party's new ID (--new-id) or a first reviewer (--first-reviewer)",
-        ));
-    }
-    if !args.first.is_empty() && !session.constitution().await?.contains(key::FIRST_REVIEWERS) {
-        bail!(
-            "this service's constitution does not support first reviewers. To propose the constitution from this cgs \
-             version, run: {}",
-            context.command("constitution propose FILE")
-        );
-    }
-    voting::propose(session, context, &[extension.to_action()], args.proposing).await
-}
-
-/// Parses `OLD=NEW`, where each side is a member's name or ID.
-fn successor(change: &str, people: &MemberDirectory) -> Result<NewPartyId> {
-    let (party, new) = change
-        .split_once('=')
-        .ok_or_else(|| argument!("invalid --new-id {change:?}: expected PARTY=MEMBER, for example ada=ada-2027"))?;
-    Ok(NewPartyId { id: people.id(party)?, new_id: people.id(new)? })
 }
 
 // Sealed contract text (`terms.sealed`), which only the contract's parties can read.

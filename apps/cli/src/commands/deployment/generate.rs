@@ -8,7 +8,10 @@ use tasks::{
     agreement::versions::has_voted_for,
     error::{Result, argument, usage},
     files,
-    policies::change::PolicyChange,
+    policies::{
+        change::PolicyChange,
+        plan::{ClaimOrigin, PolicyPlan},
+    },
 };
 
 use super::{
@@ -240,7 +243,9 @@ async fn propose(args: &GenerateArgs, generated: &GeneratedDeployment, session: 
     let mut actions = vec![Action::set_deployment_spec(contract, &template)];
     let voted = session.policy(contract).await?.claims;
     let change = PolicyChange::for_deployment(generated, &voted);
-    context.warn_each(change.nonce_warning(&voted).filter(|_| generated.has_fresh_evidence));
-    actions.extend(change.adapt_to(&voted).into_iter().map(|change| change.action(contract)));
+    let plan = PolicyPlan::new(contract, [(change, ClaimOrigin::Derived)], voted);
+    // Without fresh evidence in the deployment, the warning's advice would shut its clean rooms out.
+    context.warn_each(plan.warnings.into_iter().filter(|_| generated.has_fresh_evidence));
+    actions.extend(plan.actions);
     voting::propose(session, context, &actions, args.proposing).await
 }

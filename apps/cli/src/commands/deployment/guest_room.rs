@@ -10,7 +10,10 @@ use tasks::{
     error::{Result, usage},
     files,
     new_file::make_directory,
-    policies::change::PolicyChange,
+    policies::{
+        change::PolicyChange,
+        plan::{ClaimOrigin, PolicyPlan},
+    },
 };
 
 use super::guest::{checked_memory, policy, shell_script};
@@ -124,10 +127,10 @@ impl WrittenRoom {
         ));
         if let Some(proposing) = proposing {
             let voted = session.policy(contract).await?.claims;
-            let change = PolicyChange::for_guest(&self.measurement, &self.host_data).requiring_nonce(&voted);
-            context.warn_each(change.nonce_warning(&voted));
-            let actions = [change.action(contract)];
-            return voting::propose(session, context, &actions, proposing).await;
+            let change = PolicyChange::for_guest(&self.measurement, &self.host_data);
+            let plan = PolicyPlan::new(contract, [(change, ClaimOrigin::Derived)], voted);
+            context.warn_each(plan.warnings);
+            return voting::propose(session, context, &plan.actions, proposing).await;
         }
         let value = json!({
             "contractId": contract,

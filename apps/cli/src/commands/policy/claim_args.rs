@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use ::attestation::EvidenceKind;
 use clap::builder::{PossibleValue, PossibleValuesParser};
+use tasks::policies::plan::ClaimOrigin;
 
 use crate::commands::attestation::SupportingFiles;
 
@@ -17,6 +18,12 @@ pub(super) struct Claims {
     pub(super) operator: Option<String>,
     #[command(flatten)]
     pub(super) beside: SupportingFiles,
+}
+
+impl Claims {
+    pub(super) fn origin(&self) -> ClaimOrigin {
+        if self.source.file.is_some() { ClaimOrigin::File } else { ClaimOrigin::Derived }
+    }
 }
 
 /// Sources of claims.

@@ -7,10 +7,11 @@ use crypto::PublicKey;
 use tasks::{
     error::{Result, argument, bail, usage},
     files,
+    hint::Hint,
     policies::{
         change::{Operation, PolicyChange},
         input::{container_policy_host_data, parse_host_data, read_claims_file},
-        nonce,
+        plan::PolicyPlan,
     },
 };
 
@@ -96,22 +97,21 @@ pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context
     context.note_each(wanted.note);
     session.require_accepted(&args.contract).await?;
     let voted = session.policy(&args.contract).await?.claims;
-    let changes = if wanted.is_host_data { wanted.change.adapt_to(&voted) } else { vec![wanted.change] };
-    let is_generated = args.claims.source.file.is_none();
-    let secure = |change| nonce::secure(change, is_generated, &voted, context.reporter());
-    let changes = match operation {
-        Operation::Remove => changes,
-        _ => changes.into_iter().map(secure).collect(),
-    };
-    let actions: Vec<_> = changes.into_iter().map(|change| change.action(&args.contract)).collect();
-    voting::propose_accepting(session, context, &actions, args.proposing, &args.accept).await
+    let plan = PolicyPlan::new(&args.contract, [(wanted.change, args.claims.origin())], voted);
+    if plan.replaces_instead {
+        let why =
+            "the policy would specify both a software digest and a publisher, and clean rooms would have to match both";
+        return Err(usage!("{why}").then(Hint::ChooseDigestOrPublisher));
+    }
+    context.warn_each(plan.warnings);
+    voting::propose_accepting(session, context, &plan.actions, args.proposing, &args.accept).await
 }
 
 /// The claims to propose, as read from the command-line arguments.
 pub(super) struct ProposedClaims {
     pub(super) change: PolicyChange,
-    /// Whether the change identifies containers by host data alone, so that the remaining claims must be filled in.
-    pub(super) is_host_data: bool,
+    /// Whether the change identifies containers by host data alone.
+    is_host_data: bool,
     /// A note for the user about where the claims came from.
     pub(super) note: Option<String>,
 }

@@ -12,10 +12,12 @@ use serde_json::{Value, json};
 
 use super::parse;
 use crate::{
-    agreement::terms::{amendment, budget_option, limit_option},
-    error::{Result, argument, bail},
+    agreement::{
+        amendment,
+        terms::{budget_option, document_in_force, limit_option},
+    },
+    error::{Result, argument},
     files,
-    hint::Hint,
     members::directory::MemberDirectory,
 };
 
@@ -183,21 +185,8 @@ impl TermsArgs {
             self.ends.check_windows(&people, me)?;
             return self.terms(&people, me);
         };
-        let status = service.contract_terms(replaced).await?;
-        let in_force = status.terms.clone().unwrap_or_default();
-        if in_force.unknown().next().is_some() {
-            bail!("{replaced} has terms that this version of cgs cannot copy. Upgrade cgs");
-        }
-        Ok(Some(amendment::replacing(replaced, in_force.known, self.options(&people, me)?).to_json().into()))
-    }
-
-    /// Fails if the `terms` of a draft have no reviewers, unless its author has allowed that (D223).
-    pub fn require_review(&self, terms: Option<&Value>) -> Result {
-        if self.allow_unreviewed || amendment::has_reviewers(terms) {
-            return Ok(());
-        }
-        Err(argument!("the terms list no reviewers, so the workload alone would decide what leaves the clean room")
-            .then(Hint::NameReviewers))
+        let in_force = document_in_force(&service.contract_terms(replaced).await?);
+        Ok(Some(amendment::replacing_document(replaced, in_force, self.options(&people, me)?)?.to_json().into()))
     }
 
     fn is_empty(&self) -> bool {

@@ -10,7 +10,7 @@ use crate::{
     CurrentText, Seal,
     agreement::{
         purpose,
-        terms::{amendment::has_reviewers, document_in_force, extension::ContractExtension},
+        terms::{document_in_force, extension::ContractExtension, has_reviewers},
     },
     consortium::{Consortium, CurrentContract, CurrentState, WantedContract, WantedDocument},
     policies::change::{Operation, PolicyChange},

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     Phrase,
-    agreement::terms::{amendment::admits_only_trusted_hosts, fetch_renewed_budgets},
+    agreement::{amendment::admits_only_trusted_hosts, terms::fetch_renewed_budgets},
     policies::change::PolicyChange,
     voting::{
         check::{ProposalFinding, arguments_of, check_deployable, check_proposal, has_action},

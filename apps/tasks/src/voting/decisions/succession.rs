@@ -13,8 +13,8 @@ use super::{ProposedText, Section};
 use crate::{
     Phrase,
     agreement::{
+        amendment::admits_only_trusted_hosts,
         annexes::{self, InheritedAnnex},
-        terms::amendment::admits_only_trusted_hosts,
     },
     voting::check::{arguments_of, unless_refused},
 };
@@ -124,7 +124,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{agreement::terms::amendment::copy_policy, policies::change::PolicyChange};
+    use crate::{agreement::amendment::copy_policy, policies::change::PolicyChange};
 
     #[test]
     fn policy_is_lost_unless_the_actions_give_it_to_the_replacement() {

@@ -16,6 +16,7 @@ use serde_json::{Map, Value};
 use tasks::policies::{
     change::{Operation, PolicyChange, SOFTWARE_PUBLISHER},
     lint::{HOST_DATA, container_policy::ContainerPolicy},
+    plan::{ClaimOrigin, PolicyPlan},
 };
 
 use super::{ProposeError, fields::ProposalFields};
@@ -34,7 +35,7 @@ struct UploadedDeployment {
     of_template: Option<PolicyChange>,
     /// Explicit policy changes, one for each combination of evidence kind and operation.
     changes: Vec<PolicyChange>,
-    /// The evidence kinds for which a claims file was uploaded. Such claims gain no nonce requirement.
+    /// The evidence kinds for which a claims file was uploaded.
     kinds_from_files: Vec<String>,
 }
 
@@ -191,7 +192,7 @@ impl UploadedDeployment {
 
     /// Returns the proposal's actions for a contract whose current policy is `policy`. Host data from an uploaded
     /// policy file takes precedence over the template's.
-    fn actions(mut self, contract: &str, mut policy: Map<String, Value>) -> Vec<Action> {
+    fn actions(mut self, contract: &str, policy: Map<String, Value>) -> Vec<Action> {
         let names_software = |change: &PolicyChange| {
             [HOST_DATA, SOFTWARE_PUBLISHER].iter().any(|claim| change.claims.contains_key(*claim))
         };
@@ -199,21 +200,14 @@ impl UploadedDeployment {
         if !self.changes.iter().any(admits) {
             self.changes.extend(self.of_template);
         }
-        let mut actions = Vec::new();
-        if let Some(template) = self.template {
-            actions.push(Action::set_deployment_spec(contract, &template));
-        }
-        for change in self.changes {
-            let needs_nonce = !self.kinds_from_files.contains(&change.kind);
-            for mut change in change.adapt_to(&policy) {
-                if needs_nonce {
-                    change = change.requiring_nonce(&policy);
-                }
-                policy = change.apply_to(policy);
-                actions.push(change.action(contract));
-            }
-        }
-        actions
+        let wanted = self.changes.into_iter().map(|change| {
+            let is_stated = self.kinds_from_files.contains(&change.kind);
+            (change, if is_stated { ClaimOrigin::File } else { ClaimOrigin::Derived })
+        });
+        // The page shows the resulting policy and its warnings, so the signature also agrees to a replacement.
+        let plan = PolicyPlan::new(contract, wanted, policy);
+        let template = self.template.map(|template| Action::set_deployment_spec(contract, &template));
+        template.into_iter().chain(plan.actions).collect()
     }
 }
 
@@ -373,8 +367,9 @@ mod tests {
     }
 
     #[test]
-    fn first_policy_includes_uvm_endorsement_claims() {
-        let first = changes(&[json!({HOST_DATA: ["aa"]})], &json!({}));
-        assert_eq!(first[0][2].as_object().unwrap().len(), 4);
+    fn first_policy_of_a_template_includes_uvm_endorsement_claims() {
+        let chosen = UploadedDeployment { of_template: Some(PolicyChange::for_host_data("aa")), ..Default::default() };
+        let first = json!(chosen.actions("trial", Map::new()));
+        assert_eq!(first[0]["args"]["claims"].as_object().unwrap().len(), 4);
     }
 }

@@ -2,20 +2,23 @@
 
 use askama::Template;
 use axum::extract::Query;
-use client::{Action, ContractState};
+use client::Action;
 use http::StatusCode;
 use jiff::civil::Date;
 use protocol::terms::{Budget, Limit, MAX_NUMBER, Terms};
 use strict_input::amount::Amount;
 use tasks::{
-    agreement::terms::{budget_option, extension::ContractExtension, in_force, limit_option, parse::parse_moment},
+    agreement::{
+        amendment::Amendable,
+        terms::{budget_option, extension::ContractExtension, limit_option, parse::parse_moment},
+    },
     queries::privacy::format_amount,
 };
 
 use super::{ProposeError, fields::ProposalFields, require_membership};
 use crate::{
     context::PageContext,
-    error_page::{Refusal, Result},
+    error_page::Result,
     page::{PageLayout, Section, page_with},
 };
 
@@ -68,15 +71,7 @@ pub(super) async fn actions(fields: &ProposalFields, visit: &PageContext) -> Res
 }
 
 async fn current_terms(contract: &str, visit: &PageContext) -> Result<Terms> {
-    let service = visit.service();
-    let (found, status) = tokio::try_join!(service.contract(contract), service.contract_terms(contract))?;
-    if found.state != ContractState::Accepted {
-        return Err(Refusal::conflict("This contract is not in force.", "Only an accepted contract can be extended."));
-    }
-    match &status.replaced_by {
-        Some(later) => Err(Refusal::conflict("This contract has been replaced.", format!("Extend {later} instead."))),
-        None => Ok(in_force(&status)),
-    }
+    Ok(Amendable::read(contract, visit.service()).await??.in_force().clone())
 }
 
 /// Returns the limits with their positions, apart from those that only name a countersigner.

@@ -1,11 +1,95 @@
-//! Builds a replacement from the terms and the policy in force, so that it loses nothing by omission.
+//! Changes an accepted contract, starting from the terms and the policy in force, so that nothing is lost by omission.
 
 use attestation::TrustedOperator;
-use client::{Action, ClientError, Service};
-use protocol::terms::Terms;
+use client::{Action, ClientError, ContractState, Service};
+use protocol::terms::{Terms, TermsDocument};
 use serde_json::{Map, Value};
+use text_diff::one_line;
 
-use crate::{CurrentText, policies::change::PolicyChange};
+use super::terms::{document_in_force, has_reviewers};
+use crate::{CurrentText, Seal, TextKind, error::TaskError, policies::change::PolicyChange};
+
+/// Why a contract cannot be amended, or not by a copy.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Unamendable {
+    #[error("only an accepted contract can be amended, and {id} is {state}")]
+    NotAccepted { id: String, state: ContractState },
+    #[error("{id} has been replaced. Amend {} instead", one_line(successor))]
+    Replaced { id: String, successor: String },
+    #[error("{id} has terms that this version of cgs cannot copy. Upgrade cgs")]
+    UnknownTerms { id: String },
+    #[error("you cannot read the sealed text of {id}, so you cannot copy it")]
+    Sealed { id: String },
+}
+
+impl From<Unamendable> for TaskError {
+    fn from(why: Unamendable) -> Self {
+        Self::usage(why.to_string())
+    }
+}
+
+/// A contract in force, from which an extension or a replacement starts.
+#[derive(Debug)]
+pub struct Amendable {
+    /// Its terms include every extension.
+    pub contract: CurrentText,
+    in_force: TermsDocument,
+}
+
+impl Amendable {
+    pub async fn read(id: &str, service: &Service) -> client::Result<Result<Self, Unamendable>> {
+        let (contract, status) = tokio::join!(TextKind::Contract.read(service, id), service.contract_terms(id));
+        let (mut contract, id) = (contract?, id.to_owned());
+        if contract.state != ContractState::Accepted {
+            return Ok(Err(Unamendable::NotAccepted { id, state: contract.state }));
+        }
+        let status = status?;
+        if let Some(successor) = status.replaced_by.clone() {
+            return Ok(Err(Unamendable::Replaced { id, successor }));
+        }
+        contract.terms = status.terms.as_ref().map(|terms| serde_json::json!(terms));
+        Ok(Ok(Self { contract, in_force: document_in_force(&status) }))
+    }
+
+    pub fn in_force(&self) -> &Terms {
+        &self.in_force.known
+    }
+
+    /// Returns whether `changes` need a replacement, because an extension cannot make them.
+    pub fn needs_replacement(&self, changes: &Terms) -> bool {
+        adds_restriction(self.in_force(), changes)
+    }
+
+    /// Returns the terms of a replacement, in which `changes` take the place of their counterparts.
+    pub fn next_terms(&self, changes: Terms) -> Result<Terms, Unamendable> {
+        replacing_document(&self.contract.id, self.in_force.clone(), changes)
+    }
+
+    /// Returns the text that a replacement has unless its author supplies another.
+    pub fn text(&self) -> Result<&Value, Unamendable> {
+        match self.contract.seal {
+            Seal::Closed => Err(Unamendable::Sealed { id: self.contract.id.clone() }),
+            Seal::None | Seal::Open => Ok(&self.contract.data),
+        }
+    }
+
+    pub fn next_id(&self) -> String {
+        next_id(&self.contract.id)
+    }
+
+    /// Returns whether the parties have agreed to do without a review, so that a replacement can too.
+    pub fn is_unreviewed(&self) -> bool {
+        !has_reviewers(self.contract.terms.as_ref())
+    }
+}
+
+/// Like [`replacing`], but fails rather than drop a term that this version of cgs does not know.
+pub(crate) fn replacing_document(id: &str, in_force: TermsDocument, changes: Terms) -> Result<Terms, Unamendable> {
+    if in_force.unknown().next().is_some() {
+        return Err(Unamendable::UnknownTerms { id: id.to_owned() });
+    }
+    Ok(replacing(id, in_force.known, changes))
+}
 
 /// Returns the actions that propose a draft. A replacement also gets the attestation policy that is in force for the
 /// contract that it replaces.
@@ -24,7 +108,7 @@ pub async fn actions(draft: &CurrentText, service: &Service) -> client::Result<V
 
 /// Returns the terms that replace those of `contract`. The terms in `changes` take the place of their counterparts. A
 /// changed budget keeps whatever the change does not specify.
-pub fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
+fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
     let mut terms = Terms {
         replaces: Some(contract.to_owned()),
         parties: changes.parties.or(in_force.parties),
@@ -56,14 +140,9 @@ pub fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
     terms
 }
 
-/// Returns whether results need approval under these terms. Drafts keep their reviewers unless the author says otherwise.
-pub fn has_reviewers(terms: Option<&Value>) -> bool {
-    terms.is_some_and(|terms| Terms::from_json_lossy(terms).results.is_some())
-}
-
 /// Returns whether `changes` introduce an expiry date or a kind of limit, which an extension cannot do. Another limit of a
 /// known kind is more likely a mistyped increase.
-pub fn adds_restriction(in_force: &Terms, changes: &Terms) -> bool {
+fn adds_restriction(in_force: &Terms, changes: &Terms) -> bool {
     let mut limits = changes.limits.iter();
     (changes.valid_until.is_some() && in_force.valid_until.is_none())
         || limits.any(|limit| {
@@ -75,7 +154,7 @@ pub fn adds_restriction(in_force: &Terms, changes: &Terms) -> bool {
 }
 
 /// Returns the ID that follows a contract's: `study-2` after `study`, and `study-3` after that.
-pub fn next_id(contract: &str) -> String {
+fn next_id(contract: &str) -> String {
     // A longer number is more likely a year than a version.
     let version = |(stem, digits): (&str, &str)| {
         let number = digits.parse::<u8>().ok().filter(|number| *number < 99 && number.to_string() == digits)?;
