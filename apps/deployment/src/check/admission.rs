@@ -178,7 +178,8 @@ pub(super) fn check_other_evidence_kinds(
 /// Checks the attestation policy's requirements for the machine that runs the containers.
 pub(super) fn check_machine_claims(claims: &Map<String, Value>, findings: &mut Findings) {
     if !requires(claims, IS_DEBUGGABLE, false) {
-        findings.wrong(PLACE, "the policy admits machines in debug mode, whose memory the host can read");
+        findings
+            .wrong(PLACE, format!("the policy does not exclude machines in debug mode. Set {IS_DEBUGGABLE} to false"));
     }
 }
 

@@ -6,7 +6,7 @@ use protocol::terms::{Terms, TermsDocument};
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
-use super::terms::{document_in_force, has_reviewers};
+use super::terms::document_in_force;
 use crate::{CurrentText, Seal, TextKind, error::TaskError, policies::change::PolicyChange};
 
 /// Why a contract cannot be amended, or not by a copy.
@@ -31,7 +31,7 @@ impl From<Unamendable> for TaskError {
 /// A contract in force, from which an extension or a replacement starts.
 #[derive(Debug)]
 pub struct Amendable {
-    /// Its terms include every extension.
+    /// As it was accepted. Only the parties in these terms can read a sealed text, whatever an extension has changed.
     pub contract: CurrentText,
     in_force: TermsDocument,
 }
@@ -39,7 +39,7 @@ pub struct Amendable {
 impl Amendable {
     pub async fn read(id: &str, service: &Service) -> client::Result<Result<Self, Unamendable>> {
         let (contract, status) = tokio::join!(TextKind::Contract.read(service, id), service.contract_terms(id));
-        let (mut contract, id) = (contract?, id.to_owned());
+        let (contract, id) = (contract?, id.to_owned());
         if contract.state != ContractState::Accepted {
             return Ok(Err(Unamendable::NotAccepted { id, state: contract.state }));
         }
@@ -47,7 +47,6 @@ impl Amendable {
         if let Some(successor) = status.replaced_by.clone() {
             return Ok(Err(Unamendable::Replaced { id, successor }));
         }
-        contract.terms = status.terms.as_ref().map(|terms| serde_json::json!(terms));
         Ok(Ok(Self { contract, in_force: document_in_force(&status) }))
     }
 
@@ -79,7 +78,7 @@ impl Amendable {
 
     /// Returns whether the parties have agreed to do without a review, so that a replacement can too.
     pub fn is_unreviewed(&self) -> bool {
-        !has_reviewers(self.contract.terms.as_ref())
+        self.in_force().results.is_none()
     }
 }
 

@@ -190,16 +190,32 @@ impl PolicyChange {
         }
         match self.operation {
             Operation::Replace => vec![self.completed(origin)],
-            Operation::Remove => vec![Self::for_host_data(NO_HOST_DATA), self],
+            Operation::Remove => {
+                // A file that was copied from the policy can list the placeholder too.
+                let listed = self.claims.get(HOST_DATA).map(as_list).unwrap_or_default();
+                let digests = listed.iter().filter(|digest| *digest != NO_HOST_DATA).cloned().collect_vec();
+                if digests.is_empty() {
+                    self.claims.shift_remove(HOST_DATA);
+                } else if digests.len() < listed.len() {
+                    self.claims.insert(HOST_DATA.to_owned(), digests.into());
+                }
+                let changes = [Self::for_host_data(NO_HOST_DATA), self];
+                changes.into_iter().filter(|change| !change.claims.is_empty()).collect()
+            }
             Operation::Add => {
                 let digests = present.get(HOST_DATA).and_then(Value::as_array);
                 let has_digest = digests.is_some_and(|digests| digests.iter().any(|digest| digest != NO_HOST_DATA));
                 if !has_digest && (digests.is_none() || container_policy_warning(present).is_some()) {
                     return vec![self.completed(origin)];
                 }
-                // Apart from host data, drop the claims that the policy already accepts from this change, since
-                // rewriting them would revoke the clean rooms' delegations.
-                self.claims.retain(|claim, values| claim == HOST_DATA || !accepts(present, claim, values));
+                // Apart from host data, omit the claims that would stay as they are, since rewriting them would revoke
+                // the clean rooms' delegations.
+                let after = self.apply_to(present.clone());
+                let stays = |claim: &str| {
+                    let values = after.get(claim).zip(present.get(claim));
+                    values.is_some_and(|(new, old)| accepts(present, claim, new) && accepts(&after, claim, old))
+                };
+                self.claims.retain(|claim, _| claim == HOST_DATA || !stays(claim));
                 vec![self]
             }
         }

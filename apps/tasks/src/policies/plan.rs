@@ -89,11 +89,23 @@ mod tests {
     #[test]
     fn removing_the_last_host_data_never_admits_every_container() {
         let before = PolicyChange::for_host_data("aa").with_default_claims().claims;
-        for origin in [ClaimOrigin::File, ClaimOrigin::Derived] {
-            let removal = PolicyChange { operation: Operation::Remove, ..PolicyChange::for_host_data("aa") };
+        let listed = [json!(["aa"]), json!([NO_HOST_DATA, "aa"])];
+        for (origin, digests) in itertools::iproduct!([ClaimOrigin::File, ClaimOrigin::Derived], listed) {
+            let claims = Map::from_iter([(HOST_DATA.to_owned(), digests)]);
+            let removal = PolicyChange { operation: Operation::Remove, claims, ..PolicyChange::for_host_data("") };
             let (after, plan) = resulting(removal, origin, &before);
             assert_eq!((&after[HOST_DATA], plan.warnings.len()), (&json!([NO_HOST_DATA]), 0));
         }
+    }
+
+    #[test]
+    fn addition_of_host_data_keeps_a_tightened_requirement() {
+        let claims = |digest, fresh: Value| {
+            Map::from_iter([(HOST_DATA.to_owned(), json!([digest])), ("container-nonce-bound".to_owned(), fresh)])
+        };
+        let change = PolicyChange { claims: claims("bb", json!([true])), ..PolicyChange::for_host_data("") };
+        let (after, plan) = resulting(change, ClaimOrigin::File, &claims("aa", json!([true, false])));
+        assert_eq!((&after["container-nonce-bound"], plan.warnings.len()), (&json!([true]), 0));
     }
 
     #[test]

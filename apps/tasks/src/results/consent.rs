@@ -6,7 +6,6 @@ use protocol::terms::Terms;
 use crate::{
     agreement::{terms::in_force, versions::Versions},
     batches::fetch_all,
-    voting::check::unless_refused,
 };
 
 /// Reads a result, and omits its description while the service would refuse to open it. The service itself omits that
@@ -20,10 +19,8 @@ pub async fn read_for_opening(contract: &str, id: &str, service: &Service) -> cl
     Ok(result)
 }
 
-/// If the caller cannot read the consent, the service decides when the result is opened.
 async fn has_consent(contract: &str, service: &Service) -> client::Result<bool> {
-    let consent = unless_refused(service.contract_consent(contract).await)?;
-    Ok(consent.is_none_or(|consent| consent.status.status == Switch::Enabled))
+    Ok(service.contract_consent(contract).await?.status.status == Switch::Enabled)
 }
 
 /// Returns whether a contract has been replaced, and its approved results can still be opened.

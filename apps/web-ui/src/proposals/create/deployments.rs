@@ -192,20 +192,19 @@ impl UploadedDeployment {
 
     /// Returns the proposal's actions for a contract whose current policy is `policy`. Host data from an uploaded
     /// policy file takes precedence over the template's.
-    fn actions(mut self, contract: &str, policy: Map<String, Value>) -> Vec<Action> {
+    fn actions(self, contract: &str, policy: Map<String, Value>) -> Vec<Action> {
         let names_software = |change: &PolicyChange| {
             [HOST_DATA, SOFTWARE_PUBLISHER].iter().any(|claim| change.claims.contains_key(*claim))
         };
         let admits = |change: &PolicyChange| change.operation != Operation::Remove && names_software(change);
-        if !self.changes.iter().any(admits) {
-            self.changes.extend(self.of_template);
-        }
+        let of_template = self.of_template.filter(|_| !self.changes.iter().any(admits));
         let wanted = self.changes.into_iter().map(|change| {
             let is_stated = self.kinds_from_files.contains(&change.kind);
             (change, if is_stated { ClaimOrigin::File } else { ClaimOrigin::Derived })
         });
         // The page shows the resulting policy and its warnings, so the signature also agrees to a replacement.
-        let plan = PolicyPlan::new(contract, wanted, policy);
+        let plan =
+            PolicyPlan::new(contract, wanted.chain(of_template.map(|change| (change, ClaimOrigin::Derived))), policy);
         let template = self.template.map(|template| Action::set_deployment_spec(contract, &template));
         template.into_iter().chain(plan.actions).collect()
     }

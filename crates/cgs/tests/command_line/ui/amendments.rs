@@ -80,6 +80,8 @@ fn amendment_keeps_policy_and_annexes_and_shows_what_it_drops() {
         assert!(overview.contains("which is suspended by you") && !overview.contains("consent-switch"), "{overview}");
         let replaced = browser.get("/ui/contracts/study/agreement");
         assert!(!replaced.contains("in force since") && !replaced.contains("Draft a new version"), "{replaced}");
+        assert_contains(&browser.get("/ui/drafts/new?after=study"), &["Amend study-2 instead"]);
+        assert_contains(&save("study-3"), &["Only means leave.</textarea>", "Amend study-2 instead"]);
         let download = browser.get("/ui/contracts/study/text/txt");
         let signed = me.online("me", async |service| service.contract("study").await).data;
         assert_eq!(download.split_once("\r\n\r\n").unwrap().1, signed);

@@ -181,3 +181,14 @@ fn commands_warn_that_a_new_party_reads_the_sealed_text() {
         assert!(said.contains("warning: elm can read the sealed text as soon as the draft exists"), "{said}");
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn amendment_warns_that_the_new_id_of_a_party_reads_the_sealed_text() {
+    let site = Site::new(&[&format!("secret --sealed {ROLES}")]);
+    let elm = site.owner.with_member("elm");
+    let moved = site.owner.run_json("contract amend secret --new-id member0=elm --vote");
+    elm.approve(moved["proposal"]["proposalId"].as_str().unwrap()).expect_exit(0);
+    let said = site.owner.run_line("contract amend secret --until 2099-01-01").err;
+    assert!(said.contains("warning: elm can read the sealed text as soon as the draft exists"), "{said}");
+}
