@@ -180,28 +180,15 @@ impl PolicyChange {
         parts
     }
 
-    /// Adapts a host data change to the current policy, and returns other changes unmodified.
+    /// Adapts a change to the current policy, so that the policy keeps identifying its containers.
     ///
-    /// The resulting changes are safe regardless of the order in which concurrent proposals are accepted.
+    /// Changes to host data are safe regardless of the order in which concurrent proposals are accepted.
     #[must_use]
     pub(super) fn adapt_to(mut self, present: &Map<String, Value>, origin: ClaimOrigin) -> Vec<Self> {
-        if !self.claims.contains_key(HOST_DATA) {
-            return vec![self];
-        }
         match self.operation {
+            Operation::Remove => self.with_placeholder(present),
+            _ if !self.claims.contains_key(HOST_DATA) => vec![self],
             Operation::Replace => vec![self.completed(origin)],
-            Operation::Remove => {
-                // A file that was copied from the policy can list the placeholder too.
-                let listed = self.claims.get(HOST_DATA).map(as_list).unwrap_or_default();
-                let digests = listed.iter().filter(|digest| *digest != NO_HOST_DATA).cloned().collect_vec();
-                if digests.is_empty() {
-                    self.claims.shift_remove(HOST_DATA);
-                } else if digests.len() < listed.len() {
-                    self.claims.insert(HOST_DATA.to_owned(), digests.into());
-                }
-                let changes = [Self::for_host_data(NO_HOST_DATA), self];
-                changes.into_iter().filter(|change| !change.claims.is_empty()).collect()
-            }
             Operation::Add => {
                 let digests = present.get(HOST_DATA).and_then(Value::as_array);
                 let has_digest = digests.is_some_and(|digests| digests.iter().any(|digest| digest != NO_HOST_DATA));
@@ -219,6 +206,25 @@ impl PolicyChange {
                 vec![self]
             }
         }
+    }
+
+    /// Precedes a removal with host data that matches no machine, if the rest of the policy could admit any container.
+    fn with_placeholder(mut self, present: &Map<String, Value>) -> Vec<Self> {
+        let Some(listed) = self.claims.get(HOST_DATA).map(as_list) else {
+            let rest = Kind::Caci.part(&self.apply_to(present.clone()));
+            let loses_publisher = present.contains_key(SOFTWARE_PUBLISHER) && !rest.contains_key(SOFTWARE_PUBLISHER);
+            let is_open = loses_publisher && !rest.is_empty() && !rest.contains_key(HOST_DATA);
+            return is_open.then(|| Self::for_host_data(NO_HOST_DATA)).into_iter().chain([self]).collect();
+        };
+        // A file that was copied from the policy can list the placeholder, and a boolean removes a whole claim.
+        let digests =
+            listed.iter().filter(|digest| digest.is_string() && *digest != NO_HOST_DATA).cloned().collect_vec();
+        if digests.is_empty() {
+            self.claims.shift_remove(HOST_DATA);
+        } else if digests.len() < listed.len() {
+            self.claims.insert(HOST_DATA.to_owned(), digests.into());
+        }
+        [Self::for_host_data(NO_HOST_DATA), self].into_iter().filter(|change| !change.claims.is_empty()).collect()
     }
 
     fn completed(self, origin: ClaimOrigin) -> Self {

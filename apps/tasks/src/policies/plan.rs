@@ -89,13 +89,28 @@ mod tests {
     #[test]
     fn removing_the_last_host_data_never_admits_every_container() {
         let before = PolicyChange::for_host_data("aa").with_default_claims().claims;
-        let listed = [json!(["aa"]), json!([NO_HOST_DATA, "aa"])];
+        let listed = [json!(["aa"]), json!([NO_HOST_DATA, "aa"]), json!([true, "aa"])];
         for (origin, digests) in itertools::iproduct!([ClaimOrigin::File, ClaimOrigin::Derived], listed) {
             let claims = Map::from_iter([(HOST_DATA.to_owned(), digests)]);
             let removal = PolicyChange { operation: Operation::Remove, claims, ..PolicyChange::for_host_data("") };
             let (after, plan) = resulting(removal, origin, &before);
             assert_eq!((&after[HOST_DATA], plan.warnings.len()), (&json!([NO_HOST_DATA]), 0));
         }
+    }
+
+    #[test]
+    fn removing_the_last_publisher_never_admits_every_container() {
+        let publishers = |names: &[&str]| PolicyChange {
+            claims: Map::from_iter([(SOFTWARE_PUBLISHER.to_owned(), json!(names))]),
+            ..PolicyChange::for_host_data("")
+        };
+        let host_data_left = |before: PolicyChange| {
+            let removal = PolicyChange { operation: Operation::Remove, ..publishers(&["a"]) };
+            resulting(removal, ClaimOrigin::Derived, &before.claims).0.get(HOST_DATA).cloned()
+        };
+        assert_eq!(host_data_left(publishers(&["a"]).with_default_claims()), Some(json!([NO_HOST_DATA])));
+        assert_eq!(host_data_left(publishers(&["a", "b"]).with_default_claims()), None);
+        assert_eq!(host_data_left(publishers(&["a"])), None);
     }
 
     #[test]
