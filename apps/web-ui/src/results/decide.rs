@@ -356,7 +356,7 @@ async fn decide(
         return Ok(redirect_to(&result_url(&contract, &id)));
     }
     let notes = fields.notes();
-    let why = match obstacle(view, &shown, &fields.seen, notes, decision)? {
+    let why = match obstacle(view, &shown, &fields.seen, decision)? {
         Some(why) => why,
         None => match sign(&visit, &contract, &shown.result, decision, notes).await {
             Ok(()) => return Ok(redirect_to(&result_url(&contract, &id))),
@@ -374,7 +374,6 @@ fn obstacle(
     view: ContractContext<'_>,
     shown: &ResultView,
     seen: &str,
-    notes: ReviewNotes<'_>,
     decision: ResultVerdict,
 ) -> Result<Option<String>> {
     let result = &shown.result;
@@ -386,8 +385,7 @@ fn obstacle(
         )));
     }
     if decision == ResultVerdict::Reject {
-        let is_blank = notes.reason.is_none() && notes.message.is_none();
-        return Ok(is_blank.then(|| "Enter a reason for the other reviewers, or a message for the requester.".into()));
+        return Ok(None);
     }
     let has_reviewed = view.service().has_reviewed(view.contract, result)?;
     let how = if result.has_content || tasks::results::is_inline(result) {
