@@ -217,8 +217,8 @@ pub(crate) struct CreateArgs {
 /// exits with code 5 without saving anything. With --merge, your edits are applied to the newer draft
 /// as long as they do not conflict. To update a proposed contract, withdraw the proposal first.
 ///
-/// The draft keeps its existing terms by default. If you specify any terms, they replace all of the
-/// existing terms. The draft keeps its purpose unless you pass --for.
+/// The draft keeps its purpose and every term that you do not specify. To remove a term, give all terms
+/// with --terms. With --replaces, the other terms come from the replaced contract.
 ///
 ///   cgs contract show trial --to trial.json       # prints the version, such as 2.31
 ///   cgs contract update trial --file trial.json --version 2.31
@@ -278,6 +278,7 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                         let draft = TextTarget::new(TextKind::Contract, &args.id, session, context)
                             .allowing_unreviewed(args.terms.allow_unreviewed);
                         draft
+                            .keeping_other_terms(!args.terms.is_whole())
                             .with_details(given)
                             .with_purpose(args.purpose.purpose)
                             .write(&args.source, Some(&args.base))

@@ -19,7 +19,7 @@ use tasks::{
     agreement::{
         drafting::{DraftPlan, DraftRequest, Origin},
         purpose::{Purpose, join},
-        terms::{is_sealed, purpose::PurposeChoice},
+        terms::{changes::changed_draft, is_sealed, purpose::PurposeChoice},
     },
     error::{Result, TaskError, bail, usage},
     files::Form,
@@ -74,6 +74,8 @@ pub(crate) struct TextTarget<'a> {
     /// The purpose that the caller has chosen for a contract.
     purpose: Option<PurposeChoice>,
     allows_unreviewed: bool,
+    /// Whether the draft keeps the terms that the given ones omit.
+    keeps_other_terms: bool,
     pub(crate) session: &'a Session,
     pub(crate) context: &'a Context,
 }
@@ -87,7 +89,16 @@ struct WrittenDraft {
 
 impl<'a> TextTarget<'a> {
     pub(crate) fn new(kind: TextKind, id: &'a str, session: &'a Session, context: &'a Context) -> Self {
-        Self { kind, id, given: DraftDetails::default(), purpose: None, allows_unreviewed: false, session, context }
+        Self {
+            kind,
+            id,
+            given: DraftDetails::default(),
+            purpose: None,
+            allows_unreviewed: false,
+            keeps_other_terms: false,
+            session,
+            context,
+        }
     }
 
     pub(crate) fn with_details(self, given: DraftDetails) -> Self {
@@ -100,6 +111,10 @@ impl<'a> TextTarget<'a> {
 
     pub(crate) fn allowing_unreviewed(self, allows_unreviewed: bool) -> Self {
         Self { allows_unreviewed, ..self }
+    }
+
+    pub(crate) fn keeping_other_terms(self, keeps_other_terms: bool) -> Self {
+        Self { keeps_other_terms, ..self }
     }
 
     /// Returns a sentence to append to the refusal to change an accepted text.
@@ -182,8 +197,9 @@ impl<'a> TextTarget<'a> {
     fn details(&self, before: Option<&CurrentText>) -> DraftDetails {
         let kept = before.map(CurrentText::details).unwrap_or_default();
         let given = &self.given;
-        let terms = match &given.terms {
-            Some(terms) => Some(self.preserve_seal(terms, kept.terms.as_ref())),
+        let terms = match given.terms.as_ref().map(|terms| self.preserve_seal(terms, kept.terms.as_ref())) {
+            Some(changes) if self.keeps_other_terms => Some(changed_draft(kept.terms.as_ref(), &changes)),
+            Some(terms) => Some(terms),
             None => kept.terms,
         };
         DraftDetails {

@@ -6,7 +6,7 @@ use protocol::terms::{Terms, TermsDocument};
 use serde_json::{Map, Value};
 use text_diff::one_line;
 
-use super::terms::document_in_force;
+use super::terms::{changes::changed, document_in_force};
 use crate::{CurrentText, Seal, TextKind, error::TaskError, policies::change::PolicyChange};
 
 /// Why a contract cannot be amended, or not by a copy.
@@ -64,7 +64,7 @@ impl Amendable {
         replacing_document(&self.contract.id, self.in_force.clone(), changes)
     }
 
-    /// Returns the text that a replacement has unless its author supplies another.
+    /// Returns the text, without which the purpose is unknown too.
     pub fn text(&self) -> Result<&Value, Unamendable> {
         match self.contract.seal {
             Seal::Closed => Err(Unamendable::Sealed { id: self.contract.id.clone() }),
@@ -105,38 +105,8 @@ pub async fn actions(draft: &CurrentText, service: &Service) -> client::Result<V
     Ok(draft.action().into_iter().chain(policy).collect())
 }
 
-/// Returns the terms that replace those of `contract`. The terms in `changes` take the place of their counterparts. A
-/// changed budget keeps whatever the change does not specify.
 fn replacing(contract: &str, in_force: Terms, changes: Terms) -> Terms {
-    let mut terms = Terms {
-        replaces: Some(contract.to_owned()),
-        parties: changes.parties.or(in_force.parties),
-        results: changes.results.or(in_force.results),
-        valid_until: changes.valid_until.or(in_force.valid_until),
-        sealed: changes.sealed || in_force.sealed,
-        private_outputs: changes.private_outputs || in_force.private_outputs,
-        spark: changes.spark || in_force.spark,
-        ..in_force
-    };
-    for limit in changes.limits {
-        match terms.limits.iter_mut().find(|known| known.identity() == limit.identity()) {
-            Some(known) => *known = limit,
-            None => terms.limits.push(limit),
-        }
-    }
-    for mut budget in changes.budgets {
-        match terms.budgets.iter_mut().find(|known| known.name == budget.name) {
-            Some(known) => {
-                budget.unit = budget.unit.or(known.unit.take());
-                budget.owners = budget.owners.or(known.owners.take());
-                budget.warn_at = budget.warn_at.or(known.warn_at);
-                budget.only_approved |= known.only_approved;
-                *known = budget;
-            }
-            None => terms.budgets.push(budget),
-        }
-    }
-    terms
+    Terms { replaces: Some(contract.to_owned()), ..changed(in_force, changes) }
 }
 
 /// Returns whether `changes` introduce an expiry date or a kind of limit, which an extension cannot do. Another limit of a

@@ -6,10 +6,15 @@ use serde_json::Value;
 
 use super::{
     purpose::Purpose,
-    readers::NewReaders,
+    readers::{NewReaders, parties},
     terms::{has_reviewers, purpose::complete_terms},
 };
-use crate::{CurrentText, DraftDetails, TextKind, error::Result, voting::check::unless_refused};
+use crate::{
+    CurrentText, DraftDetails, TextKind,
+    error::{Result, bail},
+    status::caller,
+    voting::check::unless_refused,
+};
 
 /// The code with which [`DraftPlan::apply`] fails while a question is open.
 pub const UNANSWERED: &str = "QuestionUnanswered";
@@ -73,9 +78,10 @@ pub struct DraftAnswers {
 
 impl<'a> DraftPlan<'a> {
     /// # Errors
-    /// Fails if the terms cannot serve the purpose.
+    /// Fails if the terms cannot serve the purpose, or if an outsider amends a contract.
     pub async fn read(request: DraftRequest<'a>, service: &Service) -> Result<Self> {
         let mut plan = Self::new(request);
+        plan.require_party(caller(service))?;
         let before = plan.before();
         let DraftRequest { details, is_purpose_chosen, .. } = &mut plan.request;
         if before.is_some_and(|before| (before.purpose, &before.terms) == (details.purpose, &details.terms)) {
@@ -99,6 +105,16 @@ impl<'a> DraftPlan<'a> {
         // The service stores empty terms as none.
         request.details.terms.take_if(|terms| terms.as_object().is_some_and(serde_json::Map::is_empty));
         Self { request, purpose_from: None, budget_note: None }
+    }
+
+    /// An outsider could neither propose nor delete its replacement, which would only occupy the next ID.
+    fn require_party(&self, author: Option<&str>) -> Result {
+        let Origin::Amended(old) = self.request.origin else { return Ok(()) };
+        let lists = [&old.terms, &self.request.details.terms].map(|terms| parties(terms.as_ref()));
+        if lists.iter().any(|ids| ids.is_empty() || author.is_some_and(|author| ids.contains(&author))) {
+            return Ok(());
+        }
+        bail!("you are not a party to {} or to its replacement, so you cannot draft that", old.id)
     }
 
     /// Returns the draft as it will be written.
@@ -160,11 +176,14 @@ mod tests {
         json!({"parties": parties, "sealed": true, "results": results})
     }
 
-    fn question<'a>(terms: Value, origin: Origin<'a>, answers: DraftAnswers) -> Option<DraftQuestion<'a>> {
+    fn plan(terms: Value, origin: Origin<'_>) -> DraftPlan<'_> {
         let details = DraftDetails { terms: Some(terms), ..DraftDetails::default() };
         let (kind, data) = (TextKind::Contract, &Value::Null);
         DraftPlan::new(DraftRequest { kind, id: "study", data, details, is_purpose_chosen: true, origin })
-            .question(answers)
+    }
+
+    fn question(terms: Value, origin: Origin<'_>, answers: DraftAnswers) -> Option<DraftQuestion<'_>> {
+        plan(terms, origin).question(answers)
     }
 
     #[test]
@@ -179,6 +198,15 @@ mod tests {
         }
         assert!(asks(&json!({}), Origin::Version(&without)));
         assert!(!asks(&open, Origin::Version(&without)) && !asks(&reviewed(&["ada"]), Origin::None));
+    }
+
+    #[test]
+    fn only_a_party_to_either_contract_drafts_a_replacement() {
+        let old = text(&reviewed(&["ada", "birch"]));
+        let plan = plan(reviewed(&["ada", "cedar"]), Origin::Amended(&old));
+        for (author, is_party) in [("birch", true), ("cedar", true), ("dana", false)] {
+            assert_eq!(plan.require_party(Some(author)).is_ok(), is_party, "{author}");
+        }
     }
 
     #[test]

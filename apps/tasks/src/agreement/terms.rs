@@ -2,6 +2,7 @@
 
 pub mod args;
 mod budgets;
+pub mod changes;
 pub mod comparison;
 mod countersigners;
 pub mod default_budget;

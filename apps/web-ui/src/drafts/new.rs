@@ -223,7 +223,10 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
     };
     let origin = old.as_ref().map_or(Origin::None, |old| Origin::Amended(&old.contract));
     let request = DraftRequest { kind, id: &name, data: &data, details, is_purpose_chosen: true, origin };
-    let plan = &DraftPlan::read(request, visit.service()).await.map_err(crate::owner::failed)?;
+    let plan = &match DraftPlan::read(request, visit.service()).await {
+        Ok(plan) => plan,
+        Err(why) => return Ok(render_form(&visit, &new, &fields, Some(&text_diff::sentence(&why.to_string())))),
+    };
     let answers = DraftAnswers {
         allows_unreviewed: new.unreviewed == "yes",
         allows_disclosure: disclosure == Disclosure::Allowed,

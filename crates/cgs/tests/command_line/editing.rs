@@ -237,7 +237,11 @@ fn a_sealed_text_is_edited_in_private_files() {
         ))
         .expect_exit(0);
     assert!(said.contains("remains sealed"), "{said}");
-    assert_eq!(founder.run_json("contract show trial")["terms"]["sealed"], true);
+    let terms = founder.run_json("contract show trial")["terms"].clone();
+    assert_eq!(terms["sealed"], true);
+    let now = version(&founder, "trial");
+    founder.run_json(&format!("contract update trial --file hers.json --until 2101-01-01 --version {now}"));
+    assert_eq!(founder.run_json("contract show trial")["terms"]["parties"], terms["parties"]);
     let said = founder.run_line("document create prices --contract trial --text --file c.json").expect_exit(0);
     assert!(said.contains("all members can read this document"), "{said}");
     founder.run_line("document delete prices").expect_exit(0);

@@ -176,9 +176,11 @@ fn next_terms(old: &Amendable, changes: Terms, owners: &[String], people: &Membe
 }
 
 async fn replace(old: &Amendable, terms: Terms, args: &AmendArgs, session: &Session, context: &Context) -> Result {
+    // The purpose is sealed with the text, so a new text does not help a member that cannot read the old one.
+    let copy = old.text()?;
     let text = match &args.file {
         Some(file) => read_source(&Source { file: file.clone(), text: false }, TextKind::Contract, context)?,
-        None => old.text()?.clone(),
+        None => copy.clone(),
     };
     let id = args.replacement.clone().unwrap_or_else(|| old.next_id());
     let target = TextTarget::new(TextKind::Contract, &id, session, context)
@@ -192,7 +194,10 @@ async fn replace(old: &Amendable, terms: Terms, args: &AmendArgs, session: &Sess
     };
     // An interrupted attempt leaves the draft behind, but any member can also have written another under its ID.
     if !plan.has_content_of(&draft) {
-        let why = format!("nothing was proposed, because another contract has the ID {id}. Choose an ID with --as");
+        let why = format!(
+            "nothing was proposed, because another contract has the ID {id}. If that is a rejected draft, remove it \
+             with `cgs contract delete {id}`. Otherwise, choose an ID with --as"
+        );
         return Err(TaskError::Conflict(why));
     }
     if draft.state != ContractState::Draft {

@@ -172,6 +172,11 @@ impl TermsArgs {
         self.ends.remark()
     }
 
+    /// Returns whether [`Self::read`] returns all terms. Otherwise, it returns the changes to a draft's terms.
+    pub fn is_whole(&self) -> bool {
+        self.terms.is_some() || self.replaces.is_some()
+    }
+
     /// Builds the terms from the options, or returns `None` if none were given. With `--replaces`, the options change
     /// the terms in force. Fails if the expiry date is in the past.
     pub async fn read(&self, service: &Service) -> Result<Option<Value>> {
