@@ -264,7 +264,7 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                 ContractCommand::Text { id, file } => write::save_sealed(id, file, session, context).await,
                 ContractCommand::VerifyText { .. } => Ok(()),
                 ContractCommand::Create(args) => {
-                    let given = write::details(&args.terms, session, context).await?;
+                    let given = write::details(&args.terms, false, session, context).await?;
                     let create = async |session: &Session| {
                         let draft = TextTarget::new(TextKind::Contract, &args.id, session, context)
                             .allowing_unreviewed(args.terms.allow_unreviewed);
@@ -273,7 +273,7 @@ pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
                     args.risks.deposit(session, context, create).await
                 }
                 ContractCommand::Update(args) => {
-                    let given = write::details(&args.terms, session, context).await?;
+                    let given = write::details(&args.terms, true, session, context).await?;
                     let update = async |session: &Session| {
                         let draft = TextTarget::new(TextKind::Contract, &args.id, session, context)
                             .allowing_unreviewed(args.terms.allow_unreviewed);

@@ -142,7 +142,7 @@ impl<'a> TextTarget<'a> {
     /// Writes a draft, and records its text as reviewed by the caller.
     async fn apply(&self, plan: &DraftPlan<'_>) -> Result<WrittenDraft> {
         let Self { kind, id, session, context, .. } = self;
-        let DraftRequest { data, details, .. } = plan.request();
+        let DraftRequest { data, details, origin, .. } = plan.request();
         let answers = self.answer(plan).await?;
         if let Some(contract) = details.contract.as_deref() {
             note_document_not_sealed(contract, session, context).await;
@@ -159,6 +159,19 @@ impl<'a> TextTarget<'a> {
             context.note(
                 "note: this document was stored as plain text, but clean rooms can only run analyses written in JSON",
             );
+        }
+        // The kept terms are about to count as reviewed, but another member may have written them.
+        if let Some(before) = origin.version().filter(|_| details.terms != self.given.terms)
+            && !text(before).has_read_terms(session, context)?
+        {
+            let mut table = Table::pairs();
+            terms::describe(
+                &mut table,
+                details.terms.as_ref().unwrap_or(&json!({})),
+                None,
+                &session.people_if_readable().await,
+            );
+            context.note(format!("{id} has terms that you have not read yet:\n{}", table.to_string().trim_end()));
         }
         let text = ReviewText {
             noun: kind.name(),

@@ -76,6 +76,12 @@ impl<'a> ReviewText<'a> {
         )))
     }
 
+    /// Returns whether the profile was last shown, or last wrote, these terms.
+    pub(crate) fn has_read_terms(&self, session: &Session, context: &Context) -> Result<bool> {
+        let read = context.profiles()?.recall::<Value>(&session.profile, &self.file("read"))?;
+        Ok(read.unwrap_or_default().get(TERMS_KEY) == self.value()?.get(TERMS_KEY))
+    }
+
     /// Returns the normalised value to record and compare. Numbers are written as the service writes them, for example
     /// `1` for `1.0`.
     fn value(&self) -> Result<Value> {

@@ -39,7 +39,8 @@ pub struct Amendable {
 impl Amendable {
     pub async fn read(id: &str, service: &Service) -> client::Result<Result<Self, Unamendable>> {
         let (contract, status) = tokio::join!(TextKind::Contract.read(service, id), service.contract_terms(id));
-        let (contract, id) = (contract?, id.to_owned());
+        let contract = contract?;
+        let id = id.to_owned();
         if contract.state != ContractState::Accepted {
             return Ok(Err(Unamendable::NotAccepted { id, state: contract.state }));
         }

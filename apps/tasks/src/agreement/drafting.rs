@@ -178,8 +178,14 @@ mod tests {
 
     fn plan(terms: Value, origin: Origin<'_>) -> DraftPlan<'_> {
         let details = DraftDetails { terms: Some(terms), ..DraftDetails::default() };
-        let (kind, data) = (TextKind::Contract, &Value::Null);
-        DraftPlan::new(DraftRequest { kind, id: "study", data, details, is_purpose_chosen: true, origin })
+        DraftPlan::new(DraftRequest {
+            kind: TextKind::Contract,
+            id: "study",
+            data: &Value::Null,
+            details,
+            is_purpose_chosen: true,
+            origin,
+        })
     }
 
     fn question(terms: Value, origin: Origin<'_>, answers: DraftAnswers) -> Option<DraftQuestion<'_>> {

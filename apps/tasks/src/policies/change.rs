@@ -210,12 +210,15 @@ impl PolicyChange {
 
     /// Precedes a removal with host data that matches no machine, if the rest of the policy could admit any container.
     fn with_placeholder(mut self, present: &Map<String, Value>) -> Vec<Self> {
+        let rest = Kind::Caci.part(&self.apply_to(present.clone()));
         let Some(listed) = self.claims.get(HOST_DATA).map(as_list) else {
-            let rest = Kind::Caci.part(&self.apply_to(present.clone()));
             let loses_publisher = present.contains_key(SOFTWARE_PUBLISHER) && !rest.contains_key(SOFTWARE_PUBLISHER);
             let is_open = loses_publisher && !rest.is_empty() && !rest.contains_key(HOST_DATA);
             return is_open.then(|| Self::for_host_data(NO_HOST_DATA)).into_iter().chain([self]).collect();
         };
+        if listed == [NO_HOST_DATA] && rest.contains_key(SOFTWARE_PUBLISHER) {
+            return vec![self];
+        }
         // A file that was copied from the policy can list the placeholder, and a boolean removes a whole claim.
         let digests =
             listed.iter().filter(|digest| digest.is_string() && *digest != NO_HOST_DATA).cloned().collect_vec();

@@ -111,6 +111,10 @@ mod tests {
         assert_eq!(host_data_left(publishers(&["a"]).with_default_claims()), Some(json!([NO_HOST_DATA])));
         assert_eq!(host_data_left(publishers(&["a", "b"]).with_default_claims()), None);
         assert_eq!(host_data_left(publishers(&["a"])), None);
+
+        let blocked = PolicyChange::for_host_data(NO_HOST_DATA).apply_to(publishers(&["a"]).claims);
+        let repair = PolicyChange { operation: Operation::Remove, ..PolicyChange::for_host_data(NO_HOST_DATA) };
+        assert_eq!(resulting(repair, ClaimOrigin::File, &blocked).0, publishers(&["a"]).claims);
     }
 
     #[test]

@@ -214,7 +214,9 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
     };
     // The download of a signed text includes its purpose, but the form chooses that of the draft.
     new.kind().take_purpose(&mut data);
-    let (kind, name, is_sealed) = (new.kind(), new.name(), is_sealed(Some(&terms)));
+    let kind = new.kind();
+    let name = new.name();
+    let is_sealed = is_sealed(Some(&terms));
     let details = DraftDetails {
         contract: Some(new.contract.trim().to_owned()),
         terms: Some(terms),

@@ -116,7 +116,8 @@ pub(super) async fn save(
         Err(why) => return Ok(render_form(&visit, &now, &fields, (None, Some(&why)))),
     };
     let details = DraftDetails { terms: Some(terms), purpose: fields.purpose, ..now.details() };
-    let (kind, origin) = (TextKind::Contract, Origin::Version(&now));
+    let kind = TextKind::Contract;
+    let origin = Origin::Version(&now);
     let request = DraftRequest { kind, id: &id, data: &now.data, details, is_purpose_chosen: true, origin };
     let plan = DraftPlan::read(request, visit.service()).await.map_err(crate::owner::failed)?;
     let answers = DraftAnswers {

@@ -93,7 +93,8 @@ pub(super) async fn run(args: &AmendArgs, session: &Session, context: &Context) 
     // A mistake or a replaced contract must be refused before the first proposal, and before standard input is read.
     let reading = try_join_all(args.id.split(',').unique().map(|id| read(id, session)));
     let (contracts, people) = tokio::join!(reading, session.people());
-    let (contracts, people) = (contracts?, people?);
+    let contracts = contracts?;
+    let people = people?;
     let mut changes = Terms::default();
     args.ends.add_to(&mut changes, &people, session.me())?;
     context.note_each(args.ends.remark());

@@ -27,8 +27,13 @@ use crate::{
 };
 
 /// Returns draft details with the terms given on the command line.
-pub(super) async fn details(args: &TermsArgs, session: &Session, context: &Context) -> Result<DraftDetails> {
-    let terms = args.read(session).await?;
+pub(super) async fn details(
+    args: &TermsArgs,
+    is_update: bool,
+    session: &Session,
+    context: &Context,
+) -> Result<DraftDetails> {
+    let terms = args.read(is_update, session).await?;
     context.note_each(args.remark());
     Ok(DraftDetails { terms, ..DraftDetails::default() })
 }

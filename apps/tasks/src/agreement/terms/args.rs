@@ -178,8 +178,8 @@ impl TermsArgs {
     }
 
     /// Builds the terms from the options, or returns `None` if none were given. With `--replaces`, the options change
-    /// the terms in force. Fails if the expiry date is in the past.
-    pub async fn read(&self, service: &Service) -> Result<Option<Value>> {
+    /// the terms in force. Fails if the expiry date is in the past. An update can rely on the expiry date of its draft.
+    pub async fn read(&self, is_update: bool, service: &Service) -> Result<Option<Value>> {
         if self.is_empty() {
             return Ok(None);
         }
@@ -187,7 +187,9 @@ impl TermsArgs {
         let people = MemberDirectory::new(service.members().await?);
         let me = service.connection().identity().ok().map(Identity::id);
         let Some(replaced) = &self.replaces else {
-            self.ends.check_windows(&people, me)?;
+            if !is_update {
+                self.ends.check_windows(&people, me)?;
+            }
             return self.terms(&people, me);
         };
         let in_force = document_in_force(&service.contract_terms(replaced).await?);

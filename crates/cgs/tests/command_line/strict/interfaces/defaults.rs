@@ -3,7 +3,10 @@
 use std::fs;
 
 use super::servers::{Client, Interface, Server};
-use crate::{provide::Site, support::http::Response};
+use crate::{
+    provide::Site,
+    support::{TestUser, http::Response},
+};
 
 const ROLES: &str = "--party member0 --reviewer member0 --recipient member0";
 
@@ -191,4 +194,21 @@ fn amendment_warns_that_the_new_id_of_a_party_reads_the_sealed_text() {
     elm.approve(moved["proposal"]["proposalId"].as_str().unwrap()).expect_exit(0);
     let said = site.owner.run_line("contract amend secret --until 2099-01-01").err;
     assert!(said.contains("warning: elm can read the sealed text as soon as the draft exists"), "{said}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn update_keeps_the_other_terms_and_shows_those_of_another_member() {
+    let site = Site::new(&[]);
+    let elm = site.owner.with_member("elm");
+    site.owner.run_json(&format!("contract create draft --file text.json {ROLES} --party elm --until 2099-01-01"));
+    let update = |author: &TestUser, options: &[&str]| {
+        let version = site.owner.online("me", async |service| service.contract("draft").await).version;
+        let line = ["contract", "update", "draft", "--file", "text.json", "--version", &version];
+        author.cgs(&[&line, options].concat()).expect_exit(0)
+    };
+    update(&elm, &["--limit", "tokens: 77 an hour"]);
+    let said = update(&site.owner, &["--until", "2098-01-01"]);
+    assert!(said.contains("terms that you have not read") && said.contains("77") && said.contains("elm"), "{said}");
+    assert!(!update(&site.owner, &["--until", "2097-01-01"]).contains("have not read"));
 }
