@@ -160,8 +160,8 @@ impl<'a> TextTarget<'a> {
                 "note: this document was stored as plain text, but clean rooms can only run analyses written in JSON",
             );
         }
-        // The kept terms are about to count as reviewed, but another member may have written them.
-        if let Some(before) = origin.version().filter(|_| details.terms != self.given.terms)
+        // The kept terms are about to count as reviewed, but another member may have changed or removed them.
+        if let Some(before) = origin.version().filter(|_| self.given.terms.is_none() || self.keeps_other_terms)
             && !text(before).has_read_terms(session, context)?
         {
             let mut table = Table::pairs();

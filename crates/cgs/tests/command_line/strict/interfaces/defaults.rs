@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use serde_json::json;
+
 use super::servers::{Client, Interface, Server};
 use crate::{
     provide::Site,
@@ -211,4 +213,9 @@ fn update_keeps_the_other_terms_and_shows_those_of_another_member() {
     let said = update(&site.owner, &["--until", "2098-01-01"]);
     assert!(said.contains("terms that you have not read") && said.contains("77") && said.contains("elm"), "{said}");
     assert!(!update(&site.owner, &["--until", "2097-01-01"]).contains("have not read"));
+
+    elm.write("none.json", &json!({}));
+    update(&elm, &["--terms", "none.json"]);
+    let said = update(&site.owner, &[]);
+    assert!(said.contains("terms that you have not read") && said.contains("do not need approval"), "{said}");
 }
