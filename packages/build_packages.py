@@ -106,8 +106,17 @@ def jobs(to: Path, version: str | None = None) -> Path:
     return wheel(to, version, "jobs")
 
 
-def binary_wheel_files(binary: Path, notices: Path, manual: Path | None, version: str, tag: str) -> dict[str, bytes]:
-    """Returns the contents of the wheel that installs `binary` as the `cgs` command, and the manual."""
+def shared_files(images: Path, manual: Path | None) -> dict[str, Path]:
+    """Returns the files that cgs looks for in the `share` directory beside its `bin`, by their paths there."""
+    files = {"cgs/images.json": images}
+    if manual:
+        for file in sorted(filter(Path.is_file, manual.rglob("*"))):
+            files[f"doc/cgs/html/{file.relative_to(manual)}"] = file
+    return files
+
+
+def binary_wheel_files(binary: Path, notices: Path, share: dict[str, Path], version: str, tag: str) -> dict[str, bytes]:
+    """Returns the contents of the wheel that installs `binary` as the `cgs` command, and the files in `share`."""
     # The SDK would take a distribution called `cgs` for an outdated copy of itself.
     info = f"cgs_cli-{version}.dist-info"
     metadata = (
@@ -120,10 +129,8 @@ def binary_wheel_files(binary: Path, notices: Path, manual: Path | None, version
         "Classifier: Private :: Do Not Upload\n"
     )
     files = {f"cgs_cli-{version}.data/scripts/cgs": binary.read_bytes()}
-    if manual:
-        # Installers put `data` beside the scripts' directory, which is where `cgs --help` looks for the manual.
-        for file in sorted(filter(Path.is_file, manual.rglob("*"))):
-            files[f"cgs_cli-{version}.data/data/share/doc/cgs/html/{file.relative_to(manual)}"] = file.read_bytes()
+    # Installers put `data` beside the scripts' directory.
+    files |= {f"cgs_cli-{version}.data/data/share/{path}": file.read_bytes() for path, file in share.items()}
     files |= {
         f"{info}/licenses/LICENSE": LICENSE.read_bytes(),
         f"{info}/licenses/notices.txt": notices.read_bytes(),
@@ -185,16 +192,18 @@ def main() -> int:
     binary = parser.add_argument_group("the cgs binary's wheel, as built by `cargo xtask dist --only wheel`")
     binary.add_argument("--binary", type=Path, help="package this binary instead of the libraries")
     binary.add_argument("--notices", type=Path, help="file with the licences of the binary's libraries")
+    binary.add_argument("--images", type=Path, help="this version's images.json")
     binary.add_argument("--manual", type=Path, help="directory with the built manual")
     binary.add_argument("--platform", help="platform tag, such as manylinux_2_34_x86_64")
     binary.add_argument("--compression", type=int, choices=range(10), default=6, help="zlib level [default: 6]")
     options = parser.parse_args()
     to = options.to.resolve()
     if options.binary:
-        if options.only or not (options.version and options.notices and options.platform):
-            parser.error("--binary requires --version, --notices and --platform, and excludes --only")
+        if options.only or not (options.version and options.notices and options.images and options.platform):
+            parser.error("--binary requires --version, --notices, --images and --platform, and excludes --only")
         tag = f"py3-none-{options.platform}"
-        files = binary_wheel_files(options.binary, options.notices, options.manual, options.version, tag)
+        share = shared_files(options.images, options.manual)
+        files = binary_wheel_files(options.binary, options.notices, share, options.version, tag)
         print(write_wheel(to / f"cgs_cli-{options.version}-{tag}.whl", files, options.compression))
         return 0
     try:

@@ -14,6 +14,7 @@ mod libraries;
 mod manual;
 mod notices;
 mod pins;
+mod release_images;
 mod sbom;
 mod system;
 #[cfg(test)]
@@ -44,8 +45,12 @@ use image::{
     Image,
     python::{JOB_RUNNER, PythonWorkload, QUERY_ENGINE, SPARK_RUNNER},
 };
+use release_images::ReleaseImages;
 
 const IMAGE_SUFFIX: &str = ".oci.tar";
+
+const IMAGES_REQUIRED: &str = "this build makes no node or clean room images, so its cgs could not identify them. Run \
+                               `cargo xtask dist` on x86_64, and pass its cgs-*.images.json with --release-images";
 
 const CHECK_OPTIONS: [&str; 3] = ["check", "against", "check_directory"];
 
@@ -73,6 +78,9 @@ pub(crate) struct Options {
     /// Replace the lock file of the job runner's libraries. Needs --only guests, jobs-guest, jobs or spark
     #[arg(long, value_name = "FILE", value_parser = absolute)]
     requirements: Option<PathBuf>,
+    /// The cgs-*.images.json of a complete build of this version on x86_64. Required by --only wheel, and on aarch64
+    #[arg(long, value_name = "FILE", value_parser = absolute)]
+    release_images: Option<PathBuf>,
     /// Fail instead of skipping a package or including locally modified files
     #[arg(long)]
     strict: bool,
@@ -149,20 +157,30 @@ impl Selection {
     }
 
     /// Writes the selected packages and their digests to a directory, using the binaries beside `full`. `lock` lists
-    /// the libraries of the job runner's guest image.
-    fn pack(self, full: &Path, lock: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
+    /// the libraries of the job runner's guest image. `supplied` is the content of `--release-images`.
+    fn pack(
+        self,
+        full: &Path,
+        lock: &Path,
+        supplied: Option<&ReleaseImages>,
+        directory: &Path,
+        release: &Release,
+    ) -> Result<Vec<PathBuf>> {
         fs::create_dir_all(directory)?;
         let binaries = full.parent().unwrap_or(full);
         let write_guests = || guest::write(self.guests(), binaries, lock, directory, release);
         let packages = match self {
-            // The guest images come first, because the Debian package contains their measurements.
-            Self::All if release.is_for_clean_rooms() => [write_guests()?, pack(full, directory, release)?].concat(),
-            Self::All => pack(full, directory, release)?,
+            // The guest images come first, because the other packages contain their measurements.
+            Self::All if release.is_for_clean_rooms() => {
+                [write_guests()?, pack(full, None, directory, release)?].concat()
+            }
+            Self::All => pack(full, Some(supplied.ok_or(IMAGES_REQUIRED)?), directory, release)?,
             Self::Wheel => {
+                let images = supplied.ok_or(IMAGES_REQUIRED)?;
                 let [plain, notices] = write_binary(Binary::Full, full, directory, release)?;
                 let built = manual::build(release)?;
                 let manual = built.as_ref().map(TempDir::path);
-                vec![wheel::write(&plain, &notices, manual, directory, release)?, plain, notices]
+                vec![wheel::write(&plain, &notices, images, manual, directory, release)?, plain, notices]
             }
             Self::Kubernetes => {
                 let mut images = workload_images(&[&JOB_RUNNER, &SPARK_RUNNER], release)?;
@@ -191,6 +209,22 @@ impl Options {
             return Err("--check, --binary and --to do not apply to --only answers, jobs or spark".into());
         }
         Ok(())
+    }
+
+    /// Reads `--release-images`, which a build needs if it packages `cgs` without building the images.
+    fn supplied_images(&self, release: &Release) -> Result<Option<ReleaseImages>> {
+        let is_needed = match self.selection {
+            Selection::All => !release.is_for_clean_rooms(),
+            selection => selection == Selection::Wheel,
+        };
+        match (&self.release_images, is_needed) {
+            (None, false) => Ok(None),
+            (None, true) => Err(IMAGES_REQUIRED.into()),
+            (Some(_), false) => Err("--release-images applies only to --only wheel, and to builds on aarch64".into()),
+            (Some(file), true) => {
+                Ok(Some(ReleaseImages::read(file, release).map_err(|why| format!("--release-images: {why}"))?))
+            }
+        }
     }
 
     /// Returns the directory that `--check` builds in and then deletes. The user's directory may contain other files.
@@ -236,6 +270,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
 }
 
 fn package_once(options: &Options, lock: &Path, epoch: u64) -> Result<bool> {
+    let supplied = options.supplied_images(&Release::from_working_tree()?)?;
     let binary = &match &options.binary {
         Some(binary) => binary.clone(),
         None => build::build(&options.selection.binaries(), &repository(), &target().join("dist"), epoch)?,
@@ -246,7 +281,7 @@ fn package_once(options: &Options, lock: &Path, epoch: u64) -> Result<bool> {
         None => cleared(options.selection.default_directory())?,
     };
     let release = Release::from_working_tree()?.strict(options.strict);
-    let packages = options.selection.pack(binary, lock, &directory, &release)?;
+    let packages = options.selection.pack(binary, lock, supplied.as_ref(), &directory, &release)?;
     print!("{}:\n{}", directory.display(), fs::read_to_string(directory.join(checksums::FILE_NAME))?);
     let is_complete = options.selection == Selection::All;
     if is_complete && release.is_for_clean_rooms() {
@@ -282,6 +317,7 @@ fn build_workload_image(workload: &'static PythonWorkload, options: &Options) ->
 
 /// Checks that the packages of the last commit are reproducible.
 fn check_reproducible(options: &Options, lock: &Path, release: &Release) -> Result<bool> {
+    let supplied = options.supplied_images(release)?;
     let check = ReproducibilityCheck {
         against: options.against.clone(),
         scratch: options.scratch_directory(),
@@ -301,7 +337,7 @@ fn check_reproducible(options: &Options, lock: &Path, release: &Release) -> Resu
         report_local_changes()?;
         build::export(&release.commit, place)?;
         let binary = build::build(&options.selection.binaries(), place, &place.join("target"), release.epoch)?;
-        options.selection.pack(&binary, lock, packages, release)?;
+        options.selection.pack(&binary, lock, supplied.as_ref(), packages, release)?;
         report_local_changes()
     })?;
     println!("built by {}", toolchain()?);
@@ -309,8 +345,8 @@ fn check_reproducible(options: &Options, lock: &Path, release: &Release) -> Resu
 }
 
 /// Writes all packages except the guest images to a directory. `cgs-node` and `cgs-sidecar` must be beside the `full`
-/// binary.
-fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
+/// binary. Without `supplied` images, the guest images must already be in the directory.
+fn pack(full: &Path, supplied: Option<&ReleaseImages>, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
     let book = manual::build(release)?;
     let manual = book.as_ref().map(TempDir::path);
     let mut packages = Vec::new();
@@ -325,9 +361,6 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
             _ => full.with_file_name(binary.name()),
         };
         let [plain, notices] = write_binary(binary, &built, directory, release)?;
-        if binary == Binary::Full {
-            packages.push(wheel::write(&plain, &notices, manual, directory, release)?);
-        }
         let mut image = image::service::image(binary, &plain)?;
         image.add_notices(&fs::read_to_string(&notices)?);
         let mut described = vec![image];
@@ -339,27 +372,31 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
         packages.extend([plain, notices, materials]);
     }
     let [plain, node] = [Binary::Full, Binary::Node].map(|binary| directory.join(release.file(binary.name(), "")));
+    // The image of the full binary is written last. It contains `images.json`, which therefore cannot list its digest.
+    let mut full_image = images.remove(0);
     let mut descriptions = Map::new();
     for image in &images {
         let file = image.write_to(directory, release)?;
-        if release.is_for_clean_rooms() {
+        if supplied.is_none() {
             descriptions.insert(image.name.into(), image::describe(&plain, &file, "json")?.parse()?);
         }
         packages.push(file);
     }
-    // `cgs` generates container policies for clean rooms from this file. No image can include the file, because it
-    // contains the images' digests.
-    let measured = release.is_for_clean_rooms().then(|| directory.join(release.file("cgs", ".images.json")));
-    if let Some(file) = &measured {
+    let listed = if let Some(supplied) = supplied {
+        supplied.clone()
+    } else {
         let nodes = guest::measurements(&[Role::Node], &plain, directory, release)?;
         let rooms = guest::measurements(&[Role::CleanRoom, Role::Jobs], &plain, directory, release)?;
         let list = json!({ "version": release.version, "nodes": nodes, "cleanRooms": rooms, "images": descriptions });
-        write_json(file, &list)?;
-    }
+        ReleaseImages::new(list, release)?
+    };
+    let [list, notices] = [".images.json", ".notices.txt"].map(|end| directory.join(release.file("cgs", end)));
+    fs::write(&list, listed.text())?;
+    full_image.add_release_images(&listed);
     let debian = directory.join(release.debian_file());
-    debian::write(&plain, &node, measured.as_deref(), manual, &debian, release)?;
-    packages.push(debian);
-    packages.extend(measured);
+    debian::write(&plain, &node, &listed, manual, &debian, release)?;
+    let wheel = wheel::write(&plain, &notices, &listed, manual, directory, release)?;
+    packages.extend([list, full_image.write_to(directory, release)?, debian, wheel]);
     packages.extend(packages::build(directory, &release.version, |why| release.deviate(why))?);
     Ok(packages)
 }
@@ -496,7 +533,10 @@ fn set_mode(file: &Path, mode: u32) -> Result<()> {
 mod tests {
     use clap::Parser;
 
-    use super::{testing::sample_release, *};
+    use super::{
+        testing::{sample_images, sample_release},
+        *,
+    };
 
     fn parse(arguments: &str) -> Result<Options> {
         let task = crate::Task::try_parse_from(format!("xtask dist {arguments}").split_whitespace())?;
@@ -540,6 +580,21 @@ mod tests {
             "--update-pins --only wheel",
         ] {
             assert!(parse(invalid).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn packaging_cgs_without_building_images_requires_their_list() {
+        let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        fs::write(&file, sample_images().text()).unwrap();
+        for (architecture, selection, is_needed) in
+            [("amd64", "all", false), ("amd64", "guests", false), ("amd64", "wheel", true), ("arm64", "all", true)]
+        {
+            let release = Release { architecture, ..sample_release() };
+            let supplied = |option| parse(&format!("--only {selection} {option}")).unwrap().supplied_images(&release);
+            assert_eq!(supplied(String::new()).is_err(), is_needed, "{selection} on {architecture}");
+            let text = supplied(format!("--release-images {}", file.display())).ok().map(|list| list.unwrap().text());
+            assert_eq!(text, is_needed.then(|| sample_images().text()), "{selection} on {architecture}");
         }
     }
 

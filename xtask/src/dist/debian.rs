@@ -2,7 +2,13 @@
 
 use std::{fs, path::Path};
 
-use super::{Release, archive::Tree, elf::ElfRequirements, notices, output};
+use super::{
+    Release,
+    archive::Tree,
+    elf::ElfRequirements,
+    notices, output,
+    release_images::{self, ReleaseImages},
+};
 use crate::{Result, binaries::Binary, book, places::repository};
 
 const CONTROL: &str = include_str!("../../../deploy/debian/control");
@@ -30,9 +36,6 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "usr/share/fish/vendor_completions.d/cgs.fish"),
 ];
 
-/// Installation path of the file with this version's image digests, from which `cgs` generates container policies for
-/// clean rooms.
-const IMAGES_PATH: &str = "usr/share/cgs/images.json";
 /// The manual's directory, where `cgs --help` looks for it.
 const MANUAL_PATH: &str = "usr/share/doc/cgs/html";
 
@@ -41,16 +44,12 @@ const MANUAL_PATH: &str = "usr/share/doc/cgs/html";
 pub(super) fn write(
     binary: &Path,
     node: &Path,
-    images: Option<&Path>,
+    images: &ReleaseImages,
     manual: Option<&Path>,
     to: &Path,
     release: &Release,
 ) -> Result<()> {
-    let mut tree = contents(binary, node, manual)?;
-    if let Some(images) = images {
-        tree.copy(IMAGES_PATH, images, 0o644);
-    }
-    archive(tree, binary, to, release, "xz")
+    archive(contents(binary, node, images, manual)?, binary, to, release, "xz")
 }
 
 /// Adds the dpkg control files and maintainer scripts to `tree`, and writes the package.
@@ -79,10 +78,11 @@ fn archive(mut tree: Tree, binary: &Path, to: &Path, release: &Release, compress
 }
 
 /// Returns the files that the package installs.
-fn contents(binary: &Path, node: &Path, manual: Option<&Path>) -> Result<Tree> {
+fn contents(binary: &Path, node: &Path, images: &ReleaseImages, manual: Option<&Path>) -> Result<Tree> {
     let mut tree = Tree::default();
     tree.copy("usr/bin/cgs", binary, 0o755);
     tree.copy("usr/bin/cgs-node", node, 0o755);
+    tree.text(release_images::PATH, images.text());
     for (file, to) in FILES {
         tree.copy(to, &repository().join("deploy/debian").join(file), 0o644);
     }
@@ -116,7 +116,7 @@ mod tests {
     use crate::dist::{
         set_mode,
         shell::command,
-        testing::{assert_same_content, program, sample_manual},
+        testing::{assert_has_sample_images, assert_same_content, program, sample_images, sample_manual},
     };
 
     fn read(name: &str) -> String {
@@ -131,7 +131,7 @@ mod tests {
         let [package, again, root] = ["cgs.deb", "again.deb", "root"].map(|name| folder.path().join(name));
         let release = Release::from_working_tree().unwrap();
         let book = sample_manual();
-        let tree = contents(&binary, node, Some(book.path())).unwrap();
+        let tree = contents(&binary, node, &sample_images(), Some(book.path())).unwrap();
         for file in [&package, &again] {
             archive(tree.clone(), &binary, file, &release, "none").unwrap();
         }
@@ -151,6 +151,7 @@ mod tests {
         output!("dpkg-deb --extract {package} {root}").unwrap();
         assert_same_content(&root.join("usr/bin/cgs"), &binary);
         assert_same_content(&root.join("usr/bin/cgs-node"), node);
+        assert_has_sample_images(&root.join("usr/bin/cgs"));
         let index = root.canonicalize().unwrap().join(MANUAL_PATH).join("index.html");
         let help = output!("{root}/usr/bin/cgs --help").unwrap();
         assert!(help.contains(index.to_str().unwrap()), "{help}");

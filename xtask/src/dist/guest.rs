@@ -132,7 +132,8 @@ pub(super) fn measurements(roles: &[Role], cgs: &Path, directory: &Path, release
         let manifest = directory.join(release.file(role.name(), MANIFEST_SUFFIX));
         let listed: Value =
             output!("{cgs} deployment guest --release-measurements --output json {manifest}")?.parse()?;
-        all.extend(listed.as_array().into_iter().flatten().cloned());
+        let listed = listed.as_array().filter(|listed| !listed.is_empty());
+        all.extend_from_slice(listed.ok_or_else(|| format!("cgs reports no measurement for {}", manifest.display()))?);
     }
     Ok(all)
 }

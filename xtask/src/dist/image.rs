@@ -20,6 +20,7 @@ use super::{
     digest,
     libraries::Package,
     output,
+    release_images::{self, ReleaseImages},
     shell::command,
     system::System,
 };
@@ -157,8 +158,17 @@ impl Image {
         self.files.text("usr/share/doc/cgs/notices.txt", notices);
     }
 
+    /// Adds the list of images, which the full `cgs` binary needs.
+    pub(super) fn add_release_images(&mut self, images: &ReleaseImages) {
+        self.files.text(release_images::PATH, images.text());
+    }
+
     /// Writes the image's OCI archive to a directory, and returns its path.
     pub(super) fn write_to(&self, directory: &Path, release: &Release) -> Result<PathBuf> {
+        let has_cgs = self.programs.iter().any(|(binary, _)| *binary == Binary::Full);
+        if has_cgs && !self.files.file_paths().any(|path| path == release_images::PATH) {
+            return Err(format!("the image {} contains cgs, but not /{}", self.name, release_images::PATH).into());
+        }
         for package in &self.packages {
             for file in &package.modified_targets {
                 release.deviate(&format!(

@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use serde_json::json;
 use tempfile::TempDir;
 
-use super::{Release, architecture, output};
+use super::{Release, ReleaseImages, architecture, output};
 
 /// Returns the path that the test runner passes in an environment variable.
 pub(super) fn program(variable: &str) -> PathBuf {
@@ -22,6 +23,21 @@ pub(super) fn sample_release() -> Release {
         maintainer: "Ada <ada@cgs.example>".to_owned(),
         is_strict: false,
     }
+}
+
+/// Lists the images of [`sample_release`], without their measurements.
+pub(super) fn sample_images() -> ReleaseImages {
+    let (release, image) = (sample_release(), json!({ "digests": ["sha256:00"] }));
+    let images = json!({ "cgs-node": image, "cgs-sidecar": image, "cgs-answers": image, "cgs-jobs": image });
+    let document = json!({ "version": release.version, "nodes": [{}], "cleanRooms": [{}], "images": images });
+    ReleaseImages::new(document, &release).unwrap()
+}
+
+/// Checks that [`sample_images`] is installed where `client::installed` looks for it.
+#[track_caller]
+pub(super) fn assert_has_sample_images(cgs: &Path) {
+    let file = cgs.with_file_name("../share/cgs/images.json");
+    assert_eq!(std::fs::read_to_string(file).unwrap(), sample_images().text());
 }
 
 /// Returns a directory with two pages in the place of the manual.

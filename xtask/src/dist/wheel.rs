@@ -1,11 +1,12 @@
-//! Builds the Python wheel that installs the `cgs` binary and the manual.
+//! Builds the Python wheel that installs the `cgs` binary, its list of images and the manual.
 
 use std::{
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
 
-use super::{Release, elf::ElfRequirements, shell::command};
+use super::{Release, ReleaseImages, elf::ElfRequirements, shell::command};
 use crate::{
     Result,
     places::{command_output, repository},
@@ -15,16 +16,20 @@ use crate::{
 pub(super) fn write(
     binary: &Path,
     notices: &Path,
+    images: &ReleaseImages,
     manual: Option<&Path>,
     directory: &Path,
     release: &Release,
 ) -> Result<PathBuf> {
-    command_output(&mut build_command(binary, notices, manual, directory, release)?).map(PathBuf::from)
+    let list = tempfile::NamedTempFile::new()?;
+    fs::write(&list, images.text())?;
+    command_output(&mut build_command(binary, notices, list.path(), manual, directory, release)?).map(PathBuf::from)
 }
 
 fn build_command(
     binary: &Path,
     notices: &Path,
+    images: &Path,
     manual: Option<&Path>,
     directory: &Path,
     release: &Release,
@@ -32,7 +37,8 @@ fn build_command(
     let platform = ElfRequirements::from_binary(binary)?.wheel_platform()?;
     let (script, version) = (repository().join("packages/build_packages.py"), &release.version);
     let mut build = command!(
-        "python3 {script} --version {version} --platform {platform} --binary {binary} --notices {notices} --to {directory}"
+        "python3 {script} --version {version} --platform {platform} --binary {binary} --notices {notices}
+         --images {images} --to {directory}"
     )?;
     if let Some(manual) = manual {
         build.arg("--manual").arg(manual);
@@ -43,14 +49,16 @@ fn build_command(
 #[cfg(test)]
 mod tests {
     use std::{
-        fs::{self, File},
+        fs::File,
         time::{Duration, SystemTime},
     };
 
     use super::*;
     use crate::dist::{
         output, set_mode,
-        testing::{assert_same_content, program, sample_manual, sample_release},
+        testing::{
+            assert_has_sample_images, assert_same_content, program, sample_images, sample_manual, sample_release,
+        },
     };
 
     /// pip does not verify a wheel's `RECORD`, but other installers do.
@@ -80,11 +88,24 @@ print(*(package.read_text(f'licenses/{name}') for name in package.metadata.get_a
             let time = SystemTime::now() - Duration::from_secs(age);
             File::open(&binary).unwrap().set_modified(time).unwrap();
             fs::write(&notices, "Other authors").unwrap();
-            write(&binary, &notices, Some(sample_manual().path()), &output, &sample_release()).unwrap()
+            write(&binary, &notices, &sample_images(), Some(sample_manual().path()), &output, &sample_release())
+                .unwrap()
         });
         assert_same_content(&one, &other);
         let licences = output!("python3 -c {VERIFY} {one}").unwrap();
         assert!(licences.starts_with("MIT License") && licences.ends_with("Other authors"), "{licences}");
+    }
+
+    #[test]
+    #[ignore = "needs CGS_PYTHON"]
+    fn wheel_installs_the_release_images_where_cgs_finds_them() {
+        let (python, temporary) = (program("CGS_PYTHON"), tempfile::tempdir().unwrap());
+        let (directory, notices) = (temporary.path(), repository().join("LICENSE"));
+        let wheel = write(Path::new("/bin/true"), &notices, &sample_images(), None, directory, &sample_release());
+        let (wheel, environment) = (wheel.unwrap(), directory.join("venv"));
+        output!("{python} -m venv --without-pip {environment}").unwrap();
+        output!("{python} -m pip --isolated --python {environment} install --no-index {wheel}").unwrap();
+        assert_has_sample_images(&environment.join("bin/cgs"));
     }
 
     #[test]
@@ -94,7 +115,10 @@ print(*(package.read_text(f'licenses/{name}') for name in package.metadata.get_a
         let temporary = tempfile::tempdir().unwrap();
         let directory = temporary.path();
         let (notices, manual) = (repository().join("LICENSE"), sample_manual());
-        let mut build = build_command(&binary, &notices, Some(manual.path()), directory, &sample_release()).unwrap();
+        let images = directory.join("images.json");
+        fs::write(&images, sample_images().text()).unwrap();
+        let mut build =
+            build_command(&binary, &notices, &images, Some(manual.path()), directory, &sample_release()).unwrap();
         let wheel = command_output(build.arg("--compression=0")).unwrap();
         let environment = directory.join("venv");
         output!("{python} -m venv --without-pip {environment}").unwrap();

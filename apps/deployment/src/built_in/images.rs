@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The images published with a cgs version, as measured by `cargo xtask dist`. The file that lists them cannot be part
-/// of any image, because it contains their digests.
+/// of these images, because it contains their digests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReleaseImages {

@@ -58,7 +58,7 @@ pub(in crate::dist) struct PythonWorkload {
     lock: &'static str,
     /// The module that the image runs.
     module: &'static str,
-    image: &'static str,
+    pub(in crate::dist) image: &'static str,
     description: &'static str,
     /// Python modules that are omitted in addition to [`UNUSED_MODULES`].
     unused_modules: &'static [&'static str],

@@ -10,7 +10,7 @@ use tempfile::tempdir;
 use super::*;
 use crate::{
     bubblewrap, debian,
-    dist::testing::{assert_same_content, program, sample_release},
+    dist::testing::{assert_has_sample_images, assert_same_content, program, sample_images, sample_release},
     places::command_output,
     tools::UMOCI,
 };
@@ -38,12 +38,25 @@ impl Drop for KillOnDrop {
 fn images_of_same_binary_are_identical() {
     let [one, other] = [(); 2].map(|()| {
         let directory = tempdir().unwrap();
-        let image = service::image(Binary::Full, Path::new("/bin/true")).unwrap();
+        let image = service::image(Binary::Node, Path::new("/bin/true")).unwrap();
         let file = image.write_to(directory.path(), &sample_release()).unwrap();
         assert_eq!(fs::read_dir(&directory).unwrap().count(), 1, "nothing else is left");
         digest(&file).unwrap()
     });
     assert_eq!(one, other);
+}
+
+#[test]
+#[ignore = "needs ca-certificates"]
+fn image_of_cgs_is_written_only_with_the_release_images() {
+    let directory = tempdir().unwrap();
+    let mut image = service::image(Binary::Full, Path::new("/bin/true")).unwrap();
+    let error = image.write_to(directory.path(), &sample_release()).unwrap_err().to_string();
+    assert!(error.contains("images.json"), "{error}");
+    image.add_release_images(&sample_images());
+    image.write_to(directory.path(), &sample_release()).unwrap();
+    image.files.unpack(directory.path()).unwrap();
+    assert_has_sample_images(&directory.path().join(service::PROGRAM));
 }
 
 /// Writes a Python wheel that contains `files`.
@@ -182,7 +195,11 @@ fn build_and_unpack(kind: Binary, variable: &str, directory: &Path) -> (PathBuf,
     let (binary, umoci, tag) = (program(variable), program(UMOCI), env!("CARGO_PKG_VERSION"));
     fs::create_dir_all(&layout).unwrap();
     output!("strip -o {stripped} {binary}").unwrap();
-    let image = service::image(kind, &stripped).unwrap().write_to(directory, &sample_release()).unwrap();
+    let mut image = service::image(kind, &stripped).unwrap();
+    if kind == Binary::Full {
+        image.add_release_images(&sample_images());
+    }
+    let image = image.write_to(directory, &sample_release()).unwrap();
     output!("tar -xf {image} -C {layout}").unwrap();
     let rootless = (!debian::is_root()).then_some("--rootless");
     output!("{umoci} raw unpack --image {layout}:{tag} {rootless...} {root}").unwrap();
